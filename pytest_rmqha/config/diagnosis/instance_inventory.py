@@ -26,11 +26,11 @@ from pytest_rmqha.config.keepalived.vrrp import (
     VrrpInstance,
     find_sync_group,
 )
+from pytest_rmqha.config.rabbitmq.shell_syntax import read_shell_call
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 Words = tuple[str, ...]
 
-_SHELLS = ("sh", "bash", "dash")
 _PLAIN_SETTINGS = frozenset({"script", "interval", "timeout", "rise", "fall", "user", "init_fail", "process", "delay"})
 """The settings of a check that do not change what its result means."""
 
@@ -125,7 +125,7 @@ def _describe_check(name: str, instance: VrrpInstance, tracking: Sequence[Statem
     settings = [statement.words for statement in definition]
     options = [statement.words[1:] for statement in own_tracking if statement.argument]
 
-    commands = [_join_command(statement) for statement in definition if statement.keyword == "script"]
+    commands = [statement.command for statement in definition if statement.keyword == "script"]
     commands += [f"pidof {statement.argument}" for statement in definition if statement.keyword == "process"]
     code = [line for command in commands for line in _list_code(command, context)]
     weight = instance.tracked.weights.get(name)
@@ -154,7 +154,7 @@ def _is_known_setting(words: Words) -> bool:
 
 
 def _describe_notify_command(statement: Statement, context: Context) -> NotifyCommand:
-    command = _join_command(statement)
+    command = statement.command
     return NotifyCommand(
         name=_find_program(command),
         scripts=tuple(_list_script_states(command, context)),
@@ -162,15 +162,10 @@ def _describe_notify_command(statement: Statement, context: Context) -> NotifyCo
     )
 
 
-def _join_command(statement: Statement) -> str:
-    return " ".join(statement.words[1:]).replace('"', "")
-
-
 def _find_program(command: str) -> str:
     """Return the first word, or the script that it passes to a shell."""
-    program, *arguments = command.split() or [""]
-    runs_script = program.rpartition("/")[2] in _SHELLS and bool(arguments) and not arguments[0].startswith("-")
-    return arguments[0] if runs_script else program
+    words = command.split() or [""]
+    return read_shell_call(words).file or words[0]
 
 
 def _find_script(command: str, context: Context) -> ConfigFile | None:

@@ -1,7 +1,7 @@
 """Reads what keepalived's checks and notify scripts do.
 
-Only a few plain commands are known. Any other may change something, and so may text that is split wrongly here, such as
-a quoted semicolon. So an error here turns an edit into a decision, or withholds a prediction.
+Only a few plain commands are known. Any other may change something, which turns an edit into a decision, or withholds
+a prediction.
 """
 
 from __future__ import annotations
@@ -11,13 +11,9 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-_SUBSTITUTION = re.compile(r"\$\(([^()]*)\)|`([^`]*)`")  # $(pgrep -c haproxy)
-_PIPELINE_END = re.compile(r"&&|\|\||[;&`()]")
-"""Matches what separates the two pipelines in ``pidof haproxy || exit 1``."""
-_SHELL_COMMAND = re.compile(r"(?:\S*/)?(?:ba|da)?sh\s+-c\s")  # /bin/sh -c
-_HARMLESS_REDIRECTION = re.compile(r"[\d&]?>>?\s*(?:&\d|/dev/null\b|\S+\.log\b)")  # 2>&1, >/dev/null, >>check.log
-_PREFIX = re.compile(r"if|then|elif|else|fi|exec|sudo|[!{}]|\w+=\S*")
-"""Matches a word that can precede a command, such as ``then`` or ``count=0``."""
+from pytest_rmqha.config.rabbitmq.shell_syntax import SimpleCommand, list_pipelines
+
+_HARMLESS_OUTPUT = re.compile(r"[\d&]?>>?(?:&\d|&?/dev/null\b|.+\.log\b)")  # 2>&1, >/dev/null, >>check.log
 _CASE_LABEL = re.compile(r"^\s*[\w*|\"']+\)")  # MASTER)
 _PORT_OF_URL = re.compile(r"(?:https?://)?(?:localhost|127\.0\.0\.1):(\d+)(?:/.*)?")  # http://127.0.0.1:8405/alive
 _CONNECT_ONLY = re.compile(r"-\w*z\w*")  # -z, -zv
@@ -66,10 +62,11 @@ class ShellCommand:
 
     program: str
     arguments: tuple[str, ...]
+    writes_file: bool  # other than a log
 
     @property
     def only_observes(self) -> bool:
-        if any(">" in argument for argument in self.arguments):
+        if self.writes_file:
             return False
         if self.program in _SIGNALLERS:
             return "-0" in self.arguments
@@ -91,7 +88,8 @@ class ShellCommand:
 
     def names(self, service: str) -> bool:
         """Return whether the program or an argument is the service, its unit or its init script."""
-        names = {PurePosixPath(word).name for word in (self.program, *self.arguments)}
+        words = " ".join([self.program, *self.arguments]).split()  # an argument may be a command, as that of su -c
+        names = {PurePosixPath(word).name for word in words}
         return service in names or f"{service}.service" in names
 
     @property
@@ -205,24 +203,19 @@ def only_report(lines: Iterable[str]) -> bool:
 
 
 def _split_pipelines(lines: Iterable[str]) -> Iterator[list[ShellCommand]]:
-    for line in lines:
-        code = _HARMLESS_REDIRECTION.sub(" ", _SHELL_COMMAND.sub(" ", line))
-        code = re.sub(r"[\"']", "", code)
-        substituted = [inner or quoted for inner, quoted in _SUBSTITUTION.findall(code)]
-        for pipeline in _PIPELINE_END.split(";".join([*substituted, _SUBSTITUTION.sub("OUTPUT", code)])):
-            commands = [_parse_command(text) for text in pipeline.split("|")]
-            if known := [command for command in commands if command is not None]:
-                yield known
+    for pipeline in list_pipelines("\n".join(lines)):
+        if commands := list(filter(None, map(_describe_command, pipeline))):
+            yield commands
 
 
-def _parse_command(text: str) -> ShellCommand | None:
-    words = text.split()
-    while words and _PREFIX.fullmatch(words[0]):
-        words.pop(0)
-    if not words:
+def _describe_command(command: SimpleCommand) -> ShellCommand | None:
+    redirections = [item for item in command.redirections if not _HARMLESS_OUTPUT.match(item.operator + item.target)]
+    if not command.words and not redirections:
         return None
-    program = words[0] if "/init.d/" in words[0] else PurePosixPath(words[0]).name
-    return ShellCommand(program, tuple(words[1:]))
+    path, *arguments = command.words or [""]
+    program = path if "/init.d/" in path else PurePosixPath(path).name
+    writes_file = any(">" in redirection.operator for redirection in redirections)
+    return ShellCommand(program, tuple(arguments), writes_file)
 
 
 def _is_probe(command: ShellCommand) -> bool:

@@ -27,6 +27,7 @@ from pytest_rmqha.config.source.config_file import (
     BROKER_TARGETS,
     ConfigFile,
 )
+from pytest_rmqha.config.source.deployment import SCRIPTED_SETTINGS
 from pytest_rmqha.config.source.findings import locate as locate
 from pytest_rmqha.model.expectations.series import Series
 
@@ -103,7 +104,13 @@ def find_matches(
                     matches += _apply_to_listeners(prepared, context)
                 else:
                     matches += _apply_rule(prepared, context)
-    return matches
+    return [match for match in matches if not _misses_scripted_setting(match)]
+
+
+def _misses_scripted_setting(match: Match) -> bool:
+    """Return whether the match says that a setting is missing from a file that a script writes."""
+    is_missing_setting = match.rule.program == "rabbitmq" and match.number == WHOLE_FILE
+    return is_missing_setting and match.depends_on == describe_unread(SCRIPTED_SETTINGS)
 
 
 def _any_matches(pattern: str, lines: Lines) -> bool:

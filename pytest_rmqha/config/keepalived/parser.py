@@ -63,6 +63,12 @@ class Statement:
         return self.words[0]
 
     @property
+    def command(self) -> str:
+        """Return the command of a statement such as ``script``, without the kind of quote that encloses it."""
+        quote = "'" if self.argument.startswith("'") else '"'
+        return " ".join(self.words[1:]).replace(quote, "")
+
+    @property
     def argument(self) -> str:
         """Return the word after the keyword, or "" if there is none."""
         return self.words[1] if len(self.words) > 1 else ""

@@ -6,27 +6,21 @@ to alarms is left out, because the scenario that raises one shows what the other
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.haproxy.parser import (
-    DEFAULT_FALL,
-    DEFAULT_INTER,
-    BackendServer,
-    Section,
-    find_amqp_sections,
-    get_word,
-    parse_duration,
-    read_sections,
-)
+from pytest_rmqha.config.haproxy.check_timers import read_check_timers
+from pytest_rmqha.config.haproxy.parser import BackendServer, Section, find_amqp_sections, get_word, read_sections
 from pytest_rmqha.config.keepalived.parser import Statement, parse_statements
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.loading.site_settings import locate_line
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
+from pytest_rmqha.config.rabbitmq.shell_syntax import list_pipelines
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file_at, find_haproxy_config
 from pytest_rmqha.model.topology import HAPROXY, Topology
 
@@ -49,13 +43,9 @@ _BACKEND_STATE = re.compile(
     r"(?:\((?P<backend>[^/)]*))?"
 )
 """Matches ``nbsrv(health`` and ``srv_is_up(health``: the samples whose value depends on a backend's health checks."""
-_COMMAND_SEPARATOR = re.compile(r"[;&|`(){}\n]")
-_REDIRECTION = re.compile(r"\d*>&[\d-]|&>")
-"""Matches ``2>&1``, whose ampersand separates no commands."""
-_SHELL_KEYWORDS = frozenset({"if", "then", "elif", "else", "fi", "!", "exec"})
 _LOCAL_COMMANDS = frozenset(
     {"killall", "kill", "pkill", "pgrep", "pidof", "ps", "systemctl", "service", "ss", "netstat"}
-    | {"test", "[", "[[", "]", "]]", "exit", "true", "false", "set", "sleep", "echo", "logger", "cat", "grep", "wc"}
+    | {"test", "[", "[[", "exit", "true", "false", "set", "sleep", "echo", "logger", "cat", "grep", "wc"}
 )
 """These commands look only at their own host."""
 _LOCAL_PAGE = re.compile(r"https?://(?:127\.0\.0\.1|localhost):\d+/[\w-]*")
@@ -168,14 +158,9 @@ def _find_in_section(haproxy: ConfigFile, section: Section) -> Iterator[AlarmChe
 
 def _compute_reaction(section: Section) -> float:
     """Return the seconds after which the slowest of the section's checks has failed often enough."""
-    times = []
-    for server in section.servers:
-        interval = parse_duration(server.value_of("inter")) or DEFAULT_INTER
-        interval = max(interval, parse_duration(server.value_of("fastinter")) or 0.0)  # it applies after a failure
-        fall = server.value_of("fall")
-        times.append(interval * (int(fall) if fall.isdecimal() else DEFAULT_FALL))
-        times.append(parse_duration(server.value_of("agent-inter")) or 0.0)
-    return max(times)
+    servers = read_check_timers([section]).values()
+    times = [max(timers.slowest_detection, timers.agent_interval) for timers in servers]
+    return max(times, default=ASSUMED_REACTION)
 
 
 def _find_in_keepalived(files: Files) -> Iterator[AlarmCheck]:
@@ -183,9 +168,8 @@ def _find_in_keepalived(files: Files) -> Iterator[AlarmCheck]:
     for statement in statements:
         if get_word(statement.words, 0) not in ("script", "misc_path"):
             continue
-        command = " ".join(statement.words[1:]).strip("\"'")
-        script = find_file_at(files, command.partition(" ")[0])
-        text = script.bare_text if script else command
+        script = find_file_at(files, statement.command.partition(" ")[0])
+        text = script.text if script else statement.command
         if not _is_local(text):
             location = locate_line(statement.line.file, statement.line.number, WHY, fix=FIX)
             yield AlarmCheck(location, _compute_script_reaction(statement, statements))
@@ -202,9 +186,11 @@ def _compute_script_reaction(script: Statement, statements: Sequence[Statement])
 
 def _is_local(script: str) -> bool:
     """Return whether every command of a shell script is known to look only at its own host's proxy."""
-    for command in _COMMAND_SEPARATOR.split(_REDIRECTION.sub(" ", script)):
-        words = [word.strip("\"'$") for word in command.split() if word not in _SHELL_KEYWORDS]
-        if not words or not words[0] or words[0].startswith(("#", "-")):  # "-eq 0 ]" follows a substitution
+    for command in itertools.chain.from_iterable(list_pipelines(script)):
+        if any(redirection.target.startswith("/dev/tcp/") for redirection in command.redirections):
+            return False
+        words = command.words
+        if not words or words[0].startswith("-"):  # the second test in [[ -f a && -f b ]]
             continue
         program = PurePosixPath(words[0]).name
         reads_local_page = program in ("curl", "wget") and any(_LOCAL_PAGE.fullmatch(word) for word in words)

@@ -13,7 +13,7 @@ from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from pytest_rmqha.config.rabbitmq.env_conf import Assignment, read_env_conf
-from pytest_rmqha.config.rabbitmq.shell_syntax import LITERAL_DOLLAR
+from pytest_rmqha.config.rabbitmq.shell_syntax import restore_literals
 from pytest_rmqha.config.source.config_file import ConfigFile, LineProblem, get_member
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import Topology
@@ -66,10 +66,10 @@ def resolve_node_name(files: Sequence[ConfigFile], hostname: str, environment: M
     value, place = _get_raw_variable("NODENAME", files, environment)
     name = _SHORT_HOSTNAME.sub(short_hostname, value)
     name = _FULL_HOSTNAME.sub(hostname, name)
-    if _needs_shell(name) or LITERAL_DOLLAR in name:
+    if _needs_shell(restore_literals(name)):
         expected = "a literal name, or one that uses only $(hostname) or $HOSTNAME"
         remedy = "write the literal name in a rabbitmq-env.conf in that broker's sub-folder"
-        raise UserInputError(f"node name in {place}", value.replace(LITERAL_DOLLAR, "$"), expected, remedy)
+        raise UserInputError(f"node name in {place}", restore_literals(value), expected, remedy)
 
     if "@" not in name:
         prefix = name or "rabbit"
@@ -154,7 +154,7 @@ def _make_virtual_file(lines: Sequence[str]) -> _EnvironmentFile:
 def get_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> VariableValue:
     """Return a variable's effective value and where it is set. Both are empty if it is unset."""
     text, place = _get_raw_variable(name, files, environment)
-    return VariableValue(text.replace(LITERAL_DOLLAR, "$"), place)
+    return VariableValue(restore_literals(text), place)
 
 
 def find_node_folder(files: Sequence[ConfigFile], environment: Mapping[str, str], node: str) -> PurePosixPath:
@@ -169,7 +169,7 @@ def find_node_folder(files: Sequence[ConfigFile], environment: Mapping[str, str]
 
 
 def _get_raw_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> VariableValue:
-    """Return a variable's effective value, with its ``LITERAL_DOLLAR`` placeholders, and where it is set."""
+    """Return a variable's effective value, before ``restore_literals``, and where it is set."""
     assignment = find_effective_assignment(name, files, environment)
     if assignment is None:
         return _UNSET

@@ -16,7 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.config.rabbitmq.shell_flow import ControlFlow
-from pytest_rmqha.config.rabbitmq.shell_syntax import join_logical_lines, split_commands
+from pytest_rmqha.config.rabbitmq.shell_syntax import read_commands
 from pytest_rmqha.config.source.config_file import ConfigFile, LineProblem, find_file
 
 _ASSIGNMENT = re.compile(r"(?P<name>[A-Za-z_]\w*)=(?P<value>.*)", re.DOTALL)
@@ -98,23 +98,16 @@ class _EnvConfReader:
         self.open_files.append(file)
         self.result.files[file.target] = file
         flow = ControlFlow(may_be_unreachable=not is_certain)
-        for line, text in join_logical_lines(file.lines):
-            if flow.here_document_end is None:
-                self._read_line(file, line, text, flow)
-            elif text.strip() == flow.here_document_end:
-                flow.here_document_end = None
-        self.open_files.pop()
-
-    def _read_line(self, file: ConfigFile, line: int, text: str, flow: ControlFlow) -> None:
-        for command in split_commands(text):
+        for command in read_commands("\n".join(file.lines)):
             words, is_certain = flow.enter_command(command)
             if not words:
                 continue
             is_in_subshell = command.operator_after in ("|", "&")
             has_certain_effect = is_certain and not is_in_subshell
-            self._follow_indirect_assignments(words, file, line, has_certain_effect)
-            self._record_assignments(words, file, line, has_certain_effect)
-            flow.leave_command(words, text, succeeded=is_certain and self._must_succeed(words))
+            self._follow_indirect_assignments(words, file, command.line, has_certain_effect)
+            self._record_assignments(words, file, command.line, has_certain_effect)
+            flow.leave_command(words, succeeded=is_certain and self._must_succeed(words))
+        self.open_files.pop()
 
     def _must_succeed(self, words: Sequence[str]) -> bool:
         """Return whether the command tests for a file that is in the folder, or only assigns variables."""

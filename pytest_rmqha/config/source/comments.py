@@ -15,7 +15,7 @@ _ERLANG_ATOM = r"'(?:\\.|[^'\\])*(?:'|$)"  # 'a \' b'
 _ERLANG_CHARACTER = r"\$\\?."  # $%
 _QUOTED_SETTING = r"^[^=#]*=[ \t]*'[^']*'"  # cluster_name = 'a#b'
 
-HASH_AT_START_OF_WORD = r"(?:^|(?<=[\s;&|])(?<!\\.))#"  # the second sign in: NAME=a#b # note
+_HASH_AT_START_OF_WORD = r"(?:^|(?<=[\s;&|])(?<!\\.))#"  # the second sign in: NAME=a#b # note
 
 
 def _compile_syntax(comment_sign: str, *, except_in: Sequence[str]) -> re.Pattern[str]:
@@ -27,7 +27,7 @@ def _compile_syntax(comment_sign: str, *, except_in: Sequence[str]) -> re.Patter
 _HAPROXY = _compile_syntax("#", except_in=[_DOUBLE_QUOTED, _SINGLE_QUOTED, _ESCAPED_CHARACTER])
 _CUTTLEFISH = _compile_syntax("#", except_in=[_QUOTED_SETTING])  # cuttlefish is the parser of rabbitmq.conf
 _ERLANG = _compile_syntax("%", except_in=[_DOUBLE_QUOTED, _ERLANG_ATOM, _ERLANG_CHARACTER])
-_SHELL = _compile_syntax(HASH_AT_START_OF_WORD, except_in=[_DOUBLE_QUOTED, _SINGLE_QUOTED, _ESCAPED_CHARACTER])
+_SHELL = _compile_syntax(_HASH_AT_START_OF_WORD, except_in=[_DOUBLE_QUOTED, _SINGLE_QUOTED, _ESCAPED_CHARACTER])
 _KEEPALIVED = _compile_syntax("[#!]", except_in=[_DOUBLE_QUOTED, _ESCAPED_CHARACTER])
 
 

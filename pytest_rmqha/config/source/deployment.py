@@ -14,6 +14,9 @@ from pytest_rmqha.config.source.config_file import ConfigFile, SourceLine
 from pytest_rmqha.model.notes import Note
 from pytest_rmqha.model.topology import Topology
 
+SCRIPTED_SETTINGS = "the configuration that a script writes"
+"""The ``unread_settings`` of a broker from whose files no setting can be called missing."""
+
 
 @dataclass(frozen=True)
 class ImageFile(ConfigFile):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -10,7 +11,7 @@ import yaml
 
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME
 from pytest_rmqha.config.source.config_file import SourceLine, find_file_at, read_file
-from pytest_rmqha.config.source.deployment import Container
+from pytest_rmqha.config.source.deployment import SCRIPTED_SETTINGS, Container
 from pytest_rmqha.config.source.yaml_reader import get_line, parse_nodes
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.compose.candidate import Candidate
@@ -25,6 +26,7 @@ from pytest_rmqha.deployment.manual_setup import edits_settings
 
 _SWARM_KEYS = frozenset({"placement", "mode", "update_config", "endpoint_mode"})
 _SETTINGS_FOLDER = "/etc/rabbitmq"
+_SETTINGS_FILE = re.compile(r"/etc/rabbitmq/(?:rabbitmq\.conf|advanced\.config|conf\.d)")  # not /etc/rabbitmq/ca.pem
 _COOKIE_VARIABLE = "RABBITMQ_ERLANG_COOKIE"
 
 
@@ -58,6 +60,8 @@ def name_unread_settings(broker: Candidate) -> str:
     if image := _find_unread_image(broker):
         return f"the image {image}"
     if edits_settings(broker.scripts):
+        if _SETTINGS_FILE.search(broker.scripts):
+            return SCRIPTED_SETTINGS
         return f"what a script writes to {_SETTINGS_FOLDER}"
     for mount in broker.mounts:
         source = mount.get("source")

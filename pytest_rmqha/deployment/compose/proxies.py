@@ -14,6 +14,7 @@ from pytest_rmqha.base.advice import (
     advise,
 )
 from pytest_rmqha.config.keepalived.parser import Statement
+from pytest_rmqha.config.rabbitmq.shell_syntax import read_shell_call
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, ConfigFile, find_file
 from pytest_rmqha.config.source.deployment import Service, StandIn
 from pytest_rmqha.deployment.compose.candidate import Candidate, split_image
@@ -112,11 +113,8 @@ def _reject_unconfigured_image(proxy: Candidate) -> None:
 
 def _unwrap_shell_command(words: Sequence[str]) -> list[str]:
     """Return HAProxy's command in ``sh -c "haproxy ..."``, or nothing if the words are anything else."""
-    match words:
-        case [_shell, "-c", script]:
-            if plain := _PLAIN_COMMAND.fullmatch(script.strip()):
-                return plain["command"].split()
-    return []
+    plain = _PLAIN_COMMAND.fullmatch(read_shell_call(words).script.strip())
+    return plain["command"].split() if plain else []
 
 
 def _accepts_more_options(proxy: Candidate) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import posixpath
 import re
 import shlex
@@ -13,6 +14,7 @@ from typing import Any
 
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.loading.passwords import extract_secrets
+from pytest_rmqha.config.rabbitmq.shell_syntax import list_pipelines, read_shell_call
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import ImageFile, Service, UsualSubstitution
 from pytest_rmqha.deployment.compose.dockerfile import BuildStage, list_image_files, read_dockerfile
@@ -80,10 +82,6 @@ _RESTART_BY_DEPLOY_CONDITION = {"any": "always", "on-failure": "on-failure", "no
 
 _CONFIG_FILE_NAME = re.compile(r"[^.]*|.*\.(?:cookie|conf|config|cfg|json|sh|env|ya?ml|toml|ini|properties|pem|key)")
 """Matches ``enabled_plugins`` or ``app.toml``, but not ``app.py``. Only these files are searched for secrets."""
-_SHELL = re.compile(r"(?:\S*/)?(?:ba|da|a)?sh")
-"""Matches ``sh`` or ``/bin/bash``. A script that is passed to a shell need not be executable."""
-_COMMAND_NAME = re.compile(r"(?:^|[;&|\n])\s*(?:exec\s+)?([^\s;&|]+)")
-"""Captures ``sleep`` and ``./start.sh`` in ``sleep 5; exec ./start.sh``: the programs that a shell executes."""
 
 
 def copy_service(name: str, body: Mapping[str, Any], project: Mapping[str, Any], notes: Notes) -> Service:
@@ -235,13 +233,13 @@ def _list_programs(settings: Mapping[str, Any], stage: BuildStage | None) -> set
 
 
 def _list_command_names(entrypoint: list[str], command: list[str]) -> list[str]:
-    match entrypoint + command:
-        case [shell, options, script, *_] if _SHELL.fullmatch(shell) and "c" in options:  # sh -ec SCRIPT
-            return _COMMAND_NAME.findall(script)
-        case [shell, *_] if _SHELL.fullmatch(shell):
-            return []
-        case _:  # an entrypoint usually ends by executing the command
-            return [words[0] for words in (entrypoint, command) if words]
+    call = read_shell_call(entrypoint + command)
+    if call.file:  # it need not be executable
+        return []
+    if call.script:
+        inner_commands = itertools.chain.from_iterable(list_pipelines(call.script))
+        return [inner.words[0] for inner in inner_commands if inner.words]
+    return [words[0] for words in (entrypoint, command) if words]  # an entrypoint usually executes the command
 
 
 def _lacks_permission(file: ConfigFile, programs: Collection[str]) -> bool:

@@ -6,10 +6,8 @@ The copy of the stack gets the files at their final paths, and runs none of thes
 
 from __future__ import annotations
 
-import itertools
 import posixpath
 import re
-import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
@@ -17,22 +15,19 @@ from typing import NamedTuple
 
 from pytest_rmqha.config.editing.changes import NotEditable, Splice
 from pytest_rmqha.config.editing.derived import DerivedFile
-from pytest_rmqha.config.rabbitmq.shell_syntax import join_logical_lines
+from pytest_rmqha.config.rabbitmq.shell_syntax import read_commands, read_shell_call
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.volumes import Volumes
 
 COOKIE_FILE = ".erlang.cookie"
-SHELLS = ("sh", "bash", "ash", "dash")
-INTERPRETERS = (*SHELLS, ".", "source", "python", "python3")
+INTERPRETERS = (".", "source", "python", "python3")
 BROKER_PROGRAMS = ("rabbitmq-server", "docker-entrypoint.sh")
 WITHOUT_EFFECT = ("ls", "echo", "cat", "chmod", "chown", "chgrp", "mkdir", "set", "sleep", "true", "ulimit", "touch")
 """These change no setting, unless their output is redirected."""
-_COMMAND_OPTION = re.compile(r"-[a-z]*c[a-z]*")
-"""Matches the ``-c`` or ``-ec`` of a shell."""
 _VARIABLE = re.compile(r"\$\{([A-Za-z_]\w*)\}|\$([A-Za-z_]\w*)")
 """Matches ``${NAME}`` or ``$NAME``, the two forms that envsubst replaces."""
-_SEPARATORS = frozenset(";&\n")
+_SEPARATORS = (";", "&", "&&", "\n")
 _APPENDS_NEWLINE = re.compile(r"echo(?: | -e | -n )?(?:\\n)? ?>> \S+")
 """Matches the words of ``echo '' >> rabbitmq.conf``, joined by spaces."""
 
@@ -60,7 +55,7 @@ class CommandFollower:
         return list(self._follow_all(arguments, script=""))
 
     def _follow_all(self, arguments: Sequence[str], script: str) -> Iterator[UnknownCommand]:
-        for words in _list_commands(arguments):
+        for words in list_commands(arguments):
             program = _find_program(words)
             file = None if script else self._find_file(program)  # a script within a script is not followed
             if file is not None and _is_shell_script(file):
@@ -99,6 +94,9 @@ class CommandFollower:
 
 def _find_program(words: Sequence[str]) -> str:
     """Return the program of a command, or the script if it only starts an interpreter."""
+    call = read_shell_call([word for word in words if word != "exec"])
+    if call.file or call.script:
+        return call.file or call.script
     operands = [word for word in words if word != "exec" and not word.startswith("-")] or list(words)
     starts_interpreter = posixpath.basename(operands[0]) in INTERPRETERS and len(operands) > 1
     return operands[1] if starts_interpreter else operands[0]
@@ -111,32 +109,22 @@ def _is_shell_script(file: ConfigFile) -> bool:
 
 def list_command_lines(container: Value) -> list[str]:
     """Return each simple command of a container, without comments and quotation marks."""
-    return [" ".join(words) for words in _list_commands([*container["command"].texts, *container["args"].texts])]
+    return [" ".join(words) for words in list_commands([*container["command"].texts, *container["args"].texts])]
 
 
-def _list_commands(arguments: Sequence[str]) -> Iterator[list[str]]:
-    """Yield the words of each simple command."""
-    scripts = [script for option, script in itertools.pairwise(arguments) if _COMMAND_OPTION.fullmatch(option)]
-    if not scripts or posixpath.basename(arguments[0]) not in SHELLS:
+def list_commands(arguments: Sequence[str]) -> Iterator[list[str]]:
+    """Yield the tokens of each command. Commands with ``|``, ``||`` or parentheses between them stay together."""
+    script = read_shell_call(arguments).script
+    if not script:
         if arguments:
             yield list(arguments)
         return
 
-    lines = [text for _, text in join_logical_lines(scripts[0].splitlines())]
-    lexer = shlex.shlex("\n".join([*lines, ""]), posix=True, punctuation_chars="();<>|&\n")
-    lexer.whitespace = " \t"
-    lexer.commenters = ""
-    lexer.whitespace_split = True
-    try:
-        tokens = list(lexer)
-    except ValueError:  # a quotation mark is not closed
-        yield [arguments[0]]
-        return
-
     words: list[str] = []
-    for token in tokens:
-        if not token or not _SEPARATORS.issuperset(token):
-            words.append(token)
+    for command in read_commands(script):
+        words += command.tokens
+        if command.operator_after not in _SEPARATORS:
+            words.append(command.operator_after)
         elif words:
             yield words
             words = []

@@ -12,6 +12,7 @@ from pytest_rmqha.deployment.compose.broker_image import is_official, read_versi
 from pytest_rmqha.deployment.compose.dockerfile import BuildStage, list_image_files, read_dockerfile
 from pytest_rmqha.deployment.compose.mounts import Copier
 from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file
+from pytest_rmqha.deployment.kubernetes.commands import list_commands
 from pytest_rmqha.deployment.kubernetes.resources import Manifests
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.notes import Notes
@@ -67,8 +68,8 @@ class OwnImage:
 
     @property
     def _commands(self) -> list[str]:
-        parts = re.split(r"&&|;", ";".join(self.stage.run_commands))
-        return [" ".join(part.split()) for part in parts if part.strip()]
+        script = "\n".join(self.stage.run_commands)
+        return [" ".join(words) for words in list_commands(["sh", "-c", script])]
 
 
 def find_own_image(manifests: Manifests, notes: Notes) -> OwnImage | None:

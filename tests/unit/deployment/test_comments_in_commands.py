@@ -42,6 +42,13 @@ def test_commands_of_a_pod_are_those_that_a_shell_runs(script, commands):
     assert list_command_lines(container) == commands
 
 
+def test_option_of_a_pods_script_is_not_taken_for_the_shells():
+    text = json.dumps({"command": ["bash", "/init.sh", "-c", "true"]})
+    container = Value(make_file("pod.yaml", text), yaml.compose(text), line=1)
+
+    assert list_command_lines(container) == ["bash /init.sh -c true"]
+
+
 def test_script_of_a_compose_service_loses_its_trailing_comments():
     script = make_file("start.sh", "echo '#1' # rabbitmqctl join_cluster rabbit@mq1")
 

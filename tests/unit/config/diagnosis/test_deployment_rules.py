@@ -166,6 +166,20 @@ def test_missing_setting_is_only_a_risk_if_something_was_not_read(tmp_path, file
     assert format_unread(load(tmp_path / "read", {})) == []
 
 
+@pytest.mark.parametrize(
+    "script",
+    [
+        "cat > /etc/rabbitmq/rabbitmq.conf <<END\ncluster_partition_handling = pause_minority\nEND",
+        "cp /config/site /etc/rabbitmq/conf.d/site.conf",
+    ],
+)
+def test_no_setting_is_called_missing_from_a_file_that_a_script_writes(tmp_path, script):
+    command = json.dumps(["sh", "-c", f"{script}\nexec rabbitmq-server"])
+
+    assert find(tmp_path, compose_project(f"entrypoint: {command}"), "rabbitmq.partition-strategy") == []
+    assert "has not read the configuration that a script writes" in format_unread(load(tmp_path, {}))[0]
+
+
 def test_gaps_that_a_copy_hides_are_known_risks_in_both_languages(tmp_path):
     risks = list_deployment_risks(load(tmp_path, compose_project()), Series("3.13"))
 

@@ -52,6 +52,9 @@ def test_check_of_the_amqp_port_is_blind_to_alarms(check):
         ("curl -f http://127.0.0.1:15672/api/health/checks/alarms", True),
         ("pidof haproxy && rabbitmq-diagnostics check_alarms", True),
         ("/opt/unknown.sh", True),
+        ("/bin/sh -ec 'count=`pgrep -c haproxy`'", False),
+        ("/bin/sh -ec 'count=`rabbitmq-diagnostics alarms`'", True),
+        ("/bin/bash -c 'exec 3<>/dev/tcp/mq1/15672'", True),
     ],
 )
 def test_keepalived_script_may_see_alarms_unless_it_is_known_to_be_local(script, may_see):
@@ -68,7 +71,7 @@ def test_slow_keepalived_script_gets_the_time_to_react(timing, seconds):
 def test_haproxy_check_that_slows_down_after_a_failure_gets_the_time_to_react():
     (alarm_check,) = find(ALARMS, "fastinter 10s")
 
-    assert alarm_check.reacts_within == 40
+    assert alarm_check.reacts_within == 5 + 3 * 10
 
 
 @pytest.mark.parametrize(("program", "may_see"), [("nginx", False), ("envoy", True)])

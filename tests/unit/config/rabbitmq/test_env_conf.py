@@ -33,6 +33,7 @@ def broker(text: str) -> list[ConfigFile]:
         "if x; then LOGS=$(y); fi\ncase $A in a) x;; (b) y;; esac\nf() { x; }\nNODE_PORT=5673",
         "NODE_PORT=5673\necho NODE_PORT=1\nNODE_PORT=2 env",
         "P=5673\ncat <<END\nP=1\nEND\nNODE_PORT=$P",
+        "cat <<END\ndon't\nEND\nNODE_PORT=5673",
         "RABBITMQ_NODE_PORT=1\nNODE_PORT=5673\nunset RABBITMQ_NODE_PORT",
     ],
 )

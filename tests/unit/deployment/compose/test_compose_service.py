@@ -125,6 +125,9 @@ def test_configs_and_secrets_become_files(tmp_path: Path) -> None:
         ({"command": "./go.sh", "working_dir": "/bin"}, 0o755),
         ({"command": "bash -c 'sleep 1 && /bin/go.sh'"}, 0o755),
         ({"command": "sh /bin/go.sh"}, 0o644),
+        ({"command": "bash /scripts/init.sh /bin/go.sh"}, 0o644),
+        ({"command": "bash -e -c ./go.sh", "working_dir": "/bin"}, 0o755),
+        ({"command": ["sh", "-c", "echo 'later; /bin/go.sh runs'"]}, 0o644),
     ],
 )
 def test_a_start_script_is_made_executable(tmp_path: Path, start: dict[str, str], mode: int) -> None:

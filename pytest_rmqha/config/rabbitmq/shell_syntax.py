@@ -18,7 +18,9 @@ _PLACEHOLDERS = "\ue000\ue001"
 """Stand for a ``$`` and a backquote that are single-quoted or escaped, and so start no expansion."""
 _SHELLS = ("sh", "bash", "ash", "dash")
 
-_IN_PARENTHESES = r"(?:[^()]|\([^()]*\))*"  # text with up to one level of inner parentheses
+_NO_PARENTHESIS = r"(?>'[^']*'|\"(?:\\.|[^\"\\])*\"|\\.|\s#[^\n]*|[^()])"
+"""Matches a character other than a parenthesis, or a string, escape or comment that may hold one, such as ``')'``."""
+_IN_PARENTHESES = rf"(?:{_NO_PARENTHESIS}|\({_NO_PARENTHESIS}*\))*"  # with up to one level of inner parentheses
 _EXPANSION = (
     rf"\$\({_IN_PARENTHESES}\)"  # $(hostname -s)
     r"|`[^`]*`"  # `hostname -s`

@@ -48,3 +48,9 @@ def test_unclosed_quote_makes_its_command_unknown_without_backtracking():
     (command,) = read_commands('echo "' + "${a} " * 100)
 
     assert command.words[0] == UNCLOSED_QUOTE
+
+
+def test_quoted_parenthesis_does_not_end_a_substitution():
+    commands = read_commands("a=$(cut -d ')' -f 1); ls")
+
+    assert [command.words for command in commands] == [["a=$(cut -d ')' -f 1)"], ["ls"]]

@@ -19,7 +19,7 @@ from pytest_rmqha.backends.containers.addresses import LinkAddress, allocate, li
 from pytest_rmqha.backends.containers.disks import mount_disks
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.distribution import read_port_variable
-from pytest_rmqha.deployment.compose_file.container_settings import PLACEHOLDER_ADDRESS
+from pytest_rmqha.deployment.compose.container_settings import PLACEHOLDER_ADDRESS
 from pytest_rmqha.model.topology import HAPROXY, HostSpec, Topology
 from pytest_rmqha.stack.node import EPMD
 

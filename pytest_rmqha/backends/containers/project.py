@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from pytest_rmqha.config.source.deployment import Service
-from pytest_rmqha.deployment.compose_file.container_settings import PROJECT
+from pytest_rmqha.deployment.compose.container_settings import PROJECT
 from pytest_rmqha.model.expectations.series import KHEPRI_FLAG, MNESIA, Series
 from pytest_rmqha.model.topology import Pairs, Topology
 from pytest_rmqha.stack.member import CLIENT as CLIENT_SERVICE

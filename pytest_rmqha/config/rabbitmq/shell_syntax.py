@@ -110,6 +110,7 @@ def read_commands(script: str) -> list[SimpleCommand]:
     commands = [SimpleCommand(line=1, operator_before="\n")]
     here_documents: list[Redirection] = []
     position = 0
+    start_of_line = 0
     while token := _TOKEN.search(script, position):
         position = token.end()
         command = commands[-1]
@@ -125,7 +126,8 @@ def read_commands(script: str) -> list[SimpleCommand]:
         elif token["operator"] == "\n":
             while here_documents:
                 position = _read_here_document(here_documents.pop(0), script, position)
-            line = script.count("\n", 0, position) + 1
+            line = command.line + script.count("\n", start_of_line, position)
+            start_of_line = position
             if command.operator_before in ("&&", "||", "|") and not command.tokens:  # it is on the next line
                 command.line = line
             else:

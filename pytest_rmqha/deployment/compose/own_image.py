@@ -11,11 +11,10 @@ from pathlib import Path
 from pytest_rmqha.config.source.deployment import ImageFile, UntestedPart
 from pytest_rmqha.deployment.compose.broker_image import is_official, read_version
 from pytest_rmqha.deployment.compose.candidate import Candidate, mentions, split_image
+from pytest_rmqha.deployment.compose.container_settings import BITNAMI, SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.mounts import is_within
 from pytest_rmqha.deployment.compose.roles import is_broker
-from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
-from pytest_rmqha.deployment.compose_file.reader import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.versions import NamedVersion, find_named_version, is_too_old
 from pytest_rmqha.model.expectations.series import parse_version

@@ -17,6 +17,7 @@ from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.rabbitmq.shell_syntax import list_pipelines, read_shell_call
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import ImageFile, Service, UsualSubstitution
+from pytest_rmqha.deployment.compose.container_settings import get_nested
 from pytest_rmqha.deployment.compose.dockerfile import BuildStage, list_image_files, read_dockerfile
 from pytest_rmqha.deployment.compose.files import EXAMPLES, FOLDER, MISSING
 from pytest_rmqha.deployment.compose.mounts import (
@@ -27,7 +28,6 @@ from pytest_rmqha.deployment.compose.mounts import (
     copy_mounts,
     is_within,
 )
-from pytest_rmqha.deployment.compose_file.container_settings import get_nested
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
 

@@ -21,7 +21,7 @@ from pytest_rmqha.deployment.compose.broker_image import (
     is_official,
     read_version,
 )
-from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
+from pytest_rmqha.deployment.compose.container_settings import BITNAMI
 from pytest_rmqha.deployment.discovery import find_peers, uses_node_list
 from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file
 from pytest_rmqha.deployment.importer import Source

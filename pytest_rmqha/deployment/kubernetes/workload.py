@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.compose.candidate import split_image
-from pytest_rmqha.deployment.compose_file.container_settings import BITNAMI
+from pytest_rmqha.deployment.compose.container_settings import BITNAMI
 from pytest_rmqha.deployment.kubernetes.resources import Resource
 from pytest_rmqha.deployment.kubernetes.values import Value
 

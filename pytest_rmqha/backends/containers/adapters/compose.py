@@ -24,8 +24,8 @@ from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.engine_check import require_client, require_compose
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.masking.words import find_secrets_in_data
-from pytest_rmqha.deployment.compose_file.container_settings import PROJECT
-from pytest_rmqha.deployment.compose_file.secrets import register_project_secrets
+from pytest_rmqha.deployment.compose.container_settings import PROJECT
+from pytest_rmqha.deployment.compose.secrets import register_project_secrets
 from pytest_rmqha.errors import StackNotUp, UserInputError
 
 # Time limits of Compose's commands, in seconds.

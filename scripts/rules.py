@@ -11,6 +11,7 @@ from pytest_rmqha.config.diagnosis.examples import BASE_STACK, HARMLESS_SETTING,
 from pytest_rmqha.config.diagnosis.rule import Prediction, Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.source.findings import START
+from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY
 from pytest_rmqha.session.output.findings import HARMS
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "rules.md"
@@ -89,10 +90,11 @@ def format_occasions(rule: Rule) -> str:
         return "Only after a failure."
 
     sentences = [format_statement(rule)]
+    tested_by = rule.edit.tested_by if rule.edit else ""
     further = []
     if rule.warns:
         further.append("by `rmqha config check`")
-    if rule.risk or rule.known_risk:
+    if tested_by or rule.id in HIDDEN_BY_COPY:
         further.append("among the known risks of a run")
     if rule.symptoms:
         further.append("after a failure")
@@ -100,8 +102,8 @@ def format_occasions(rule: Rule) -> str:
         sentences.append(f"Also {' and '.join(further)}.")
     if rule.predicts:
         sentences.append(format_prediction(rule.predicts))
-    if rule.risk:
-        sentences.append(f"[{rule.risk.promise}](scenarios.md#{rule.risk.promise}) tests it, outside the gate.")
+    if tested_by:
+        sentences.append(f"[{tested_by}](scenarios.md#{tested_by}) tests it, outside the gate.")
     return " ".join(sentences)
 
 

@@ -10,4 +10,9 @@ DATA_NOT_KEPT = (
 CHANGING_NODE_NAME = (
     "without a hostname, a recreated container has a new node name, and starts without its messages and its cluster"
 )
-HIDDEN_BY_COPY = (NO_REPLICATION, DATA_NOT_KEPT, CHANGING_NODE_NAME)
+HIDDEN_BY_COPY = {
+    "deployment.no-replication": NO_REPLICATION,
+    "deployment.data-not-kept": DATA_NOT_KEPT,
+    "deployment.changing-node-name": CHANGING_NODE_NAME,
+}
+"""By rule id, the text with which a report repeats a finding of the plan."""

@@ -131,7 +131,7 @@ def _format_next_steps(request: Request, workspace: Workspace, outcome: SearchRe
             f"  {_format_apply(request, request.decisions_file)}",
             f"  {verify_command}",
         ]
-        needs_gate = any(decision.rule.risk for decision in outcome.decisions)
+        needs_gate = any(decision.edit.tested_by for decision in outcome.decisions)
         if outcome.decision_effect.has_kept_the_gate or not needs_gate:
             title = "To deploy the decisions, after the patch:"
             lines += _format_deployment(title, outcome.decisions, request, workspace)

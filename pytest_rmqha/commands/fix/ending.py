@@ -42,9 +42,9 @@ def describe_outcome(request: Request, outcome: SearchResult) -> dict[str, objec
     decisions = []
     for decision in outcome.decisions:
         repaired = outcome.decision_effect.list_repaired_labels(decision.rule.id)
-        risk = decision.rule.risk
-        if risk and risk.promise in outcome.decision_effect.averted_risks and outcome.decision_effect.has_kept_the_gate:
-            repaired.append(risk.promise)
+        promise = decision.edit.tested_by
+        if promise in outcome.decision_effect.averted_risks and outcome.decision_effect.has_kept_the_gate:
+            repaired.append(promise)
         decisions.append(_describe_decision(decision) | {"repairs": repaired})
     report = outcome.gate.folder.absolute() / DOCUMENT
     return {

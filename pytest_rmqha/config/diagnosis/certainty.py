@@ -7,22 +7,15 @@ rest on, so these conditions err towards silence.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.instance_inventory import TrackedCheck, take_inventory
 from pytest_rmqha.config.diagnosis.rule import WHOLE_FILE, Match
 from pytest_rmqha.config.diagnosis.tracked_checks import list_statements
 from pytest_rmqha.config.haproxy.binds import read_binds
+from pytest_rmqha.config.haproxy.check_timers import CheckTimers, read_check_timers
 from pytest_rmqha.config.haproxy.inheritance import select_effective_lines
-from pytest_rmqha.config.haproxy.parser import (
-    DEFAULT_FALL,
-    DEFAULT_INTER,
-    Section,
-    get_word,
-    mentions_port,
-    parse_duration,
-)
+from pytest_rmqha.config.haproxy.parser import Section, get_word, mentions_port, parse_duration
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4
 from pytest_rmqha.model.objectives import BROKER_FREEZE, BROKER_KILL, USUAL_BROKERS, Objectives
 
@@ -68,47 +61,33 @@ def relies_on_own_check(match: Match) -> bool:
     return True
 
 
-class CheckTiming(NamedTuple):
-    """The seconds between two checks of a server, those that one may take, and the failures that mark it DOWN."""
-
-    interval: float
-    timeout: float
-    fall: int
-
-    @property
-    def least_seconds_if_frozen(self) -> float:
-        return self.fall * self.timeout + (self.fall - 1) * self.interval
-
-    @property
-    def tolerated_seconds(self) -> float:
-        """The longest hang that never marks the server DOWN. A check that begins during it times out in any case."""
-        return (self.fall - 1) * (self.timeout + self.interval)
-
-
-def list_check_timings(context: Context) -> list[CheckTiming]:
-    """Return the timing of every server, or nothing if one checks faster after a failure, or has a variable."""
-    timings = []
-    for section in list_client_backends(context):
-        stated_timeout = section.find_last("timeout", "check")
+def list_check_timers(context: Context) -> list[CheckTimers]:
+    """Return the timers of every server, or nothing if one checks faster after a failure, or has a variable."""
+    backends = list_client_backends(context)
+    for section in backends:
+        timeout = section.find_last("timeout", "check")
         for server in section.servers:
-            interval = parse_duration(server.value_of("inter") or f"{DEFAULT_INTER:g}s")
-            timeout = parse_duration(get_word(stated_timeout.words, 2)) if stated_timeout else interval
-            fall = server.value_of("fall") or str(DEFAULT_FALL)
-            if not (server.is_checked and interval and timeout and fall.isdecimal()) or server.value_of("fastinter"):
+            stated = [server.value_of("inter"), server.value_of("fall"), get_word(timeout.words, 2) if timeout else ""]
+            is_readable = all(parse_duration(value) for value in stated if value)
+            if not server.is_checked or not is_readable or server.value_of("fastinter"):
                 return []
-            timings.append(CheckTiming(interval, timeout, int(fall)))
-    return timings
+    return list(read_check_timers(backends).values())
+
+
+def list_freeze_detection_times(context: Context) -> list[float]:
+    """Return the seconds until each server is DOWN if its broker freezes just as a check begins."""
+    return [timers.fall * timers.timeout + (timers.fall - 1) * timers.interval for timers in list_check_timers(context)]
 
 
 def notices_frozen_broker_late(match: Match) -> bool:
     """Return whether the limit is reached whichever broker is frozen, and even if a check begins at once."""
-    shortest = min((timing.least_seconds_if_frozen for timing in list_check_timings(match.context)), default=0)
+    shortest = min(list_freeze_detection_times(match.context), default=0)
     return shortest >= Objectives()(BROKER_FREEZE, "noticed") and leaves_failed_broker_to_check(match)
 
 
 def refuses_clients_for_long(match: Match) -> bool:
     """Return whether any killed broker can stay UP, and so be chosen, for as long as clients may need to connect."""
-    shortest = min((timing.fall * timing.interval for timing in list_check_timings(match.context)), default=0)
+    shortest = min((timers.slowest_detection for timers in list_check_timers(match.context)), default=0)
     servers = [server for section in list_client_backends(match.context) for server in section.servers]
     has_alternative = sum(not server.is_backup for server in servers) > 1
     is_late = shortest >= Objectives()(BROKER_KILL, "connecting")

@@ -95,13 +95,8 @@ def is_only_sign_of_health(match: Match) -> bool:
 
 def notices_some_broker_late(match: Match) -> bool:
     """Return whether the limit is reached for at least one broker, if that is frozen."""
-    timings = certainty.list_check_timings(match.context)
-    longest = max((timing.least_seconds_if_frozen for timing in timings), default=0)
+    longest = max(certainty.list_freeze_detection_times(match.context), default=0)
     return longest >= Objectives()(BROKER_FREEZE, "noticed") and certainty.relies_on_own_check(match)
-
-
-def refuses_clients_briefly(match: Match) -> bool:
-    return certainty.concerns_client_backend(match) and not certainty.refuses_clients_for_long(match)
 
 
 def rejects_everyone(match: Match) -> bool:

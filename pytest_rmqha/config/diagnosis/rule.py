@@ -27,6 +27,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting
 from pytest_rmqha.config.rabbitmq.definitions import Entry
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.findings import FindingKind
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.known_failures import Extent, Race
@@ -130,13 +131,14 @@ class Edit:
     make: MakeChanges
     caution: str = ""  # what it needs or does in production that a run on a copy cannot show
     question: str = ""  # if set, only the user can decide on the change, so it is drafted and never applied
+    tested_by: str = ""  # a promise outside the gate. No gate fails without the edit, so it is drafted for a mere risk
 
 
-def edit(purpose: str, *, caution: str = "", question: str = "") -> Callable[[MakeChanges], Edit]:
+def edit(purpose: str, *, caution: str = "", question: str = "", tested_by: str = "") -> Callable[[MakeChanges], Edit]:
     """Turn a function into an ``Edit`` with these fields."""
 
     def declare(make: MakeChanges) -> Edit:
-        return Edit(purpose=purpose, make=make, caution=caution, question=question)
+        return Edit(purpose=purpose, make=make, caution=caution, question=question, tested_by=tested_by)
 
     return declare
 
@@ -169,17 +171,6 @@ class Prediction:
     lacks_redundancy: bool = False  # the number of hosts decides it, so it needs no recorded run
 
 
-@dataclass(frozen=True)
-class Risk:
-    """A promise outside the gate that a defect is expected to break, for the matches that ``when`` accepts.
-
-    No gate fails because of it, so ``rmqha fix`` drafts the rule's decision unasked, and tests it with that promise.
-    """
-
-    promise: str
-    when: Callable[[Match], bool]
-
-
 @dataclass(frozen=True, kw_only=True)
 class Rule:
     """Reports each line that matches ``pattern``, and a file in which no line matches ``required``.
@@ -205,12 +196,10 @@ class Rule:
     defect_if: Callable[[Match], bool] | None = None  # the files prove the harm, so it never holds on a sound stack
     risk_if: Callable[[Match], bool] | None = None  # otherwise: the harm depends on something that the files lack
     depends_on: str = ""  # what that is, unless the text says it; it continues "the harm depends on"
-    predicts: Prediction | None = None  # a defect with the promise that will fail; a race yields to ``risk_if``
-    risk: Risk | None = None
+    predicts: Prediction | None = None  # a defect with the promise that will fail
     values: Callable[[Match], Iterable[Extent]] | None = None  # for known failures; ``values.py`` has the default
     hides_settings: bool = False  # other rules may misread the file, so their silence shows no repair
     races: tuple[Race, ...] = ()  # if their test fails, a draft of known failures lists these checks too
-    known_risk: str = ""  # no run on a copy can show the harm, so its report lists this text
     source: str = ""  # the manual or source file that the warning cites
 
     # Where to search.
@@ -318,10 +307,16 @@ class Match:
         return line.number == self.number and line.file == self.file
 
     @property
-    def is_stated(self) -> bool:
-        """Whether it meets its rule's condition for a defect, a risk or a prediction."""
-        conditions = (self.rule.defect_if, self.rule.risk_if)
-        return self.is_predicted or any(condition(self) for condition in conditions if condition)
+    def kind(self) -> FindingKind | None:
+        """Whether the plan states it as a defect or as a risk, or None if it does neither."""
+        rule = self.rule
+        if self.is_only_suspect:
+            return None
+        if self.depends_on:
+            return FindingKind.RISK if replace(self, depends_on="").kind else None
+        if self.is_fatal or self.is_predicted or (rule.defect_if and rule.defect_if(self)):
+            return FindingKind.DEFECT
+        return FindingKind.RISK if rule.risk_if and rule.risk_if(self) else None
 
     @property
     def is_predicted(self) -> bool:

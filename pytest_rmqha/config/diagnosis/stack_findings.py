@@ -38,28 +38,12 @@ def list_findings(
     return sort_worst_first(findings)
 
 
-def classify(match: Match) -> FindingKind | None:
-    """Return whether the plan states the match as a defect or as a risk, or None if it does neither."""
-    if match.depends_on:
-        return FindingKind.RISK if classify(replace(match, depends_on="")) else None
-    rule = match.rule
-    if match.is_only_suspect:
-        return None
-    if match.is_fatal or _expect_failure(match):
-        return FindingKind.DEFECT
-    if rule.defect_if and rule.defect_if(match):
-        return FindingKind.DEFECT
-    if rule.risk_if and rule.risk_if(match):
-        return FindingKind.RISK
-    return FindingKind.DEFECT if match.is_predicted else None
-
-
 def list_stated_matches(files: Configuration, series: Series) -> Iterator[tuple[Match, FindingKind | None]]:
     """Yield each match of the rules that a plan can state, with its kind. One that is only suspect has none."""
     rules = [rule for rule in ALL_RULES if rule.is_stated]
     for match in match_configuration(rules, files, series):
         # One warning may cover several subjects, but a known failure of one must not cover the others.
-        yield match, None if match.is_duplicate and not match.subject else classify(match)
+        yield match, None if match.is_duplicate and not match.subject else match.kind
 
 
 def _state_defects_and_risks(

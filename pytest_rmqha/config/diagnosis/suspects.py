@@ -136,7 +136,7 @@ def _apply_to_listeners(rule: Rule, balancer: Context) -> Iterator[Match]:
         return
     for listener in balancer.listeners:
         for match in _search_lines(rule, listener):
-            if listener.is_tested or match.is_stated:  # without a failure to explain, a suspicion is not enough
+            if listener.is_tested or match.kind:  # without a failure to explain, a suspicion is not enough
                 yield match
 
 

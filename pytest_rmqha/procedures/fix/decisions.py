@@ -64,7 +64,7 @@ def may_repair(decisions: Sequence[Repair], settled: Sequence[Rule], failures: S
     if not decisions:
         return False
     rules = [*settled, *(decision.rule for decision in decisions)]
-    if any(rule.risk for rule in rules):
+    if any(rule.edit and rule.edit.tested_by for rule in rules):
         return True
     rule_ids = {rule.id for rule in rules}
     for failure in failures:
@@ -82,7 +82,7 @@ def try_decisions(
     run_scenarios: RunScenarios,
 ) -> DecisionEffect:
     """Run the promises of these failures with the decisions applied. ``gate`` is the run without them."""
-    risks = tuple(dict.fromkeys(decision.rule.risk.promise for decision in decisions if decision.rule.risk))
+    risks = tuple(dict.fromkeys(decision.edit.tested_by for decision in decisions if decision.edit.tested_by))
     ids = select_scenarios(failures)
     if not gate.has_started or not gate.is_finished:  # its result does not list all of its promises
         risks = ()

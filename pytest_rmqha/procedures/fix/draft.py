@@ -140,10 +140,10 @@ class PatchDraft:
         return withheld.basis if withheld and withheld.hindrance is Hindrance.DECISION else None
 
     def _is_at_risk(self, rule: Rule) -> bool:
-        """Return whether the rule's defect is expected to break a promise outside the gate."""
-        if rule.risk is None:
+        """Return whether the plan states a finding whose edit only a promise outside the gate can test."""
+        if rule.edit is None or not rule.edit.tested_by:
             return False
-        return any(map(rule.risk.when, match_configuration([rule], self.workspace.files, self.series)))
+        return any(match.kind for match in match_configuration([rule], self.workspace.files, self.series))
 
     def _is_available(self, rule: Rule) -> bool:
         """Return whether the rule has an edit that has not been made before."""

@@ -18,7 +18,7 @@ class Proof(Enum):
     DID_NOT_HELP = auto()
     UNDECIDED = auto()
     FILES_ONLY = auto()
-    """The files show the defect, but no run has failed because of it."""
+    """The plan has a finding, of whatever kind, but no run has failed because of it."""
     PREDICTED = auto()
     """A promise was expected to fail without it, and was not run without it."""
     MADE_WORSE = auto()

@@ -10,7 +10,6 @@ from enum import Enum, auto
 from pytest_rmqha.config.diagnosis.edits.keepalived import NEEDS_OF_REQUEST
 from pytest_rmqha.config.diagnosis.rule import Edit, Match, Rule
 from pytest_rmqha.config.diagnosis.stack_check import match_configuration
-from pytest_rmqha.config.diagnosis.stack_findings import classify
 from pytest_rmqha.config.editing.changes import Change, NotEditable, Splice
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import FindingKind
@@ -43,7 +42,7 @@ class Basis(Enum):
         if match.is_predicted:
             return True
         # What a change does to a broker depends on its series, so that is made only on the evidence of a run.
-        return (rule.concerns_balancer or rule.has_question) and classify(match) is FindingKind.DEFECT
+        return (rule.concerns_balancer or rule.has_question) and match.kind is FindingKind.DEFECT
 
 
 @dataclass(frozen=True)

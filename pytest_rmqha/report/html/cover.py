@@ -224,7 +224,7 @@ def _build_lists(doc: Document) -> Iterator[CoverList]:
     yield CoverList(words("cover_accepted"), "conditions", accepted, count=len(accepted))
 
     # The risks that a copy hides come first. No failure points to them, so failures must not push them off the page.
-    hidden_risks = [note for note in doc.list_notes(KNOWN_RISK) if note.text in HIDDEN_BY_COPY]
+    hidden_risks = [note for note in doc.list_notes(KNOWN_RISK) if note.text in HIDDEN_BY_COPY.values()]
     risks = _format_notes(doc, KNOWN_RISK)
     least_risks = max(1, len(hidden_risks))
     yield CoverList(words("notes_known_risk"), "conditions", risks, count=len(risks), least_entries=least_risks)

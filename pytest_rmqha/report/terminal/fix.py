@@ -33,7 +33,7 @@ PROOFS = {
     Proof.HELPED: "Failed before, and passes now: {failures}.",
     Proof.DID_NOT_HELP: "Failed before, and still fails: {failures}.",
     Proof.UNDECIDED: "Failed before: {failures}. No later run has decided whether this edit helps.",
-    Proof.FILES_ONLY: "The files show this defect. No run has shown a failure because of it.",
+    Proof.FILES_ONLY: "The files alone justify this edit. No run has shown a failure without it.",
     Proof.PREDICTED: "{expectation} without this edit. That is a prediction: no run was made to show it.",
     Proof.MADE_WORSE: "Passes on your files, and fails with this edit: {failures}.",
 }
@@ -70,9 +70,9 @@ def describe_question(decision: Repair) -> str:
 def describe_decision(decision: Repair, effect: DecisionEffect) -> str:
     """Return the question, and what the run with all decisions has shown about the failures that name this one."""
     own_effect = _describe_effect(effect, decision.rule.id)
-    risk = decision.rule.risk
-    if risk and risk.promise in effect.averted_risks:
-        own_effect = f"{risk.promise} is expected to fail without it, and has passed with it. {own_effect}".strip()
+    promise = decision.edit.tested_by
+    if promise in effect.averted_risks:
+        own_effect = f"{promise} is expected to fail without it, and has passed with it. {own_effect}".strip()
     return f"{describe_question(decision)} {own_effect or 'No run shows that it helps.'}"
 
 

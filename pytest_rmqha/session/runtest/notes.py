@@ -23,6 +23,7 @@ from pytest_rmqha.model.expectations.support import (
     describe_assumed_series,
     describe_ended_support,
 )
+from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY
 from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, REPEATED, Note, merge_notes
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
@@ -185,11 +186,11 @@ def describe_series_assumptions(settings: Settings) -> list[str]:
 def list_deployment_risks(configuration: Configuration, series: Series) -> list[Note]:
     """Return the findings of the plan that a copy hides, because it has queues, volumes and names of its own."""
     risks = []
-    for match in match_configuration([rule for rule in ALL_RULES if rule.known_risk], configuration, series):
+    for match in match_configuration([rule for rule in ALL_RULES if rule.id in HIDDEN_BY_COPY], configuration, series):
         names = (match.subject,) if match.subject in configuration.members else ()
         if match.depends_on and names:
             names = (f"{match.subject} (this depends on {match.depends_on})",)
-        risks.append(Note(KNOWN_RISK, match.rule.known_risk, names))
+        risks.append(Note(KNOWN_RISK, HIDDEN_BY_COPY[match.rule.id], names))
     return merge_notes(risks)
 
 

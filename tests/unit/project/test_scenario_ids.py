@@ -21,8 +21,9 @@ def names_an_id(file: Path) -> bool:
     nodes = list(ast.walk(ast.parse(source)))
     calls = [node for node in nodes if isinstance(node, ast.Call) and isinstance(node.func, ast.Name)]
     predicted = [
-        call.args[0] for call in calls if call.func.id in ("Prediction", "Risk", "Race")
+        call.args[0] for call in calls if call.func.id in ("Prediction", "Race")
     ]  # test_predictions.py checks these
+    predicted += [node.value for node in nodes if isinstance(node, ast.keyword) and node.arg == "tested_by"]
     ids = [node for node in nodes if isinstance(node, ast.Constant) and node.value in CATALOGUE]
     return any(node not in predicted for node in ids)
 

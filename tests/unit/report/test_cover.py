@@ -188,7 +188,7 @@ def test_recorded_layout_equals_the_one_that_an_older_run_implies() -> None:
 
 @pytest.mark.parametrize("lang", ["en", "zh"])
 def test_risks_that_a_copy_hides_stay_on_a_cover_full_of_failures(tmp_path: Path, lang: str) -> None:
-    notes = tuple(Note("known_risk", text) for text in HIDDEN_BY_COPY)
+    notes = tuple(Note("known_risk", text) for text in HIDDEN_BY_COPY.values())
     failures = [make_failed_record(f"N{number}", replace(SLOW, message=f"slow {number} " * 30)) for number in range(20)]
     manifest = make_manifest(
         replace(KILL, notes=notes), *failures, narrowed=["a"], uncollected=["b"], not_reached=["c"]
@@ -196,4 +196,4 @@ def test_risks_that_a_copy_hides_stay_on_a_cover_full_of_failures(tmp_path: Path
 
     cover = read_cover(tmp_path, manifest, lang=lang)
 
-    assert [text for text in HIDDEN_BY_COPY if LANGUAGES[lang].note(text) not in cover] == []
+    assert [text for text in HIDDEN_BY_COPY.values() if LANGUAGES[lang].note(text) not in cover] == []

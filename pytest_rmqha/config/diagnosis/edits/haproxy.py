@@ -311,6 +311,7 @@ def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
         "of service. Follow docs/empty-disk.md."
     ),
     question="May the health of the brokers depend on their management API, and on a user that no file creates?",
+    tested_by="C17",
 )
 def check_membership(match: Match, files: Configuration) -> Iterator[Change]:
     """Draft the check of docs/empty-disk.md. It involves no other node, so it also passes during a partition."""

@@ -26,7 +26,6 @@ from pytest_rmqha.config.rabbitmq.definitions import (
     iter_policies,
 )
 from pytest_rmqha.config.source.config_file import SourceLine
-from pytest_rmqha.model import known_risks
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.severity import Severity
@@ -79,7 +78,6 @@ def _has_replicating_default(files: Configuration, context: Context) -> bool:
     title="Queues are not replicated by default",
     severity=Severity.LOSS,
     risk_if=always,
-    known_risk=known_risks.NO_REPLICATION,
     message="a queue that an application declares without a type has one copy, however many brokers there are",
     fix=(
         'Move to new queues with "x-queue-type": "quorum", because the broker refuses another type for an existing '

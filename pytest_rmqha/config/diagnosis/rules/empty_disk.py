@@ -8,7 +8,7 @@ from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits.haproxy import check_membership
 from pytest_rmqha.config.diagnosis.empty_disk import explain_no_rejoin, is_guarded, list_broker_backends
 from pytest_rmqha.config.diagnosis.examples import SERVER_LINE, Example, haproxy_cfg
-from pytest_rmqha.config.diagnosis.rule import Match, Place, Risk, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Match, Place, finder_rule
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.objectives import USUAL_BROKERS
 from pytest_rmqha.model.severity import Severity
@@ -27,7 +27,6 @@ def _cannot_rejoin(match: Match) -> bool:
     title="HAProxy accepts a broker that has returned with an empty disk",
     pattern=r"\s*(tcp-check|http-check|option\s+httpchk)\s",
     symptoms=[Symptom.SECOND_CLUSTER],
-    risk=Risk("C17", when=_cannot_rejoin),
     severity=Severity.RISK,
     risk_if=_cannot_rejoin,
     depends_on="whether a broker ever returns with an empty disk",

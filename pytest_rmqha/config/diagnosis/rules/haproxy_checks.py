@@ -246,7 +246,9 @@ rule(
     ),
 )
 def is_outlasted_by_an_election(_: str, context: Context) -> bool:
-    tolerated = min((timing.tolerated_seconds for timing in certainty.list_check_timings(context)), default=0)
+    """Compare with the longest hang that marks no server DOWN. A check that begins during it times out in any case."""
+    servers = certainty.list_check_timers(context)
+    tolerated = min(((timers.fall - 1) * (timers.timeout + timers.interval) for timers in servers), default=0)
     slow_brokers = [broker for broker in context.stack.brokers if elections.polls_slowly(broker)]
     return any(elections.estimate_longest_election(broker) > tolerated for broker in slow_brokers)
 

@@ -379,7 +379,7 @@ rule(
         "N5", confirmed_on=("4.3",), when=certainty.refuses_clients_for_long, limit=BROKER_KILL, is_race=True
     ),
     severity=Severity.OUTAGE,
-    risk_if=evidence.refuses_clients_briefly,
+    risk_if=certainty.concerns_client_backend,
     depends_on="whether the clients retry by themselves",
     message="a failed connection is not retried on another broker",
     fix="Add option redispatch.",

@@ -6,7 +6,6 @@ import yaml
 from pytest_rmqha.commands.fix import request as fix_request
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES, structure
 from pytest_rmqha.config.diagnosis.stack_check import make_warning, match_configuration
-from pytest_rmqha.config.diagnosis.stack_findings import classify
 from tests.support.inputs.balancer_pair import EAST, HAPROXY, HAPROXY_TEXT, write_pair
 
 RULES = [rule for rule in ALL_RULES if rule.finder and rule.finder.__module__ == structure.__name__]
@@ -38,7 +37,7 @@ def find(folder):
 def test_broken_structure_is_a_defect(file, text, rule, line, tmp_path):
     matches = find(write_pair(tmp_path, [(file, "", text + "\n")]))
 
-    assert {(match.rule.id, match.number, classify(match)) for match in matches} == {(rule, line, "defect")}
+    assert {(match.rule.id, match.number, match.kind) for match in matches} == {(rule, line, "defect")}
     assert "hunter22" not in make_warning(matches[0]).text
 
 
@@ -76,4 +75,4 @@ def test_backend_that_another_file_may_define_is_only_a_risk(tmp_path):
 
     (match,) = find(write_pair(tmp_path, [(HAPROXY, "", FRONTEND + "default_backend pool\n")], files))
 
-    assert classify(match) == "risk"
+    assert match.kind == "risk"

@@ -16,6 +16,7 @@ from pytest_rmqha.session.output.findings import HARMS
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "rules.md"
 NO_FILE = "/dev/null"
+REPEATED_SHARE = 0.6
 
 HEADINGS = {
     "deployment": "The deployment",
@@ -53,6 +54,14 @@ _MARKUP = re.compile(r"[\\*<\[\]]")
 
 def escape_markup(text: str) -> str:
     return _MARKUP.sub(r"\\\g<0>", text)
+
+
+def repeats_title(rule: Rule) -> bool:
+    """Return whether most of the message's words are in the title."""
+    title_words = rule.title.lower().split()
+    words = rule.message.lower().split()
+    repeated = [word for word in words if word in title_words]
+    return len(repeated) / len(words) >= REPEATED_SHARE
 
 
 def format_reason(rule: Rule) -> str:
@@ -156,7 +165,9 @@ def format_rule(rule: Rule) -> str:
     related_ids = sorted(other.id for other in ALL_RULES if other.cause == rule.cause and other.id != rule.id)
     if related_ids:
         facts.append(f"- **Same cause:** {', '.join(map(format_link, related_ids))}")
-    summary = f"**{escape_markup(rule.title)}.** {format_reason(rule)}"
+    summary = f"**{escape_markup(rule.title)}.**"
+    if not repeats_title(rule):
+        summary += f" {format_reason(rule)}"
     return "\n\n".join([f"### {rule.id}", summary, "\n".join(facts), format_diff(rule.example)])
 
 

@@ -144,7 +144,7 @@ MISTAKES: Mapping[str, Mistake] = {
             Replaced(BROKER, HEARTBEAT, "heartbeat = 60\n"),
         ),
         seen_by=CHECK,
-        says=r"haproxy\.cfg:16: warning: timeout client of 60 s is shorter than two heartbeats of 60 s",
+        says=r"haproxy\.cfg:16: warning: timeout client of 60 s can disconnect an idle client",
     ),
     "open-statistics": Mistake(
         what="everybody reads the statistics page",

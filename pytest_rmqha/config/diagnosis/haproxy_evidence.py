@@ -8,7 +8,6 @@ from pytest_rmqha.config.diagnosis import certainty
 from pytest_rmqha.config.diagnosis.rule import Match
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind, read_binds
 from pytest_rmqha.config.haproxy.parser import BackendServer, Section, find_unused_backends, get_word, split_words
-from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.model.objectives import BROKER_FREEZE, Objectives
@@ -41,15 +40,6 @@ def serves_amqp(match: Match) -> bool:
 
 def concerns_clients(match: Match) -> bool:
     return serves_amqp(match) and is_in_use(match)
-
-
-def ends_within_one_heartbeat(match: Match) -> bool:
-    """Return whether HAProxy gives up on a connection that the broker and the client still take for healthy."""
-    context = match.context
-    if context.haproxy is None:
-        return False
-    timeouts = find_idle_timeouts(context.haproxy, context.stack.amqp_ports, context.member.environment)
-    return any(timeout.line == match.number and timeout.seconds < context.stack.heartbeat for timeout in timeouts)
 
 
 def contradicts_broker_settings(match: Match) -> bool:

@@ -13,6 +13,7 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.lint.peers import PAUSE_NODES_PREFIX, STRATEGY_KEY
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.declared_queues import UNNAMED
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, get_queue_type, read_definitions
 from pytest_rmqha.config.source.findings import locate
 from pytest_rmqha.model.expectations.series import Series
@@ -148,7 +149,7 @@ def _find_queue_needing_majority(files: Configuration, lossy: Sequence[LossyQueu
     for file in files.definitions:
         for entry in read_definitions(file).get("queues", ()):
             vhost = str(entry.get("vhost"))
-            name = str(entry.get("name"))
+            name = str(entry.get("name", UNNAMED))
             kind = get_queue_type(entry)
             if kind in ("quorum", "stream") and not any(queues.matches(vhost, name) for queues in lossy):
                 number = find_entry_line(file, "queues", entry, "x-queue-type")

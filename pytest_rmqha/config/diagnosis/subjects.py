@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pytest_rmqha.config.diagnosis.rule import Match
 from pytest_rmqha.config.diagnosis.tracked_checks import find_block
+from pytest_rmqha.config.rabbitmq.declared_queues import UNNAMED
 from pytest_rmqha.config.rabbitmq.definitions import Entry
 from pytest_rmqha.config.source.config_file import ConfigFile
 
@@ -12,7 +13,7 @@ DEFINITIONS = "definitions"
 
 def name_entry(kind: str, entry: Entry) -> str:
     """Return the subject for an entry of the definitions, such as "queue orders in vhost /" or "user guest"."""
-    name = f"{kind} {entry.get('name')}"
+    name = f"{kind} {entry.get('name', UNNAMED)}"
     return f"{name} in vhost {entry['vhost']}" if "vhost" in entry else name
 
 

@@ -29,6 +29,7 @@ _PREDECLARED_EXCHANGES = {
 }
 _BINDING_KEYS = ("vhost", "source", "destination", "destination_type", "routing_key")
 
+UNNAMED = "(unnamed)"
 EntryName = tuple[str, str]
 """The vhost and the name of an entry."""
 
@@ -44,7 +45,7 @@ class DeclaredQueue:
 
 
 def get_name(entry: Entry) -> EntryName:
-    return str(entry.get("vhost")), str(entry.get("name"))
+    return str(entry.get("vhost")), str(entry.get("name", UNNAMED))
 
 
 def get_object(entry: Entry, key: str) -> Entry:

@@ -56,7 +56,7 @@ def test_item_has_its_title_places_and_remedy():
         " 1. HAProxy can disconnect idle clients (warning) [haproxy.short-idle-timeout]",
         "    lb1/haproxy.cfg:10, lb2/haproxy.cfg:10   timeout client is short",
         "    similar in lb1/haproxy.cfg:11, lb2/haproxy.cfg:11 (-v)",
-        "    Fix:  Raise it to at least three heartbeats.",
+        "    Fix:  Raise it to at least three times the heartbeat timeout.",
     ]
 
 

@@ -109,7 +109,7 @@ def _override(match: Match, statement: str) -> Iterator[Change]:
             yield add_to_section(config, section, [statement])
 
 
-@edit("Keep an idle client connected for three heartbeats.")
+@edit("Keep an idle client connected for three times the heartbeat timeout.")
 def raise_idle_timeout(match: Match, _: Configuration) -> Iterator[Change]:
     heartbeat = match.context.stack.heartbeat
     if heartbeat > HEARTBEAT:  # then the heartbeat is what needs a change

@@ -38,6 +38,7 @@ from pytest_rmqha.config.diagnosis.subjects import name_entry
 from pytest_rmqha.config.diagnosis.values import measure_too_low
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.loading.site_settings import RECONCILIATION_KEY
+from pytest_rmqha.config.rabbitmq.declared_queues import UNNAMED
 from pytest_rmqha.config.rabbitmq.definitions import (
     CLASSIC_QUEUE_TARGETS,
     Entry,
@@ -252,13 +253,13 @@ def find_queues_declared_alone(context: Context) -> Iterator[Place]:
     for file in find_boot_definitions(context.files):
         queues = read_definitions(file).get("queues", [])
         replicated = [queue for queue in queues if get_queue_type(queue) in REPLICATED_QUEUE_TYPES]
-        names = format_list([queue.get("name") for queue in replicated], MAX_SHOWN)
+        names = format_list([queue.get("name", UNNAMED) for queue in replicated], MAX_SHOWN)
         effect = (
             "declared by the first broker before the others join, and so left with a single replica; "
             f"{_advise_waiting(context)}"
         )
         for index, queue in enumerate(replicated):
-            affected = queue.get("name") if index > 0 else names
+            affected = queue.get("name", UNNAMED) if index > 0 else names
             yield Place(
                 file=file,
                 number=find_entry_line(file, "queues", queue, "x-queue-type"),
@@ -552,7 +553,9 @@ def find_transient_entries(context: Context) -> Iterator[Place]:
         if entry.get("durable") is not False:
             continue
         if defined.section == "queues" and entry.get("auto_delete") is not True:
-            detail = f"queue {entry.get('name')} is not durable, so its messages are lost when its broker stops"
+            detail = (
+                f"queue {entry.get('name', UNNAMED)} is not durable, so its messages are lost when its broker stops"
+            )
             yield defined.place("durable", detail)
         else:
             yield defined.place("durable", is_certain=False)

@@ -50,14 +50,22 @@ MAX_CONNECT_TIMEOUT = 10.0
 _SHUTDOWN_SESSIONS = r".*\bon-marked-down\s+shutdown-sessions\b"  # default-server on-marked-down shutdown-sessions
 
 
-def _ends_before_next_heartbeat(match: Match) -> bool:
-    """Return whether even a punctual client is disconnected. It sends a heartbeat every half interval."""
+def _ends_within(heartbeat: float, match: Match) -> bool:
+    """Return whether even a punctual client is disconnected. It sends a heartbeat after half of this timeout."""
     context = match.context
-    if context.haproxy is None or not certainty.list_client_backends(context):
+    if context.haproxy is None:
         return False
     timeouts = find_idle_timeouts(context.haproxy, context.stack.amqp_ports, context.member.environment)
-    longest_fatal = min(context.stack.heartbeat, HEARTBEAT) / 2  # a client may ask for a shorter heartbeat
-    return any(timeout.line == match.number and timeout.seconds <= longest_fatal for timeout in timeouts)
+    return any(timeout.line == match.number and timeout.seconds <= heartbeat / 2 for timeout in timeouts)
+
+
+def _ends_before_next_heartbeat(match: Match) -> bool:
+    return _ends_within(match.context.stack.heartbeat, match)
+
+
+def _disconnects_test_client(match: Match) -> bool:
+    heartbeat = min(match.context.stack.heartbeat, HEARTBEAT)  # a client may ask for a shorter heartbeat
+    return bool(certainty.list_client_backends(match.context)) and _ends_within(heartbeat, match)
 
 
 @finder_rule(
@@ -67,12 +75,13 @@ def _ends_before_next_heartbeat(match: Match) -> bool:
     symptoms=[Symptom.IDLE_CLIENT],
     warns=True,
     source="rabbitmq.com/docs/heartbeats",
-    predicts=Prediction("G1", confirmed_on=("3.10",), when=_ends_before_next_heartbeat),
+    predicts=Prediction("G1", confirmed_on=("3.10",), when=_disconnects_test_client),
     severity=Severity.OUTAGE,
-    defect_if=evidence.ends_within_one_heartbeat,
+    defect_if=_ends_before_next_heartbeat,
     risk_if=always,
-    message="must be longer than two heartbeats",
-    fix="Raise it to at least three heartbeats.",
+    depends_on="whether a heartbeat is late",
+    message="leaves too little time for an idle client's next heartbeat",
+    fix="Raise it to at least three times the heartbeat timeout.",
     edit=edits.raise_idle_timeout,
     values=measure_idle_timeout,
     example=Example(before=haproxy_cfg("timeout client 9s"), after=haproxy_cfg("timeout client 3m")),
@@ -89,10 +98,11 @@ def find_short_idle_timeouts(context: Context) -> Iterator[Place]:
     warns=True,
     source="rabbitmq.com/docs/heartbeats",
     severity=Severity.OUTAGE,
-    defect_if=evidence.ends_within_one_heartbeat,
+    defect_if=_ends_before_next_heartbeat,
     risk_if=always,
-    message="must be longer than two heartbeats",
-    fix="Raise it to at least three heartbeats.",
+    depends_on="whether a heartbeat is late",
+    message="leaves too little time for an idle client's next heartbeat",
+    fix="Raise it to at least three times the heartbeat timeout.",
     edit=edits.raise_idle_timeout,
     values=measure_idle_timeout,
     example=Example(before=haproxy_cfg("timeout tunnel 9s"), after=haproxy_cfg("timeout tunnel 3m")),
@@ -102,7 +112,7 @@ def find_short_tunnel_timeouts(context: Context) -> Iterator[Place]:
 
 
 def _find_short_timeouts(names: Collection[str], context: Context) -> Iterator[Place]:
-    """Yield the named timeouts that close an idle AMQP connection within two heartbeats."""
+    """Yield the named timeouts that close an idle AMQP connection within twice the heartbeat timeout."""
     if context.haproxy is None:
         return
     stack = context.stack
@@ -110,8 +120,8 @@ def _find_short_timeouts(names: Collection[str], context: Context) -> Iterator[P
         if timeout.name not in names or timeout.seconds >= 2 * stack.heartbeat:
             continue
         detail = (
-            f"timeout {timeout.name} of {timeout.seconds:g} s is shorter than two heartbeats of {stack.heartbeat:g} s, "
-            "so a late heartbeat disconnects an idle client"
+            f"timeout {timeout.name} of {timeout.seconds:g} s can disconnect an idle client, "
+            f"which sends a heartbeat every {stack.heartbeat / 2:g} s (half the heartbeat timeout)"
         )
         yield Place(
             file=context.haproxy,

@@ -29,7 +29,8 @@ from pytest_rmqha.model.severity import Severity
     warns=True,
     rank=FIRST,
     source="rabbit_prelaunch_conf.erl",
-    defect_if=always,
+    risk_if=always,
+    depends_on="whether the brokers need its settings",
     message="RabbitMQ ignores rabbitmq.conf and advanced.config if rabbitmq.config exists",
     fix="Move the settings of rabbitmq.config to the other two files, and delete it.",
     example=Example(

@@ -169,13 +169,14 @@ def find_missing_peers(context: Context) -> Iterator[Place]:
     warns=True,
     source=KEEPALIVED_MANUAL,
     severity=Severity.OUTAGE,
-    defect_if=always,
+    risk_if=always,
+    depends_on="your version of keepalived",
     message=_INCONSISTENT,
     fix="List the same addresses in virtual_ipaddress on both balancers.",
     example=Example(before=keepalived_conf(vips=f"{VIP}\n198.18.0.8"), after=keepalived_conf(vips=VIP)),
 )
 def find_differing_addresses(context: Context) -> Iterator[Place]:
-    """Yield differing VIP lists. keepalived 2.2 drops such advertisements (vrrp_in_chk); later versions only warn."""
+    """Yield differing VIP lists. Since 2.3.3, keepalived only logs the difference (vrrp_check_packet in vrrp.c)."""
     for instance, partner in _pair_with_partners(context):
         differing = sorted(filter(is_ipv4, instance.advertised ^ partner.instance.advertised))
         if not differing:
@@ -183,7 +184,7 @@ def find_differing_addresses(context: Context) -> Iterator[Place]:
         difference = f"virtual_ipaddress of {instance.name} and of {partner.name} differ in {', '.join(differing)}"
         yield Place.at_line(
             find_address_block(instance, "virtual_ipaddress", context),
-            f"{difference}: keepalived 2.2 ignores such a peer, {_EFFECT}",
+            f"{difference}: keepalived before 2.3.3 ignores such a peer, {_EFFECT}",
             is_certain=bool(instance.vips),
             is_duplicate=_comes_first(partner, context),
         )

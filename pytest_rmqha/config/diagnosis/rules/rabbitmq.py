@@ -68,8 +68,8 @@ EXHAUSTED_MEMORY = 64 * 2**20
 """Bytes. Every broker uses more."""
 LARGE_DISK = 100 * 10**9
 """Bytes. Many servers have less free disk."""
-BRIEF_TABLE_WAIT = 10_000
-"""Milliseconds. A host needs longer to boot."""
+BRIEF_TABLE_WAIT = 5_000
+"""Milliseconds. With this wait, a run has seen a cold start fail."""
 
 _ALL_ADDRESSES = ("", "0.0.0.0", "::")  # noqa: S104 - only compared, never bound
 _HEARTBEAT = r"\s*heartbeat\s*="  # heartbeat = 10

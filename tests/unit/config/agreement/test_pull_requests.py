@@ -219,11 +219,11 @@ def test_broken_file_fails_without_a_repair(adopt, name):
     assert list_causes(items, "repaired") == set()
 
 
-@pytest.mark.parametrize("on_second_host", ["3h", "55s"])
+@pytest.mark.parametrize("on_second_host", ["3h", "25s"])
 def test_defect_that_spreads_to_the_second_balancer_is_new(adopt, on_second_host):
-    repository = adopt(PAIR, split_haproxy, edit("gw2/haproxy.cfg", "50s", on_second_host))
+    repository = adopt(PAIR, haproxy("50s", "20s"), split_haproxy, edit("gw2/haproxy.cfg", "20s", on_second_host))
 
-    repository.change(edit("gw2/haproxy.cfg", on_second_host, "50s"))
+    repository.change(edit("gw2/haproxy.cfg", on_second_host, "20s"))
 
     assert list_causes(repository.plan(), "new") == {"haproxy.short-idle-timeout"}
 
@@ -277,6 +277,18 @@ def test_queue_that_exchanges_its_defect_for_another_is_not_repaired(adopt):
     repository.change(add_queue("x", {}))
 
     assert {item.standing for item in repository.plan()} == {"new", "known", "not_checked"}
+
+
+def test_listed_finding_that_is_only_a_risk_is_neither_new_nor_repaired(adopt):
+    repository = adopt(PAIR, haproxy("50s", "17s"))
+    replace_text(repository.agreement, "at_least: 17", "at_least: 50")
+    repository.append("")
+
+    repository.change(haproxy("17s", "50s"))
+
+    items = repository.plan()
+    assert {item.standing for item in items} == {"known", "not_checked"}
+    assert list_causes(items, "not_checked") == {"haproxy.short-idle-timeout"}
 
 
 def test_list_of_causes_must_say_what_it_was_made_for(adopt):

@@ -57,7 +57,13 @@ def build_project(image="haproxy:2.8", *, has_fixed_addresses=False):
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        (in_amqp("timeout client 50s"), "defect short-idle-timeout"),
+        (in_amqp("timeout client 50"), "defect short-idle-timeout"),
+        (in_amqp("timeout client 30s"), "defect short-idle-timeout"),
+        (in_amqp("timeout client 50s"), "risk short-idle-timeout"),
+        (in_amqp("timeout tunnel 50s"), "risk short-tunnel-timeout"),
+        (in_amqp('default-server inter "${INTER}" fall 30'), None),
+        ([(HAPROXY, "", "listen page\nmode http\nbind 127.0.0.1:81\nstats uri / a\n")], "risk split-stats-uri"),
+        ([(EAST, "198.18.5.100/24", "198.18.5.101/24\n198.18.5.100/24")], "risk address-mismatch"),
         (in_amqp("timeout client 90s"), "risk short-idle-timeout"),
         (in_amqp("timeout tunnel 9s"), "defect short-tunnel-timeout"),
         (in_amqp("timeout connect 1m"), "risk long-connect-timeout"),

@@ -11,6 +11,7 @@ from pytest_rmqha.commands.fix import request as fix_request
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.config.diagnosis.rule import Rule
+from pytest_rmqha.report.terminal.fix import describe_proof
 from tests.support.inputs.fix_folders import (
     EXAMPLES,
     PREDICTING_RULES,
@@ -64,7 +65,7 @@ def test_plan_names_every_defect_of_a_typical_pair_and_succeeds(tmp_path):
     text = " ".join(output.stderr.split())
     assert all(f"[{rule}] {file}:{line}" in text for rule, (file, line, _) in TYPICAL_DEFECTS.items())
     for defect in document["defects"]:
-        assert f"{defect['title']} (defect) [{defect['cause']}]" in text
+        assert f"{defect['title']} ({defect['kind']}) [{defect['cause']}]" in text
         assert f"Fix: {defect['fix']}" in text
 
 
@@ -75,6 +76,8 @@ def test_fix_begins_with_the_confirmed_edits_and_drafts_the_decision(tmp_path):
     edited = {judged.repair.rule.id for judged in plan.repairs}
     assert TYPICAL_DEFECTS.keys() - edited == {"haproxy.read-only-check"}
     assert [decision.rule.id for decision in plan.decisions] == ["haproxy.read-only-check"]
+    [for_risk] = [judged for judged in plan.repairs if judged.repair.rule.id == "haproxy.short-idle-timeout"]
+    assert "defect" not in describe_proof(for_risk)
 
 
 @pytest.mark.slow

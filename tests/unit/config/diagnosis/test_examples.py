@@ -185,7 +185,7 @@ def test_a_broker_without_a_heartbeat_setting_has_the_default(tmp_path: Path) ->
 
     (warning,) = check_example(rule, files, tmp_path)
 
-    assert "two heartbeats of 60 s" in warning.text
+    assert "a heartbeat every 30 s" in warning.text
 
 
 def test_a_warning_rule_without_a_finder_quotes_the_line(tmp_path: Path) -> None:

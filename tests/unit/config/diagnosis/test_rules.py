@@ -103,7 +103,7 @@ def test_an_ordinary_value_is_not_suspect(measure: str, edits: tuple[Edit, ...],
         (
             "idle client",
             (Replaced(CONF, "heartbeat = 20", "heartbeat = 600"),),
-            "timeout client 3m (must be longer than two heartbeats",
+            "timeout client 3m (leaves too little time for an idle client's next heartbeat",
         ),
         ("idle client", (Replaced(CONF, "heartbeat = 20", "heartbeat = 1"),), "heartbeat = 1"),
         (

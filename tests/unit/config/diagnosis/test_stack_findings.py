@@ -181,6 +181,7 @@ def test_wildcard_in_a_binding(exchange, key, expected, tmp_path):
         (["vm_memory_high_watermark.absolute = 2048"], ["low-memory-watermark defect"]),
         (["quorum_queue.initial_cluster_size = 1"], ["small-quorum defect"]),
         (["mnesia_table_loading_retry_limit = 2"], ["short-table-wait risk"]),
+        (["mnesia_table_loading_retry_timeout = 1000"], ["short-table-wait risk"]),
         (["mnesia_table_loading_retry_timeout = 30"], ["short-table-wait defect"]),
     ],
 )
@@ -222,3 +223,13 @@ def test_each_unreplicated_queue_is_a_defect_at_its_own_line(tmp_path, declare, 
 
     lines = {finding.subject: finding.line for finding in findings if finding.kind == "defect"}
     assert lines["queue old in vhost /"] < lines["queue new in vhost /"]
+
+
+@pytest.mark.parametrize("entry", [queue(), queue() | {"durable": False}, quorum(message_ttl=5)])
+def test_queue_without_a_name_is_called_unnamed(entry, tmp_path):
+    nameless = {key: value for key, value in entry.items() if key != "name"}
+
+    [finding] = list_stated(tmp_path, queues=[nameless])
+
+    assert finding.subject == "queue (unnamed) in vhost /"
+    assert "queue (unnamed)" in finding.text

@@ -24,7 +24,11 @@ CHECK = "vrrp_script chk {\n    interval 1\n}\n"
 @pytest.mark.parametrize(
     ("mutant", "measure", "line"),
     [
-        ("H05", "idle client", "haproxy.cfg:17: timeout client 9s (must be longer than two heartbeats)"),
+        (
+            "H05",
+            "idle client",
+            "haproxy.cfg:17: timeout client 9s (leaves too little time for an idle client's next heartbeat)",
+        ),
         (
             "R08",
             "silent client",
@@ -350,7 +354,8 @@ def test_amqp_section_overrides_a_default_timeout(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text(f"defaults\n    timeout client 5s\n{amqp_section}")
 
     assert describe_suspects("idle client", tmp_path) == (
-        f"; see {tmp_path.name}/haproxy.cfg:5: timeout client 9s (must be longer than two heartbeats)"
+        f"; see {tmp_path.name}/haproxy.cfg:5: timeout client 9s "
+        "(leaves too little time for an idle client's next heartbeat)"
     )
 
 

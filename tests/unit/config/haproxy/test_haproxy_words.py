@@ -123,7 +123,7 @@ def test_timeouts_under_their_old_names_cut_idle_clients_too() -> None:
 
     assert find_idle_timeouts(cfg) == [(4, "client", 50.0), (5, "server", 50.0)]
     assert describe_suspects("idle client", cfg.text).startswith(
-        "; see mine/haproxy.cfg:4: clitimeout 50000 (must be longer than two heartbeats"
+        "; see mine/haproxy.cfg:4: clitimeout 50000 (leaves too little time for an idle client's next heartbeat"
     )
     assert describe_suspects("sessions", cfg.text) == ""
 

@@ -49,7 +49,7 @@ def test_a_finding_names_the_file_of_its_line() -> None:
     assert "conf.d/1.cfg:4: server a 192.0.2.1:5672 check backup" not in suspects("marked down", [files])
     (finding,) = check_members({"rmq1": []}, {"lb1": files}, {}, "3.10")
     assert (finding.file, finding.line) == ("/mine/haproxy/haproxy.cfg", 3)
-    assert finding.text.startswith("timeout client of 5 s is shorter than two heartbeats of 60 s")
+    assert finding.text.startswith("timeout client of 5 s can disconnect an idle client")
 
 
 @pytest.mark.slow

@@ -99,3 +99,8 @@ def test_a_diff_shows_invisible_characters_and_removed_files():
 
     assert "-heartbeat = 20<U+000D>" in lines
     assert lines[-5:-1] == ["--- rabbitmq.config", "+++ /dev/null", "@@ -1 +0,0 @@", "-[]."]
+
+
+def test_message_that_repeats_the_title_is_left_out():
+    assert "This matters" not in rules.format_rule(RULES_BY_ID["rabbitmq.listener-address"])
+    assert "This matters" in rules.format_rule(RULES_BY_ID["haproxy.http-mode"])

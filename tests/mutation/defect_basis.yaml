@@ -1,0 +1,389 @@
+# Why each rule may call a finding a defect, which blocks a pull request. Without a basis, it must be a risk.
+# The entries are model-labelled. tests/unit/project/test_defect_basis.py checks the runs, but not the sources.
+#
+# mutants: cases in results.json that have shown the harm
+# stacks:  for a stack in ordinary_results.json, the promise that it has failed
+# source:  the program's documentation or source code
+# note:    what that says, and the versions and values to which the defect is limited
+
+definitions.classic-queue:
+  stacks: {one-proxy: G3}
+  source: RabbitMQ 4.0.1 release notes
+  note: Mirroring was removed in 4.0.
+
+definitions.dead-letter-cycle:
+  source: rabbitmq.com/docs/dlx
+  note: A cycle without a rejection drops the message. One that outlasts an outage is a risk.
+
+definitions.declared-before-clustering:
+  mutants: [quorum-loaded-alone]
+  source: RabbitMQ 4.0.5 and 4.3.0, rabbit_definitions.erl
+  note: Only target_cluster_size_hint delays the import of queues.
+
+definitions.drops-messages:
+  mutants: [P26, P26a]
+  source: rabbitmq.com/docs/maxlength and /ttl
+  note: TTLs of 3 s and 60 s were run. A full queue drops its head, and an unused one expires.
+
+definitions.invalid-json:
+  source: RabbitMQ 3.10.8 and 4.3.5, rabbit_json.erl
+  note: The decoder returns an error.
+
+definitions.manual-sync:
+  mutants: [P02]
+  source: rabbitmq.com/docs/3.13/ha
+  note: The run had the default, which is manual.
+
+definitions.mirroring-removed:
+  mutants: [P10]
+  note: A defect from 4.3 on, and a risk on earlier releases of 4.
+
+definitions.missing-key:
+  source: RabbitMQ 3.10.8 and 4.3.5, rabbit_auth_backend_internal.erl and rabbit_definitions.erl
+  note: A user fails with tags_not_present. A missing key of a permission or policy is passed on as undefined.
+
+definitions.no-automatic-sync:
+  mutants: [P02]
+  source: rabbitmq.com/docs/3.13/ha
+  note: By default, a new mirror gets no existing messages.
+
+definitions.not-durable:
+  mutants: [P23]
+  source: rabbitmq.com/docs/queues
+  note: A transient queue is deleted when its node boots.
+
+definitions.single-copy:
+  mutants: [P01]
+
+definitions.single-vhost-export:
+  source: RabbitMQ 4.3.5, rabbit_definitions.erl
+  note: any_orphaned_in_doc refuses it. Releases without that check get a warning.
+
+definitions.small-quorum:
+  mutants: [P19]
+  source: rabbitmq.com/docs/quorum-queues
+  note: One member was run. Two tolerate no failure either.
+
+definitions.two-passwords:
+  source: RabbitMQ 3.10.8 and 4.3.5, rabbit_auth_backend_internal.erl
+  note: It fails with both_password_and_password_hash_are_provided.
+
+definitions.undefined-reference:
+  source: RabbitMQ 3.10.8 and 4.3.5, rabbit_auth_backend_internal.erl
+  note: A permission needs its user and its vhost.
+
+definitions.unmirrored-queue:
+  mutants: [R15, P05, P08, P09]
+
+definitions.wrong-encoding:
+  source: RabbitMQ 3.10.8 and 4.3.5, rabbit_json.erl and rabbit_definitions.erl
+  note: The strict thoas replaced jsx, and only late releases call strip_bom.
+
+definitions.wrong-structure:
+  source: RabbitMQ 3.10.8 and 4.3.5, rabbit_definitions.erl
+  note: An entry that is not an object is never imported, although the broker may skip it and boot.
+
+deployment.changing-node-name:
+  source: The official image's README, Running the daemon
+  note: Data is stored by node name, which has a random host name by default.
+
+deployment.data-erased-at-start:
+  source: rabbitmq.com/docs/clustering
+  note: A reset deletes all of a node's data.
+
+deployment.data-not-kept:
+  source: docs.docker.com/reference/cli/docker/compose/down
+  note: The next up does not mount an anonymous volume.
+
+deployment.different-cookies:
+  source: rabbitmq.com/docs/clustering
+  note: Every node needs the same cookie, and a missing one is random.
+
+deployment.pod-loses-data:
+  source: rabbitmq.com/docs/install-kubernetes-diy
+  note: The data needs a persistent volume and a stable host name.
+
+deployment.pod-start-order:
+  source: rabbitmq.com/docs/clustering, for 3.13 and 4.2
+  note: OrderedReady deadlocks with a probe that needs a booted node.
+
+deployment.shared-data-folder:
+  source: rabbitmq.com/docs/production-checklist
+  note: Nodes must never share a data directory.
+
+deployment.single-proxy:
+  stacks: {one-proxy: G13}
+
+deployment.too-few-brokers:
+  source: rabbitmq.com/docs/clustering and /quorum-queues
+  note: One of two nodes is no majority.
+
+haproxy.address-in-heading:
+  mutants: [H23]
+  source: HAProxy 1.6 to 2.7, the configuration parser
+  note: A defect only if the image's tag states the version.
+
+haproxy.bind-misses-vip:
+  mutants: [H20]
+
+haproxy.broken-structure:
+  source: HAProxy 2.6, cfgparse.c
+  note: An unmatched .if or .endif and an unknown keyword are refused.
+
+haproxy.check-without-login:
+  source: RabbitMQ 3.10.8 and 4.3.5, rabbit_mgmt_wm_*.erl
+  note: The endpoints without is_authorized are exempt.
+
+haproxy.closed-server-port:
+  source: rabbitmq.com/docs/networking
+  note: A broker opens only its listeners. It is a risk unless all their settings were read.
+
+haproxy.connect-only-check:
+  mutants: [H02, H02c]
+
+haproxy.http-check-of-amqp:
+  source: HAProxy 2.6 manual, option httpchk; RabbitMQ 3.10.8 and 4.3.5, rabbit_reader.erl
+  note: The check needs status 2xx or 3xx, and the broker refuses with bad_header.
+
+haproxy.http-mode:
+  mutants: [H12]
+
+haproxy.long-check-timeout:
+  mutants: [H03c, H03d]
+  note: A defect only if the earliest detection misses the default objective.
+
+haproxy.no-redispatch:
+  mutants: [H17b]
+  stacks: {typical-pair: N5}
+  note: The dead broker stayed UP for 25 s and for up to 15 s. Less is a risk, because H17 passed.
+
+haproxy.no-shutdown-sessions:
+  mutants: [H04, H04b]
+
+haproxy.read-only-check:
+  mutants: [R05, H02b]
+  note: Only with a metadata store that needs a majority.
+
+haproxy.rejects-clients:
+  source: HAProxy 2.6 manual, tcp-request connection reject
+  note: Only without a condition or an earlier accept.
+
+haproxy.removed-keyword:
+  source: HAProxy 1.6 to 2.7, the configuration parser
+  note: A defect only if the image's tag states a version that refuses it.
+
+haproxy.sends-proxy-protocol:
+  mutants: [R22a]
+
+haproxy.server-keeps-sessions:
+  mutants: [H04]
+  source: HAProxy 2.6 manual, on-marked-down
+  note: The run lacked it on every server. It is an option of each, and off by default.
+
+haproxy.short-idle-timeout:
+  mutants: [H05, H07]
+  source: rabbitmq.com/docs/heartbeats
+  note: Heartbeats are sent at half their timeout. A longer idle timeout is a risk.
+
+haproxy.short-tunnel-timeout:
+  source: HAProxy 2.6 manual, timeout tunnel; rabbitmq.com/docs/heartbeats
+  note: It supersedes the client and server timeouts, so it has their threshold.
+
+haproxy.slow-check:
+  mutants: [H03, H03b]
+  note: A defect only if the earliest detection misses the default objective.
+
+haproxy.unchecked-server:
+  mutants: [H01]
+  source: HAProxy 2.6 manual, check
+  note: The run stops at its start. An unchecked server always counts as available.
+
+haproxy.undefined-backend:
+  source: HAProxy 2.6, cfgparse.c
+  note: It is refused as "unable to find required default_backend".
+
+haproxy.wrong-amqp-port:
+  source: rabbitmq.com/docs/networking
+  note: A broker accepts AMQP only on its listeners. It is a risk unless all their settings were read.
+
+keepalived.advert-mismatch:
+  mutants: [K05]
+  note: Only with VRRP version 2.
+
+keepalived.auth-mismatch:
+  mutants: [K01]
+  note: Only with VRRP version 2.
+
+keepalived.broken-structure:
+  source: keepalived 2.2.7, lib/parser.c
+  note: It is a configuration error, so --config-test fails. The daemon itself goes on.
+
+keepalived.check-never-passes:
+  source: keepalived.conf(5), track_script; HAProxy 2.6 manual, monitor-uri
+  note: A check that keeps failing holds its instance in FAULT, or its weight constant.
+
+keepalived.connect-only-command:
+  mutants: [H02]
+  note: The run shows, for a broker, that a frozen program still accepts connections.
+
+keepalived.connect-only-script:
+  mutants: [H02]
+  note: As for the command.
+
+keepalived.delayed-preemption:
+  mutants: [K08b]
+
+keepalived.drops-vip-traffic:
+  source: keepalived.conf(5), no_accept and vrrp_strict; keepalived 2.2.7, vrrp.c
+  note: Only the address owner accepts packets.
+
+keepalived.garp-refresh-off:
+  mutants: [K30a]
+  source: keepalived.conf(5), vrrp_garp_master_refresh
+  note: The run had the default, which is 0.
+
+keepalived.instance-without-check:
+  mutants: [K09]
+  note: The run had one instance, which tracked nothing.
+
+keepalived.master-cancels-nopreempt:
+  mutants: [K08]
+
+keepalived.no-garp-refresh:
+  mutants: [K30a, K30b]
+  note: "A race: K30 passed."
+
+keepalived.no-script-user:
+  mutants: [K13]
+  note: A defect only if the host is known to lack the account.
+
+keepalived.no-tracked-check:
+  mutants: [K09]
+
+keepalived.notify-command-stops-haproxy:
+  mutants: [K25]
+  source: keepalived.conf(5), track_script
+  note: The run had the command in a script. A failed check without a weight means FAULT.
+
+keepalived.peer-mismatch:
+  mutants: [K03]
+  source: keepalived 2.2.7, vrrp.c
+  note: The router id was run. An advertisement of another version is refused too.
+
+keepalived.preemption:
+  mutants: [K27, K27b]
+
+keepalived.process-only-command:
+  mutants: [other-port-killall, K15b]
+
+keepalived.process-only-script:
+  mutants: [K15a]
+
+keepalived.script-syntax:
+  source: keepalived.conf(5), vrrp_script
+  note: The exit code decides. A defect only if no shell can parse the script.
+
+keepalived.slow-check:
+  source: keepalived.conf(5), interval and fall
+  note: A defect only if their product exceeds the default objective.
+
+keepalived.slow-takeover:
+  mutants: [K06]
+  note: 10 s was run. A defect only if three intervals reach the default objective.
+
+keepalived.small-weight:
+  source: keepalived.conf(5), weight
+  note: A weight only adjusts the priority, which here stays above the partner's.
+
+keepalived.tracks-process-only:
+  mutants: [K15a]
+  source: keepalived.conf(5), vrrp_track_process
+  note: The run looked for the process with a script. A frozen one still exists.
+
+keepalived.unknown-check:
+  mutants: [K09]
+  source: keepalived 2.2.7, vrrp_track.c
+  note: It is ignored, which leaves the instance as in the run.
+
+keepalived.vip-without-backup:
+  mutants: [vip-of-one]
+
+keepalived.weight-with-nopreempt:
+  mutants: [K10, nopreempt-weight]
+
+keepalived.weighted-check-ignored:
+  mutants: [K09]
+  source: keepalived 2.2.7, vrrp.c
+  note: It is ignored, which leaves the instance as in the run.
+
+keepalived.wrong-unicast-peer:
+  mutants: [K20, K20a]
+
+keepalived.wrong-unicast-source:
+  source: keepalived 2.2.7, vrrp.c
+  note: The receiving socket is bound to that address, which is another host's.
+
+rabbitmq.expects-proxy-protocol:
+  mutants: [R22]
+
+rabbitmq.force-boot:
+  mutants: [O10]
+  note: Only with Mnesia, and at each start.
+
+rabbitmq.heartbeat-off:
+  mutants: [R08]
+  source: rabbitmq.com/docs/heartbeats
+  note: It concerns clients that ask for no heartbeat of their own.
+
+rabbitmq.invalid-terms:
+  source: RabbitMQ 3.13.7, rabbit_prelaunch_conf.erl
+  note: It fails with failed_to_read_advanced_configuration_file.
+
+rabbitmq.listener-address:
+  mutants: [loopback-broker]
+
+rabbitmq.low-memory-watermark:
+  source: rabbitmq.com/docs/memory
+  note: Use above the watermark blocks publishers. A defect below 64 MiB; the ordinary stacks' brokers used twice that.
+
+rabbitmq.no-tcp-listener:
+  source: rabbitmq.com/docs/networking
+  note: Only TLS clients can connect, so it is a defect without a TLS listener.
+
+rabbitmq.not-a-setting:
+  source: cuttlefish, conf_parse.peg; RabbitMQ 3.13.7, rabbit_prelaunch_conf.erl
+  note: It fails with failed_to_parse_configuration_file.
+
+rabbitmq.partition-strategy:
+  mutants: [R01, R02]
+  note: Only with Mnesia, for ignore and autoheal.
+
+rabbitmq.remote-guest:
+  mutants: [R23]
+  note: Only with the default password.
+
+rabbitmq.removed-queue-version:
+  mutants: [R25]
+  source: RabbitMQ 4.0.5 and 4.3.0, rabbit.schema
+  note: Version 1 is invalid.
+
+rabbitmq.reset-at-start:
+  source: rabbitmq.com/docs/clustering
+  note: A reset deletes all of a node's data.
+
+rabbitmq.short-table-wait:
+  mutants: [R12]
+  note: 5 s was run. A longer wait is a risk.
+
+rabbitmq.small-quorum:
+  mutants: [P19]
+  source: RabbitMQ 4.3.0, rabbit_quorum_queue.erl
+  note: It is the default of the argument that the run had.
+
+rabbitmq.unknown-pause-node:
+  mutants: [R04]
+  source: RabbitMQ 3.13.7, rabbit_node_monitor.erl
+  note: No broker pauses if none of the listed nodes is a member.
+
+rabbitmq.unknown-peer:
+  mutants: [R13]

@@ -1,0 +1,33 @@
+"""Every rule that can say "defect" rests on a recorded run, or on the program's documentation or source."""
+
+import json
+from pathlib import Path
+
+import pytest
+import yaml
+
+from pytest_rmqha.config.diagnosis.import_problems import ImportDefect
+from pytest_rmqha.config.diagnosis.rules import ALL_RULES
+
+MUTATION = Path(__file__).parents[2] / "mutation"
+BASES = yaml.safe_load((MUTATION / "defect_basis.yaml").read_bytes())
+MUTANT_RESULTS = json.loads((MUTATION / "results.json").read_bytes())
+STACK_RUNS = json.loads((MUTATION / "ordinary_results.json").read_bytes())
+FATAL_RULES = {*ImportDefect, "definitions.undefined-reference"} - {ImportDefect.LENIENT_JSON}
+"""Their finders yield fatal places, which are defects without any condition."""
+
+
+def test_table_lists_exactly_the_rules_that_can_state_a_defect():
+    assert set(BASES) == {rule.id for rule in ALL_RULES if rule.defect_if or rule.predicts} | FATAL_RULES
+
+
+@pytest.mark.parametrize("rule_id", BASES)
+def test_basis_is_a_failed_run_or_an_explained_source(rule_id):
+    basis = BASES[rule_id]
+
+    assert basis.keys() <= {"mutants", "stacks", "source", "note"}
+    assert basis.get("mutants") or basis.get("stacks") or (basis["source"] and basis["note"])
+    for mutant in basis.get("mutants", []):
+        assert MUTANT_RESULTS[mutant]["outcome"] in ("caught", "refused by the preflight")
+    for stack, promise in basis.get("stacks", {}).items():
+        assert any(run["stack"] == stack and promise in run["failed"] for run in STACK_RUNS)

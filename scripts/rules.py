@@ -16,7 +16,7 @@ from pytest_rmqha.session.output.findings import HARMS
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "rules.md"
 NO_FILE = "/dev/null"
-REPEATED_SHARE = 0.6
+REPEATED_SHARE = 0.7
 
 HEADINGS = {
     "deployment": "The deployment",

@@ -251,7 +251,8 @@ keepalived.master-cancels-nopreempt:
 
 keepalived.no-garp-refresh:
   mutants: [K30a, K30b]
-  note: "A race: K30 passed."
+  source: keepalived.conf(5), vrrp_higher_prio_send_advert
+  note: A race, which K30 passed. That setting is another remedy, and V6 passed with it in one run.
 
 keepalived.no-script-user:
   mutants: [K13]

@@ -22,6 +22,7 @@ from pytest_rmqha.model.objectives import BALANCER_FAILOVER, Objectives
 
 MISSED_ADVERTS = 3
 """A backup waits for this many intervals, and for a skew of up to one more (RFC 5798, Master_Down_Interval)."""
+_ENABLED = ("", "true", "on", "yes")
 
 
 def _find_block_name(match: Match) -> str:
@@ -193,6 +194,26 @@ def may_take_over_late(match: Match) -> bool:
 
 def has_tested_vip(match: Match) -> bool:
     return bool(certainty.list_tested_instances(match.context))
+
+
+def leaves_arp_caches_stale(match: Match) -> bool:
+    """Return whether a split brain of the tested VIP can end without a new announcement of its holder."""
+    instances = certainty.list_tested_instances(match.context)
+    is_announced = all(_announces_after_split(instance, match.context) for instance in instances)
+    return certainty.concerns_tested_vip(match) and not is_announced
+
+
+def _announces_after_split(instance: VrrpInstance, context: Context) -> bool:
+    """Return whether it sends a last advertisement when it yields, and answers one with gratuitous ARP."""
+    settings = {}
+    for statement in list_statements(context):
+        if statement.outer_kind == "global_defs":
+            settings[statement.keyword.removeprefix("vrrp_")] = " ".join(statement.words[1:])
+    settings.update({keyword: setting.value for keyword, setting in instance.values.items()})
+
+    is_strict = settings.get("strict_mode", settings.get("strict")) in _ENABLED
+    sends_last_advert = settings.get("higher_prio_send_advert") in _ENABLED and not is_strict
+    return sends_last_advert and settings.get("garp_lower_prio_repeat") != "0"
 
 
 def keeps_standby_in_fault(match: Match) -> bool:

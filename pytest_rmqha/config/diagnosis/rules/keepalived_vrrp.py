@@ -296,7 +296,7 @@ rule(
     setting="garp_master_refresh",
     symptoms=[Symptom.ONE_HOLDER],
     predicts=Prediction(
-        "V6", confirmed_on=("4.3",), when=certainty.concerns_tested_vip, limit=BALANCER_FAILOVER, is_race=True
+        "V6", confirmed_on=("4.3",), when=evidence.leaves_arp_caches_stale, limit=BALANCER_FAILOVER, is_race=True
     ),
     # The client's kernel replaces a stale ARP entry at a random time.
     races=(Race("V6", ("clients_know_the_holder",)), Race("V6", ("clients_are_served_again", WAITS), seconds=120)),
@@ -312,7 +312,7 @@ rule(
     pattern=r".*garp_master_refresh\s+0+\s*$",
     symptoms=[Symptom.ONE_HOLDER],
     severity=Severity.OUTAGE,
-    defect_if=certainty.concerns_tested_vip,
+    defect_if=evidence.leaves_arp_caches_stale,
     message="0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache",
     edit=edits.refresh_announcements,
     example=Example(before=keepalived_conf("garp_master_refresh 0"), after=keepalived_conf("garp_master_refresh 5")),

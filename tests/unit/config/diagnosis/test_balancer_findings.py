@@ -61,9 +61,9 @@ def build_project(image="haproxy:2.8", *, has_fixed_addresses=False):
         (in_amqp("timeout client 30s"), "defect short-idle-timeout"),
         (in_amqp("timeout client 50s"), "risk short-idle-timeout"),
         (in_amqp("timeout tunnel 50s"), "risk short-tunnel-timeout"),
-        (in_amqp('default-server inter "${INTER}" fall 30'), None),
+        (in_amqp("default-server inter soon fall 30"), None),
         ([(HAPROXY, "", "listen page\nmode http\nbind 127.0.0.1:81\nstats uri / a\n")], "risk split-stats-uri"),
-        ([(EAST, "198.18.5.100/24", "198.18.5.101/24\n198.18.5.100/24")], "risk address-mismatch"),
+        ([(EAST, "198.18.5.100/24", "198.18.5.100/24\n198.18.5.101/24")], "risk address-mismatch"),
         (in_amqp("timeout client 90s"), "risk short-idle-timeout"),
         (in_amqp("timeout tunnel 9s"), "defect short-tunnel-timeout"),
         (in_amqp("timeout connect 1m"), "risk long-connect-timeout"),
@@ -143,6 +143,26 @@ def test_finding_has_the_kind_that_the_files_support(changes, expected, tmp_path
 )
 def test_compose_project_is_judged_by_its_addresses_and_its_image(project, changes, expected, tmp_path):
     assert summarise_findings(write_pair(tmp_path, changes, project)) == expected
+
+
+@pytest.mark.parametrize(
+    ("hosts", "global_defs", "in_instance", "is_defect"),
+    [
+        ([EAST, WEST], "vrrp_higher_prio_send_advert true", "", False),
+        ([EAST, WEST], "", "higher_prio_send_advert\ngarp_master_refresh 0", False),
+        ([EAST], "vrrp_higher_prio_send_advert true", "", True),
+        ([EAST, WEST], "vrrp_higher_prio_send_advert true", "higher_prio_send_advert off", True),
+        ([EAST, WEST], "vrrp_higher_prio_send_advert\nvrrp_strict", "", True),
+        ([EAST, WEST], "vrrp_higher_prio_send_advert", "garp_lower_prio_repeat 0", True),
+    ],
+)
+def test_last_advert_of_the_loser_replaces_garp_refresh(hosts, global_defs, in_instance, is_defect, tmp_path):
+    changes = on_both("garp_master_refresh 5", in_instance)
+    changes += [(host, "vrrp_script", f"global_defs {{\n{global_defs}\n}}\nvrrp_script") for host in hosts]
+
+    findings = list_balancer_findings(write_pair(tmp_path, changes))
+
+    assert {finding.kind for finding in findings if "garp" in finding.rule} == ({"defect"} if is_defect else set())
 
 
 def test_risk_says_what_it_depends_on(tmp_path):

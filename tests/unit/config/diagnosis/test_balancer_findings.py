@@ -61,7 +61,7 @@ def build_project(image="haproxy:2.8", *, has_fixed_addresses=False):
         (in_amqp("timeout client 30s"), "defect short-idle-timeout"),
         (in_amqp("timeout client 50s"), "risk short-idle-timeout"),
         (in_amqp("timeout tunnel 50s"), "risk short-tunnel-timeout"),
-        (in_amqp("default-server inter soon fall 30"), None),
+        ([(HAPROXY, "mq3:5672 check", "mq3:5672 check inter soon fall 30")], None),
         ([(HAPROXY, "", "listen page\nmode http\nbind 127.0.0.1:81\nstats uri / a\n")], "risk split-stats-uri"),
         ([(EAST, "198.18.5.100/24", "198.18.5.100/24\n198.18.5.101/24")], "risk address-mismatch"),
         (in_amqp("timeout client 90s"), "risk short-idle-timeout"),

@@ -45,7 +45,7 @@ def test_a_finding_names_the_file_of_its_line() -> None:
     files = haproxy("\n".join(DEFAULTS), "\n".join(AMQP))
 
     assert listens([*files, *haproxy("listen b\n bind :7\n")]).unparsed == ("conf.d/1.cfg:3: bind $PORT",)
-    assert "haproxy/haproxy.cfg:3: timeout client 5s (must" in suspects("idle client", [files])
+    assert "haproxy/haproxy.cfg:3: timeout client 5s (leaves" in suspects("idle client", [files])
     assert "conf.d/1.cfg:4: server a 192.0.2.1:5672 check backup" not in suspects("marked down", [files])
     (finding,) = check_members({"rmq1": []}, {"lb1": files}, {}, "3.10")
     assert (finding.file, finding.line) == ("/mine/haproxy/haproxy.cfg", 3)

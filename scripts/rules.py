@@ -11,10 +11,12 @@ from pytest_rmqha.config.diagnosis.examples import BASE_STACK, HARMLESS_SETTING,
 from pytest_rmqha.config.diagnosis.rule import Prediction, Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.source.findings import START
+from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY
 from pytest_rmqha.session.output.findings import HARMS
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "rules.md"
 NO_FILE = "/dev/null"
+REPEATED_SHARE = 0.7
 
 HEADINGS = {
     "deployment": "The deployment",
@@ -54,6 +56,14 @@ def escape_markup(text: str) -> str:
     return _MARKUP.sub(r"\\\g<0>", text)
 
 
+def repeats_title(rule: Rule) -> bool:
+    """Return whether most of the message's words are in the title."""
+    title_words = rule.title.lower().split()
+    words = rule.message.lower().split()
+    repeated = [word for word in words if word in title_words]
+    return len(repeated) / len(words) >= REPEATED_SHARE
+
+
 def format_reason(rule: Rule) -> str:
     subject = "it " if _LEADING_VERB.match(rule.message) else ""
     return f"This matters because {subject}{escape_markup(rule.message)}."
@@ -89,10 +99,11 @@ def format_occasions(rule: Rule) -> str:
         return "Only after a failure."
 
     sentences = [format_statement(rule)]
+    tested_by = rule.edit.tested_by if rule.edit else ""
     further = []
     if rule.warns:
         further.append("by `rmqha config check`")
-    if rule.risk or rule.known_risk:
+    if tested_by or rule.id in HIDDEN_BY_COPY:
         further.append("among the known risks of a run")
     if rule.symptoms:
         further.append("after a failure")
@@ -100,8 +111,8 @@ def format_occasions(rule: Rule) -> str:
         sentences.append(f"Also {' and '.join(further)}.")
     if rule.predicts:
         sentences.append(format_prediction(rule.predicts))
-    if rule.risk:
-        sentences.append(f"[{rule.risk.promise}](scenarios.md#{rule.risk.promise}) tests it, outside the gate.")
+    if tested_by:
+        sentences.append(f"[{tested_by}](scenarios.md#{tested_by}) tests it, outside the gate.")
     return " ".join(sentences)
 
 
@@ -154,7 +165,9 @@ def format_rule(rule: Rule) -> str:
     related_ids = sorted(other.id for other in ALL_RULES if other.cause == rule.cause and other.id != rule.id)
     if related_ids:
         facts.append(f"- **Same cause:** {', '.join(map(format_link, related_ids))}")
-    summary = f"**{escape_markup(rule.title)}.** {format_reason(rule)}"
+    summary = f"**{escape_markup(rule.title)}.**"
+    if not repeats_title(rule):
+        summary += f" {format_reason(rule)}"
     return "\n\n".join([f"### {rule.id}", summary, "\n".join(facts), format_diff(rule.example)])
 
 

@@ -8,7 +8,6 @@ from pytest_rmqha.config.diagnosis import certainty
 from pytest_rmqha.config.diagnosis.rule import Match
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind, read_binds
 from pytest_rmqha.config.haproxy.parser import BackendServer, Section, find_unused_backends, get_word, split_words
-from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.model.objectives import BROKER_FREEZE, Objectives
@@ -41,15 +40,6 @@ def serves_amqp(match: Match) -> bool:
 
 def concerns_clients(match: Match) -> bool:
     return serves_amqp(match) and is_in_use(match)
-
-
-def ends_within_one_heartbeat(match: Match) -> bool:
-    """Return whether HAProxy gives up on a connection that the broker and the client still take for healthy."""
-    context = match.context
-    if context.haproxy is None:
-        return False
-    timeouts = find_idle_timeouts(context.haproxy, context.stack.amqp_ports, context.member.environment)
-    return any(timeout.line == match.number and timeout.seconds < context.stack.heartbeat for timeout in timeouts)
 
 
 def contradicts_broker_settings(match: Match) -> bool:
@@ -95,13 +85,8 @@ def is_only_sign_of_health(match: Match) -> bool:
 
 def notices_some_broker_late(match: Match) -> bool:
     """Return whether the limit is reached for at least one broker, if that is frozen."""
-    timings = certainty.list_check_timings(match.context)
-    longest = max((timing.least_seconds_if_frozen for timing in timings), default=0)
+    longest = max(certainty.list_freeze_detection_times(match.context), default=0)
     return longest >= Objectives()(BROKER_FREEZE, "noticed") and certainty.relies_on_own_check(match)
-
-
-def refuses_clients_briefly(match: Match) -> bool:
-    return certainty.concerns_client_backend(match) and not certainty.refuses_clients_for_long(match)
 
 
 def rejects_everyone(match: Match) -> bool:

@@ -109,7 +109,7 @@ def _override(match: Match, statement: str) -> Iterator[Change]:
             yield add_to_section(config, section, [statement])
 
 
-@edit("Keep an idle client connected for three heartbeats.")
+@edit("Keep an idle client connected for three times the heartbeat timeout.")
 def raise_idle_timeout(match: Match, _: Configuration) -> Iterator[Change]:
     heartbeat = match.context.stack.heartbeat
     if heartbeat > HEARTBEAT:  # then the heartbeat is what needs a change
@@ -311,6 +311,7 @@ def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
         "of service. Follow docs/empty-disk.md."
     ),
     question="May the health of the brokers depend on their management API, and on a user that no file creates?",
+    tested_by="C17",
 )
 def check_membership(match: Match, files: Configuration) -> Iterator[Change]:
     """Draft the check of docs/empty-disk.md. It involves no other node, so it also passes during a partition."""

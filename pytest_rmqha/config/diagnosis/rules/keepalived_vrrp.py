@@ -169,13 +169,14 @@ def find_missing_peers(context: Context) -> Iterator[Place]:
     warns=True,
     source=KEEPALIVED_MANUAL,
     severity=Severity.OUTAGE,
-    defect_if=always,
+    risk_if=always,
+    depends_on="your version of keepalived",
     message=_INCONSISTENT,
     fix="List the same addresses in virtual_ipaddress on both balancers.",
     example=Example(before=keepalived_conf(vips=f"{VIP}\n198.18.0.8"), after=keepalived_conf(vips=VIP)),
 )
 def find_differing_addresses(context: Context) -> Iterator[Place]:
-    """Yield differing VIP lists. keepalived 2.2 drops such advertisements (vrrp_in_chk); later versions only warn."""
+    """Yield differing VIP lists. Since 2.3.3, keepalived only logs the difference (vrrp_check_packet in vrrp.c)."""
     for instance, partner in _pair_with_partners(context):
         differing = sorted(filter(is_ipv4, instance.advertised ^ partner.instance.advertised))
         if not differing:
@@ -183,7 +184,7 @@ def find_differing_addresses(context: Context) -> Iterator[Place]:
         difference = f"virtual_ipaddress of {instance.name} and of {partner.name} differ in {', '.join(differing)}"
         yield Place.at_line(
             find_address_block(instance, "virtual_ipaddress", context),
-            f"{difference}: keepalived 2.2 ignores such a peer, {_EFFECT}",
+            f"{difference}: keepalived before 2.3.3 ignores such a peer, {_EFFECT}",
             is_certain=bool(instance.vips),
             is_duplicate=_comes_first(partner, context),
         )
@@ -295,7 +296,7 @@ rule(
     setting="garp_master_refresh",
     symptoms=[Symptom.ONE_HOLDER],
     predicts=Prediction(
-        "V6", confirmed_on=("4.3",), when=certainty.concerns_tested_vip, limit=BALANCER_FAILOVER, is_race=True
+        "V6", confirmed_on=("4.3",), when=evidence.leaves_arp_caches_stale, limit=BALANCER_FAILOVER, is_race=True
     ),
     # The client's kernel replaces a stale ARP entry at a random time.
     races=(Race("V6", ("clients_know_the_holder",)), Race("V6", ("clients_are_served_again", WAITS), seconds=120)),
@@ -311,7 +312,7 @@ rule(
     pattern=r".*garp_master_refresh\s+0+\s*$",
     symptoms=[Symptom.ONE_HOLDER],
     severity=Severity.OUTAGE,
-    defect_if=certainty.concerns_tested_vip,
+    defect_if=evidence.leaves_arp_caches_stale,
     message="0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache",
     edit=edits.refresh_announcements,
     example=Example(before=keepalived_conf("garp_master_refresh 0"), after=keepalived_conf("garp_master_refresh 5")),

@@ -8,6 +8,7 @@ from __future__ import annotations
 import itertools
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
 
 MASKED = "***"
 SUBSTITUTE = "rmqha-substitute"
@@ -271,6 +272,7 @@ def find_secrets_in_data(data: object) -> Iterator[str]:
             yield from find_secrets_in_data(value)
 
 
+@lru_cache(maxsize=256)
 def _names_secret(name: str) -> bool:
     """Return whether the value under this name is a secret, and not just the path of one."""
     return _SECRET_NAME.fullmatch(name) is not None and _PATH_SUFFIX.search(name) is None

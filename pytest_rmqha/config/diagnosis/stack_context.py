@@ -25,7 +25,7 @@ from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.declared_queues import DeclaredQueue, resolve_queues, resolve_routers
-from pytest_rmqha.config.rabbitmq.definitions import Definitions, read_definitions
+from pytest_rmqha.config.rabbitmq.definitions import Definitions, is_mirroring_policy, read_definitions
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.source.config_file import (
     ConfigFile,
@@ -268,12 +268,12 @@ class StackContext:
     @cached_property
     def definitions(self) -> Definitions:
         """The definitions of all brokers together."""
-        files: set[ConfigFile] = set()
+        files: list[ConfigFile] = []
         for member in self.members:
-            files.update(find_imported_definitions(member))
-            files.update(file for file in member if file.name == TOPOLOGY_FILE)
+            files.extend(find_imported_definitions(member))
+            files.extend(file for file in member if file.name == TOPOLOGY_FILE)
         default_type = self._find_common_queue_type()
-        return Definitions([read_definitions(file) for file in files], default_type)
+        return Definitions(tuple(dict.fromkeys(files)), default_type)
 
     @property
     def configuration(self) -> Configuration | None:
@@ -298,6 +298,14 @@ class StackContext:
         return resolve_queues(self.definitions)
 
     @cached_property
+    def unmirrored(self) -> list[DeclaredQueue] | None:
+        """The durable classic queues without a mirroring policy, or None if no queues are defined."""
+        if not self.definitions.list_entries("queues"):
+            return None
+        classic = [declared for declared in self.queues if declared.queue.type == "classic"]
+        return [declared for declared in classic if not is_mirroring_policy(declared.policy)]
+
+    @cached_property
     def queues_by_subject(self) -> Mapping[str, Queue]:
         return {str(declared.queue): declared.queue for declared in self.queues}
 
@@ -315,7 +323,7 @@ class StackContext:
     @cached_property
     def routers(self) -> Mapping[str, Router]:
         """The routing table of each vhost."""
-        return resolve_routers(self.definitions, [declared.queue for declared in self.queues])
+        return resolve_routers(self.definitions)
 
     def _find_common_queue_type(self) -> str | None:
         """Return ``default_queue_type`` only if the brokers agree on it, as any of them may import the definitions."""

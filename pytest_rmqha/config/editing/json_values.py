@@ -7,50 +7,21 @@ A *path* leads to an object or a list, as ``("policies", 0, "definition")`` does
 from __future__ import annotations
 
 import json
-import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Mapping, Sequence
 from functools import lru_cache
 
 from pytest_rmqha.config.editing.changes import NotEditable, Splice, decode
+from pytest_rmqha.config.rabbitmq.json_text import TOKEN, JsonSpan, locate_values
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 JsonPath = Sequence[str | int]
 
-_TOKEN = re.compile(
-    r"""(?P<comment>//[^\n]*|/\*.*?\*/)
-    |"(?:[^"\\]++|\\.)*+"
-    |[{}\[\]]
-    |[^\s{}\[\]:,"/\ufeff]+""",
-    re.VERBOSE | re.DOTALL,
-)
-"""Matches a comment, a string, a bracket or a scalar such as ``true``. Commas and colons are skipped."""
-_CLOSING = ("}", "]")
 _DEFAULT_INDENT = "  "
-
-
-@dataclass
-class _Value:
-    """The position of a value. For a member of an object, ``start`` to ``key_end`` is its key."""
-
-    start: int
-    value_start: int
-    end: int
-    key: str = ""
-    key_end: int = 0
-    children: list[_Value] = field(default_factory=list)
-
-    def find(self, key: str) -> _Value | None:
-        """Return the member with this key. Of duplicates, the last one counts."""
-        for child in reversed(self.children):
-            if child.key == key:
-                return child
-        return None
 
 
 def set_members(file: ConfigFile, path: JsonPath, members: Mapping[str, object]) -> list[Splice]:
     """Set keys of an object. Those that it lacks are added at its end."""
-    text = decode(file.content).text
+    text = _read_text(file)
     parent = _find(file, path)
     splices = []
     additions = []
@@ -89,16 +60,16 @@ def remove_children(file: ConfigFile, path: JsonPath, names: Collection[str | in
             if is_removed[index]:
                 spans.append((children[index - 1].end, children[index].end))
 
-    text = decode(file.content).text
+    text = _read_text(file)
     for start, end in spans:
-        if any(token["comment"] for token in _TOKEN.finditer(text, start, end)):
+        if any(token["comment"] for token in TOKEN.finditer(text, start, end)):
             raise NotEditable(f"{file.short_origin} has a comment in what would be removed")
     return [Splice(file, start, end, "") for start, end in spans if start < end]
 
 
 def append_entries(file: ConfigFile, section: str, entries: Sequence[object]) -> list[Splice]:
     """Add entries to a section such as "policies", and the section itself if the file lacks it."""
-    text = decode(file.content).text
+    text = _read_text(file)
     root = _find(file, ())
     unit = _read_indent(text, root.children[0]) if root.children else None
     existing = root.find(section)
@@ -116,12 +87,12 @@ def append_entries(file: ConfigFile, section: str, entries: Sequence[object]) ->
     return [_add_children(file, existing, blocks)]
 
 
-def _add_children(file: ConfigFile, parent: _Value, children: Sequence[str]) -> Splice:
+def _add_children(file: ConfigFile, parent: JsonSpan, children: Sequence[str]) -> Splice:
     if not parent.children:
         inside = parent.value_start + 1
         return Splice(file, inside, inside, ", ".join(children))
 
-    text = decode(file.content).text
+    text = _read_text(file)
     last = parent.children[-1]
     indent = _read_indent(text, last)
     if indent is not None:
@@ -133,7 +104,7 @@ def _add_children(file: ConfigFile, parent: _Value, children: Sequence[str]) -> 
     return Splice(file, last.end, last.end, "".join(separator + child for child in children))
 
 
-def _read_indent(text: str, value: _Value) -> str | None:
+def _read_indent(text: str, value: JsonSpan) -> str | None:
     """Return the indentation of a value, or None if it does not begin its line."""
     start = value.start
     while start > 0 and text[start - 1] in " \t":
@@ -141,7 +112,7 @@ def _read_indent(text: str, value: _Value) -> str | None:
     return text[start : value.start] if start > 0 and text[start - 1] in "\r\n" else None
 
 
-def _read_colon(text: str, parent: _Value) -> str:
+def _read_colon(text: str, parent: JsonSpan) -> str:
     """Return the colon as the object's first member writes it."""
     if not parent.children or not parent.children[0].key_end:
         return ": "
@@ -158,8 +129,8 @@ def _dump_block(value: object, unit: str | None, indent: str) -> str:
     return json.dumps(value, ensure_ascii=False, indent=unit).replace("\n", f"\n{indent}")
 
 
-def _find(file: ConfigFile, path: JsonPath) -> _Value:
-    value = _parse(file.content)
+def _find(file: ConfigFile, path: JsonPath) -> JsonSpan:
+    value = _parse(file)
     for step in path:
         child = value.find(step) if isinstance(step, str) else value.children[step]
         if child is None:
@@ -168,27 +139,11 @@ def _find(file: ConfigFile, path: JsonPath) -> _Value:
     return value
 
 
-@lru_cache(maxsize=2)
-def _parse(content: bytes) -> _Value:
-    tokens = (token for token in _TOKEN.finditer(decode(content).text) if not token["comment"])
-    return _parse_value(next(tokens), tokens)
+@lru_cache(maxsize=8)
+def _parse(file: ConfigFile) -> JsonSpan:
+    return locate_values(_read_text(file))
 
 
-def _parse_value(first: re.Match[str], tokens: Iterator[re.Match[str]]) -> _Value:
-    value = _Value(start=first.start(), value_start=first.start(), end=first.end())
-    if first[0] not in ("{", "["):
-        return value
-
-    token = next(tokens)
-    while token[0] not in _CLOSING:
-        if first[0] == "{":
-            child = _parse_value(next(tokens), tokens)
-            child.start = token.start()
-            child.key_end = token.end()
-            child.key = token[0][1:-1]
-        else:
-            child = _parse_value(token, tokens)
-        value.children.append(child)
-        token = next(tokens)
-    value.end = token.end()
-    return value
+@lru_cache(maxsize=8)
+def _read_text(file: ConfigFile) -> str:
+    return decode(file.content).text

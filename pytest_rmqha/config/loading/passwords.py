@@ -6,8 +6,9 @@ import contextlib
 import json
 import re
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from functools import lru_cache
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.base.masking.words import find_secrets, find_secrets_in_data
 from pytest_rmqha.config.keepalived.parser import read
@@ -26,7 +27,7 @@ def extract_secrets(files: Iterable[ConfigFile]) -> frozenset[str]:
     secrets = set()
     secret_paths = set()
     for file in distinct_files:
-        for secret in _extract_from_file(file):
+        for secret in _extract_from_file(replace(file, origin=Path())):  # copies of a file are scanned once
             secrets.add(secret)
             if reference := VALUE_IN_A_FILE.fullmatch(secret):  # default_pass = $(</run/secrets/password)
                 secret_paths.add(resolve_path(file, reference[1]))
@@ -44,9 +45,7 @@ def _scan_file(file: ConfigFile) -> Iterator[str]:
     lines = [line for line in file.lines if not line.lstrip().startswith(("#", "%", "!"))]
     text = "\n".join(lines)
     for line in lines:
-        yield from find_secrets(line)
-    for expanded in read([file]).lines:  # keepalived's auth_pass $SECRET: the value is in a parameter
-        yield from find_secrets(expanded.text)
+        yield from _scan_line(line)
     for body in _KEY_BODY.findall(text):
         yield from (line.strip() for line in body.splitlines())
     if file.name == ".erlang.cookie":
@@ -58,6 +57,14 @@ def _scan_file(file: ConfigFile) -> Iterator[str]:
     if suffix == ".json":  # also the values with escapes decoded
         with contextlib.suppress(ValueError, RecursionError):
             yield from find_secrets_in_data(json.loads(text))
+    else:
+        for expanded in read([file]).lines:  # keepalived's auth_pass $SECRET: the value is in a parameter
+            yield from find_secrets(expanded.text)
+
+
+@lru_cache(maxsize=100_000)  # an export repeats its lines, and an edit leaves most of them as they are
+def _scan_line(line: str) -> tuple[str, ...]:
+    return tuple(find_secrets(line))
 
 
 def _scan_erlang_terms(file: ConfigFile) -> Iterator[str]:

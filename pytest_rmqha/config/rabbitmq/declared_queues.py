@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 
 from pytest_rmqha.config.rabbitmq.definitions import (
     Definitions,
@@ -12,9 +13,8 @@ from pytest_rmqha.config.rabbitmq.definitions import (
     get_default_type,
     get_priority,
     get_queue_type,
-    matches_queue,
 )
-from pytest_rmqha.config.source.patterns import compile_policy_pattern
+from pytest_rmqha.config.source.patterns import compile_policy_pattern, select_matching
 from pytest_rmqha.model.queues.plan import Inventory, build_routers
 from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue
 from pytest_rmqha.model.queues.routing import Router
@@ -38,6 +38,9 @@ class DeclaredQueue:
     """A durable queue. If its policy is not ``is_settled``, the broker may apply another one than ``queue`` has."""
 
     queue: Queue
+    entry: Entry
+    policy: Entry
+    """Empty if none applies."""
     operator_policy: str
     is_settled: bool
     may_lack_mirror: bool
@@ -52,19 +55,21 @@ def get_object(entry: Entry, key: str) -> Entry:
     return value if isinstance(value, dict) else {}
 
 
+@lru_cache(maxsize=8)
 def resolve_queues(definitions: Definitions) -> list[DeclaredQueue]:
     """Return the durable queues that are meant to outlive a connection."""
     vhost_types = {str(vhost.get("name")): get_default_type(vhost) for vhost in definitions.list_entries("vhosts")}
-    policies = _group_by_vhost(definitions.policies)
-    operator_policies = _group_by_vhost(_list_operator_policies(definitions))
     entries = {get_name(entry): entry for entry in definitions.list_entries("queues")}
+    names_by_vhost = group_queue_names(definitions)
+    policies = match_policies(definitions.policies, names_by_vhost)
+    operator_policies = match_policies(_list_operator_policies(definitions), names_by_vhost)
 
     queues = []
     for (vhost, name), entry in entries.items():
         if entry.get("durable") is False or entry.get("exclusive") or name.startswith("amq."):
             continue
         queue_type = _choose_type(get_queue_type(entry), vhost_types.get(vhost), definitions.default_queue_type)
-        queues.append(_resolve_queue(entry, queue_type, policies[vhost], operator_policies[vhost]))
+        queues.append(_resolve_queue(entry, queue_type, policies[vhost, name], operator_policies[vhost, name]))
     return queues
 
 
@@ -73,11 +78,21 @@ def _list_operator_policies(definitions: Definitions) -> list[Entry]:
     return [{**entry, **get_object(entry, "value")} for entry in entries]
 
 
-def _group_by_vhost(policies: Sequence[Entry]) -> defaultdict[str, list[Entry]]:
-    by_vhost = defaultdict(list)
+def group_queue_names(definitions: Definitions) -> dict[str, set[str]]:
+    names_by_vhost: dict[str, set[str]] = {}
+    for vhost, name in map(get_name, definitions.list_entries("queues")):
+        names_by_vhost.setdefault(vhost, set()).add(name)
+    return names_by_vhost
+
+
+def match_policies(policies: list[Entry], names_by_vhost: dict[str, set[str]]) -> defaultdict[EntryName, list[Entry]]:
+    """Return the policies that match each queue, in their order."""
+    by_queue = defaultdict(list)
     for policy in policies:
-        by_vhost[str(policy.get("vhost"))].append(policy)
-    return by_vhost
+        vhost = str(policy.get("vhost"))
+        for name in select_matching(str(policy.get("pattern", "")), names_by_vhost.get(vhost, set())):
+            by_queue[vhost, name].append(policy)
+    return by_queue
 
 
 def _choose_type(*candidates: object) -> str:
@@ -91,8 +106,8 @@ def _choose_type(*candidates: object) -> str:
 def _resolve_queue(
     entry: Entry, queue_type: str, policies: Sequence[Entry], operator_policies: Sequence[Entry]
 ) -> DeclaredQueue:
-    candidates = _select_highest(policies, entry, queue_type)
-    operator_candidates = _select_highest(operator_policies, entry, queue_type)
+    candidates = _select_highest(policies, queue_type)
+    operator_candidates = _select_highest(operator_policies, queue_type)
     policy = candidates[0] if candidates else {}
     operator_policy = operator_candidates[0] if operator_candidates else {}
     operator_keys = get_object(operator_policy, "definition")
@@ -110,6 +125,8 @@ def _resolve_queue(
     }
     return DeclaredQueue(
         queue=Queue.from_api(reported),
+        entry=entry,
+        policy=policy,
         operator_policy=str(operator_policy.get("name", "")),
         is_settled=_is_settled(candidates) and _is_settled(operator_candidates),
         may_lack_mirror=not all(map(_gives_mirror, outcomes)),
@@ -121,9 +138,9 @@ def _gives_mirror(keys: Entry) -> bool:
     return mode == "all" or (mode is not None and keys.get("ha-params") != 1)
 
 
-def _select_highest(policies: Sequence[Entry], queue: Entry, queue_type: str) -> list[Entry]:
+def _select_highest(policies: Sequence[Entry], queue_type: str) -> list[Entry]:
     """Return the applicable policies with the highest priority. The broker applies any one of them."""
-    applicable = [policy for policy in policies if _suits_type(policy, queue_type) and matches_queue(policy, queue)]
+    applicable = [policy for policy in policies if _suits_type(policy, queue_type)]
     highest = max(map(get_priority, applicable), default=0)
     return [policy for policy in applicable if get_priority(policy) == highest]
 
@@ -164,12 +181,14 @@ def _select_scalars(settings: Entry) -> Entry:
     return scalars
 
 
-def resolve_routers(definitions: Definitions, queues: Sequence[Queue]) -> Mapping[str, Router]:
+@lru_cache(maxsize=8)
+def resolve_routers(definitions: Definitions) -> Mapping[str, Router]:
     """Return the routing table of each vhost, without the malformed entries."""
     bindings = _select_complete(definitions.list_entries("bindings"), _BINDING_KEYS)
     exchanges = _select_complete(definitions.list_entries("exchanges"), ("vhost", "name", "type"))
     for vhost in {binding["vhost"] for binding in bindings}:
         exchanges += [{"vhost": vhost, "name": name, "type": kind} for name, kind in _PREDECLARED_EXCHANGES.items()]
+    queues = [declared.queue for declared in resolve_queues(definitions)]
     return build_routers(Inventory(queues, exchanges, bindings))
 
 

@@ -8,13 +8,16 @@ rabbit_definitions.erl).
 
 from __future__ import annotations
 
+import io
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
+from itertools import accumulate
 from typing import Any, NamedTuple
 
-from pytest_rmqha.config.rabbitmq.json_text import ENTRY_START, KeyLines, find_key_lines, normalise_like_jsx
+from pytest_rmqha.config.rabbitmq.json_text import JsonSpan, locate_values, normalise_like_jsx
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.limits import MAX_DEPTH
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
@@ -27,8 +30,12 @@ Entry = Mapping[str, Any]
 """One queue, policy, user or other object in a definitions file."""
 
 
+@lru_cache(maxsize=16)
 def parse_definitions(file: ConfigFile) -> Any:
-    """Parse the file as the most lenient RabbitMQ does. Raise ValueError if no version accepts it."""
+    """Parse the file as the most lenient RabbitMQ does. Raise ValueError if no version accepts it.
+
+    All callers share the result, so none may change it.
+    """
     return parse_lenient_json(file.text)
 
 
@@ -47,6 +54,7 @@ def parse_json(text: str, *, strict: bool = True) -> Any:
         raise json.JSONDecodeError(f"More than {MAX_DEPTH} levels of nesting", text, 0) from None
 
 
+@lru_cache(maxsize=16)
 def read_definitions(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
     """Return the sections of a definitions file as lists of objects, or nothing if the file is malformed."""
     try:
@@ -65,68 +73,49 @@ def read_definitions(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
 
 def find_entry_line(file: ConfigFile, section: str, entry: Mapping[str, Any], key: str = "name") -> int:
     """Return the line of the entry's key, or else of the entry's start, or 0 if the entry is not in the file."""
-    keys = _index_entries(file).get((section, json.dumps(entry)), {})
-    start_line = keys.get(ENTRY_START, 0)
-    return keys.get(key, start_line)
+    span = _index_entries(file, section).get(json.dumps(entry))
+    if span is None:
+        return 0
+    member = span.find_nested(key) or span
+    return find_line(file, member.start)
+
+
+def find_line(file: ConfigFile, offset: int) -> int:
+    """Return the number of the line that has this character of the file's text."""
+    return bisect_right(_list_line_starts(file), offset)
+
+
+@lru_cache(maxsize=32)
+def _index_entries(file: ConfigFile, section: str) -> Mapping[str, JsonSpan]:
+    """Return the position of each entry of a section, by the entry's JSON text."""
+    span = locate_values(file.text).find(section) if section in read_definitions(file) else None
+    if span is None:
+        return {}
+    texts = map(json.dumps, parse_definitions(file)[section])
+    return dict(zip(texts, span.children, strict=False))
 
 
 @lru_cache(maxsize=8)
-def _index_entries(file: ConfigFile) -> Mapping[tuple[str, str], KeyLines]:
-    """Return the lines of each entry's keys, by the entry's section and JSON text."""
-    keys_by_section = find_key_lines("\n".join(file.lines))
-    index = {}
-    for section, entries in read_definitions(file).items():
-        for entry, keys in zip(entries, keys_by_section.get(section, ()), strict=False):
-            index[section, json.dumps(entry)] = keys
-    return index
-
-
-class UnmirroredQueue(NamedTuple):
-    """A durable classic queue with a single copy, and the policy that applies to it, if any."""
-
-    queue: Entry
-    policy: Entry | None
+def _list_line_starts(file: ConfigFile) -> list[int]:
+    lines = io.StringIO(file.text, newline="")
+    return list(accumulate(map(len, lines), initial=0))
 
 
 @dataclass(frozen=True)
 class Definitions:
-    """A stack's definitions. ``bodies`` has the sections of each file, as ``read_definitions`` returns them."""
+    """A stack's definitions."""
 
-    bodies: Sequence[Mapping[str, list[Entry]]]
+    files: tuple[ConfigFile, ...]
     default_queue_type: str | None
 
     def list_entries(self, section: str) -> list[Entry]:
         """Return the entries of this section in all files."""
-        return [entry for body in self.bodies for entry in body.get(section, [])]
+        return [entry for file in self.files for entry in read_definitions(file).get(section, [])]
 
     @cached_property
     def policies(self) -> list[Entry]:
         """Return the policies, highest priority first."""
         return sorted(self.list_entries("policies"), key=get_priority, reverse=True)
-
-    @cached_property
-    def unmirrored(self) -> list[UnmirroredQueue] | None:
-        """Return each unmirrored durable classic queue with its effective policy, or None if no queues are defined."""
-        queues = self.list_entries("queues")
-        if not queues:
-            return None
-
-        vhost_types = {str(vhost.get("name")): get_default_type(vhost) for vhost in self.list_entries("vhosts")}
-        unmirrored = []
-        for queue in queues:
-            default_type = vhost_types.get(str(queue.get("vhost"))) or self.default_queue_type
-            if not _is_durable_classic(queue, default_type):
-                continue
-            policy = self._find_effective_policy(queue)
-            if policy is None or not is_mirroring_policy(policy):
-                unmirrored.append(UnmirroredQueue(queue, policy))
-        return unmirrored
-
-    def _find_effective_policy(self, classic_queue: Entry) -> Entry | None:
-        for policy in self.policies:
-            if policy.get("apply-to", "all") in CLASSIC_QUEUE_TARGETS and matches_queue(policy, classic_queue):
-                return policy
-        return None
 
 
 class DefinedPolicy(NamedTuple):
@@ -181,9 +170,3 @@ def get_default_type(vhost: Entry) -> str | None:
     """Return the vhost's default queue type (``add_vhost`` in rabbit_definitions.erl)."""
     metadata = vhost.get("metadata")
     return metadata.get("default_queue_type") if isinstance(metadata, dict) else None
-
-
-def _is_durable_classic(queue: Entry, default: str | None) -> bool:
-    """Return whether this is a durable classic queue. Queues are durable by default."""
-    queue_type = get_queue_type(queue) or default
-    return bool(queue.get("durable", True)) and queue_type in CLASSIC

@@ -1,10 +1,11 @@
-"""Handles what the json module cannot: the lenient syntax of old brokers, and the line on which a key stands."""
+"""Handles what the json module cannot: the lenient syntax of old brokers, and the position of each value."""
 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from functools import lru_cache
 
 # Strings are matched first, so that nothing inside them is taken for syntax.
 # One that is not terminated extends to the end of the text, which would otherwise be searched again from each quote.
@@ -16,16 +17,39 @@ _STRING_OR_COMMA = re.compile(rf"{_STRING}|,(?=\s*[\]}}])", re.DOTALL)
 """Matches ``"text"``, and the trailing comma in ``[1, 2,]``."""
 _ESCAPE = re.compile(r'\\(?:["\\/bfnrt]|u[0-9A-Fa-f]{4})?')
 r"""Matches a valid escape such as ``\n``, but only the backslash of an unknown one such as ``\.``."""
-_LEXEME = re.compile(rf"{_STRING}|{_COMMENT}|[{{}}\[\]:\n]", re.DOTALL)
-"""Matches what is needed to locate keys: a string, a comment, a bracket, a colon or a line break."""
-_IN_AN_ENTRY = ["{", "[", "{"]
-"""The brackets that are open after ``{"queues": [{``."""
+TOKEN = re.compile(
+    r"""(?P<comment>//[^\n]*|/\*.*?\*/)
+    |"(?:[^"\\]++|\\.)*+"
+    |[{}\[\]]
+    |[^\s{}\[\]:,"/\ufeff]+""",
+    re.VERBOSE | re.DOTALL,
+)
+"""Matches a comment, a string, a bracket or a scalar such as ``true``. Commas and colons are skipped."""
+_CLOSING = ("}", "]")
 
 
-ENTRY_START = ""
-"""The key under which the line of an entry's opening brace is recorded."""
-KeyLines = dict[str, int]
-"""The line of each key in an entry, including nested keys."""
+@dataclass(slots=True)
+class JsonSpan:
+    """The position of a value. For a member of an object, ``start`` to ``key_end`` is its key."""
+
+    start: int
+    value_start: int
+    end: int
+    key: str = ""
+    key_end: int = 0
+    children: list[JsonSpan] = field(default_factory=list)
+
+    def find(self, key: str) -> JsonSpan | None:
+        """Return the member with this key. Of duplicates, the last one counts."""
+        for child in reversed(self.children):
+            if child.key_end and child.key == key:
+                return child
+        return None
+
+    def find_nested(self, key: str) -> JsonSpan | None:
+        """Return the member with this key, or else such a member of a value within."""
+        nested = (child.find_nested(key) for child in self.children)
+        return self.find(key) or next(filter(None, nested), None)
 
 
 def normalise_like_jsx(text: str) -> str:
@@ -54,49 +78,28 @@ def _drop_comma(match: re.Match[str]) -> str:
     return "" if match[0] == "," else match[0]
 
 
-def find_key_lines(text: str) -> Mapping[str, list[KeyLines]]:
-    """Return the lines of each entry's keys, by section. The json module does not report positions."""
-    scanner = _KeyScanner()
-    line = 1
-    for match in _LEXEME.finditer(text):
-        lexeme = match[0]
-        scanner.feed(lexeme, line)
-        line += lexeme.count("\n")
-    return scanner.sections
+@lru_cache(maxsize=4)
+def locate_values(text: str) -> JsonSpan:
+    """Return the positions of all values in a text that ``parse_lenient_json`` accepts."""
+    tokens = (token for token in TOKEN.finditer(text) if not token["comment"])
+    return _parse_value(next(tokens), tokens)
 
 
-class _KeyScanner:
-    """Records the lines of keys. In ``{"queues": [{"name": "a"}]}``, "queues" is a section with one entry."""
+def _parse_value(first: re.Match[str], tokens: Iterator[re.Match[str]]) -> JsonSpan:
+    value = JsonSpan(start=first.start(), value_start=first.start(), end=first.end())
+    if first[0] not in ("{", "["):
+        return value
 
-    def __init__(self) -> None:
-        self.sections: dict[str, list[KeyLines]] = defaultdict(list)
-        self.open_brackets: list[str] = []
-        self.current_section = ""
-        self.last_string = ""
-        self.last_string_line = 0
-
-    def feed(self, lexeme: str, line: int) -> None:
-        if lexeme.startswith('"'):
-            self.last_string = lexeme[1:-1]
-            self.last_string_line = line
-        elif lexeme == ":":  # the string before it was a key
-            self._add_key(self.last_string, self.last_string_line)
-        elif lexeme in ("{", "["):
-            self.open_brackets.append(lexeme)
-            if self.open_brackets == _IN_AN_ENTRY:
-                self.sections[self.current_section].append({ENTRY_START: line})
-        elif lexeme in ("}", "]") and self.open_brackets:
-            self.open_brackets.pop()
-
-    def _add_key(self, key: str, line: int) -> None:
-        names_a_section = len(self.open_brackets) == 1
-        is_within_entry = self.open_brackets[: len(_IN_AN_ENTRY)] == _IN_AN_ENTRY
-        if names_a_section:
-            self.current_section = key
-            self.sections[key] = []
-        elif is_within_entry:
-            entry_keys = self.sections[self.current_section][-1]
-            if self.open_brackets == _IN_AN_ENTRY:
-                entry_keys[key] = line
-            else:  # a nested key does not replace one of the entry itself
-                entry_keys.setdefault(key, line)
+    token = next(tokens)
+    while token[0] not in _CLOSING:
+        if first[0] == "{":
+            child = _parse_value(next(tokens), tokens)
+            child.start = token.start()
+            child.key_end = token.end()
+            child.key = token[0][1:-1]
+        else:
+            child = _parse_value(token, tokens)
+        value.children.append(child)
+        token = next(tokens)
+    value.end = token.end()
+    return value

@@ -8,7 +8,7 @@ import re
 import stat
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -38,6 +38,11 @@ _IN_HOST_FOLDER = re.compile(r"[^/]+/(?:usr/local/)?etc/(?:haproxy|keepalived|ra
 """Matches ``edge1/etc/haproxy/conf.d/amqp.cfg``."""
 
 
+@lru_cache(maxsize=32)  # members usually have the same files
+def _compute_digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()
+
+
 @dataclass(frozen=True)
 class ConfigFile:
     """A member's file. ``origin`` is the path it was read from, and ``target`` its path in the container."""
@@ -45,8 +50,13 @@ class ConfigFile:
     name: str
     origin: Path
     target: str
-    content: bytes = field(repr=False)
+    content: bytes = field(repr=False, compare=False)
     mode: int
+    sha256: str = field(init=False, repr=False)
+    """Is compared in place of the content, because a large file is the key of a lookup for each of its entries."""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "sha256", _compute_digest(self.content))
 
     @property
     def short_origin(self) -> str:
@@ -61,10 +71,6 @@ class ConfigFile:
     @property
     def is_executable(self) -> bool:
         return bool(self.mode & stat.S_IXUSR)
-
-    @property
-    def sha256(self) -> str:
-        return hashlib.sha256(self.content).hexdigest()
 
     @property
     def text(self) -> str:

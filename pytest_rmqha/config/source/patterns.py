@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import warnings
+from collections.abc import Set as AbstractSet
 from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import PurePosixPath
@@ -13,6 +14,8 @@ WILDCARD = re.compile(r"[*?\[{]")
 """Matches a character that makes a path a pattern, such as the star in ``conf.d/*.conf``."""
 _INNERMOST_BRACES = re.compile(r"\{([^{}]*)\}")
 """Matches ``{b,c}`` in ``{a,{b,c}}``."""
+_LIST_OF_NAMES = re.compile(r"\^\(((?:[\w|:/@-]|\\[. ])*+)\)\$")
+r"""Matches ``^(orders|mail\.out)$``, as ``rmqha fix`` writes it."""
 
 
 def expand_braces(pattern: str) -> list[str]:
@@ -52,3 +55,11 @@ def compile_policy_pattern(pattern: str) -> re.Pattern[str] | None:
             return re.compile(pattern)
     except (re.error, Warning, RecursionError, OverflowError):
         return None
+
+
+def select_matching(pattern: str, names: AbstractSet[str]) -> AbstractSet[str]:
+    """Return the names that a policy pattern matches. One that cannot be compiled is assumed to match all."""
+    if listed := _LIST_OF_NAMES.fullmatch(pattern):  # the number of such policies grows with that of the queues
+        return names & set(listed[1].replace("\\", "").split("|"))
+    compiled = compile_policy_pattern(pattern)
+    return set(filter(compiled.search, names)) if compiled else names

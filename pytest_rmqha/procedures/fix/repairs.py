@@ -128,8 +128,11 @@ def _edit_until_settled(workspace: Workspace, rule: Rule, edit: Edit, series: Se
 
 
 def _distinct(matches: Iterable[Match]) -> list[Match]:
-    """Return one match for each member and line. A line of JSON can have thousands, which one edit covers."""
-    by_place = {(id(match.context), id(match.file), match.number): match for match in matches}
+    """Return one match for each member and line. An edit of definitions covers all their lines at once."""
+    by_place = {}
+    for match in matches:
+        line = None if match.rule.program == "definitions" else match.number
+        by_place[id(match.context), id(match.file), line] = match
     return list(by_place.values())
 
 

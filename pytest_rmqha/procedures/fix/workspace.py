@@ -51,6 +51,7 @@ class Workspace:
         self.originals: dict[str, FileState] = {}
         """The user's version of each file that was ever changed."""
         self.revision: Revision = {}
+        self._names: dict[Path, str] = {}
         # A search often returns to an earlier revision. The argument serves only as the key.
         self._import = lru_cache(KEPT_IMPORTS)(lambda _changed_files: read())
         self.files = self._import(frozenset())
@@ -78,10 +79,13 @@ class Workspace:
 
     def find_name(self, change: Change) -> str:
         """Return the path of a change's file within the folder, with links resolved."""
-        path = change.file.origin.resolve()
-        if not path.is_relative_to(self.folder) or not path.is_file():
-            raise NotEditable(f"{change.file.name} is not a file of your folder")
-        return path.relative_to(self.folder).as_posix()
+        origin = change.file.origin
+        if origin not in self._names:
+            path = origin.resolve()
+            if not path.is_relative_to(self.folder) or not path.is_file():
+                raise NotEditable(f"{change.file.name} is not a file of your folder")
+            self._names[origin] = path.relative_to(self.folder).as_posix()
+        return self._names[origin]
 
 
 def _move_to_sources(changes: Iterable[Change]) -> Iterator[Change]:
@@ -100,9 +104,9 @@ def _move_to_sources(changes: Iterable[Change]) -> Iterator[Change]:
 
 def _change_file(state: FileState, changes: Collection[Change]) -> FileState:
     splices = [change for change in changes if isinstance(change, Splice)]
-    for splice in splices:
-        if splice.file.content != state.content:
-            raise NotEditable(f"the stack reads only a part or an adaptation of {splice.file.short_origin}")
+    for file in {splice.file for splice in splices}:
+        if file.content != state.content:
+            raise NotEditable(f"the stack reads only a part or an adaptation of {file.short_origin}")
     if splices:
         state = replace(state, content=decode(state.content).apply(splices))
     if any(isinstance(change, MakeExecutable) for change in changes):

@@ -107,25 +107,42 @@ def _merge_hunks(hunks_by_path: Mapping[str, Sequence[_Hunk]]) -> list[list[_Sha
 
 def _renumber(lines: Sequence[MaskedLine], original: Sequence[MaskedLine]) -> list[MaskedLine]:
     """Give each line its original number. One that was added or changed gets that of its place."""
-    matcher = SequenceMatcher(None, [line.identity for line in original], [line.identity for line in lines])
-    renumbered = []
-    for kind, start, _, new_start, new_end in matcher.get_opcodes():
-        for offset, line in enumerate(lines[new_start:new_end]):
-            index = start + offset if kind == "equal" else start
-            renumbered.append(replace(line, number=_locate_insertion(original, index)))
-    return renumbered
+    indexes: list[int] = []
+    start = 0
+    for index, new_index in _pair_equal_lines(original, lines):
+        indexes += [start] * (new_index - len(indexes))
+        indexes.append(index)
+        start = index + 1
+    return [replace(line, number=_locate_insertion(original, indexes[index])) for index, line in enumerate(lines)]
+
+
+def _pair_equal_lines(old: Sequence[MaskedLine], new: Sequence[MaskedLine]) -> Iterator[tuple[int, int]]:
+    """Yield both indexes of each unchanged line, and then the two lengths.
+
+    The lines that only one side has are left out first. Otherwise, the matcher would search again after each of them.
+    """
+    shared = {line.identity for line in old} & {line.identity for line in new}
+    old_shared = {index: line.identity for index, line in enumerate(old) if line.identity in shared}
+    new_shared = {index: line.identity for index, line in enumerate(new) if line.identity in shared}
+    old_indexes = list(old_shared)
+    new_indexes = list(new_shared)
+    matcher = SequenceMatcher(None, list(old_shared.values()), list(new_shared.values()))
+    for start, new_start, size in matcher.get_matching_blocks():
+        for offset in range(size):
+            yield old_indexes[start + offset], new_indexes[new_start + offset]
+    yield len(old), len(new)
 
 
 def _find_hunks(old: Sequence[MaskedLine], new: Sequence[MaskedLine]) -> Iterator[_Hunk]:
-    matcher = SequenceMatcher(None, [line.identity for line in old], [line.identity for line in new])
-    for kind, start, end, new_start, new_end in matcher.get_opcodes():
-        if kind == "equal":
-            continue
+    start = new_start = 0
+    for end, new_end in _pair_equal_lines(old, new):
         removed = _group_by_section(old[start:end])
         added = _group_by_section(new[new_start:new_end])
         for section in {**removed, **added}:
             number = removed[section][0].number if removed[section] else _locate_insertion(old, end)
             yield _Hunk(number=number, section=section, removed=removed[section], added=added[section])
+        start = end + 1
+        new_start = new_end + 1
 
 
 def _group_by_section(lines: Sequence[MaskedLine]) -> defaultdict[str, list[MaskedLine]]:

@@ -9,14 +9,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property, lru_cache
 from pathlib import Path, PurePosixPath
-from typing import NamedTuple
 
 import yaml
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.haproxy.parser import PROXIES, read_sections
 from pytest_rmqha.config.keepalived.parser import ReadLine, parse_statements
+from pytest_rmqha.config.rabbitmq.definitions import find_line, parse_definitions
+from pytest_rmqha.config.rabbitmq.json_text import locate_values
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.references import ConfLanguage, detect_language
 from pytest_rmqha.config.source.yaml_loader import compose_documents
@@ -33,14 +35,13 @@ NAMES_BY_FIELD = {"additionalConfig": RABBITMQ_CONF}
 """The files that the fields of a RabbitmqCluster stand for."""
 
 _JSON_WORD = re.compile(
-    r"""(?P<comment>//[^\n]*|/\*.*?\*/)
+    r"""//[^\n]*|/\*.*?\*/
     |"(?:[^"\\]++|\\.)*+"
     |[{}\[\]:,]
     |[^\s{}\[\]:,"/]+""",
     re.VERBOSE | re.DOTALL,
 )
 """Matches a comment, a string, a punctuation mark or a scalar such as ``true``."""
-_DEPTH_CHANGES = {"{": 1, "[": 1, "}": -1, "]": -1}
 _SHELL_ASSIGNMENT = re.compile(r"\s*(?:export\s+)?[A-Z_]+=")
 """Matches ``NODENAME=rabbit@mq1``, which tells rabbitmq-env.conf from rabbitmq.conf."""
 
@@ -51,17 +52,16 @@ class MaskedLine:
 
     number: int
     section: str = ""
-    text: str | None
-    """What may be shown, or None if secrets in it could not be masked reliably."""
+    source: str | None = field(repr=False)
+    """The text before its last masking, or None if secrets in it could not be masked reliably."""
     identity: str = field(repr=False)
     """What is compared. It may hold secrets."""
     is_blank: bool = False
 
-
-class _JsonEntry(NamedTuple):
-    number: int
-    section: str
-    text: str
+    @cached_property
+    def text(self) -> str | None:
+        """What may be shown. Masking is slow, and few entries of a large export are ever shown."""
+        return clean(self.source) if self.source else self.source
 
 
 def read_masked_lines(path: str, content: bytes) -> list[MaskedLine]:
@@ -71,11 +71,11 @@ def read_masked_lines(path: str, content: bytes) -> list[MaskedLine]:
         return _read_resources(file)
 
     file = replace(file, name=_choose_standard_name(file))
+    if file.name == DEFINITIONS_JSON:
+        return _read_definitions(file)
     texts = _mask(file)
     if texts is None:
         return _hide(file)
-    if file.name == DEFINITIONS_JSON:
-        return _read_definitions(file, texts)
     return _label(file, texts, _find_headings(file, texts))
 
 
@@ -105,7 +105,7 @@ def _mask(file: ConfigFile) -> list[str] | None:
 
 
 def _hide(file: ConfigFile) -> list[MaskedLine]:
-    return [MaskedLine(number=number, text=None, identity=line) for number, line in enumerate(file.lines, 1)]
+    return [MaskedLine(number=number, source=None, identity=line) for number, line in enumerate(file.lines, 1)]
 
 
 def _label(file: ConfigFile, texts: Sequence[str], headings: Mapping[int, str]) -> list[MaskedLine]:
@@ -114,7 +114,7 @@ def _label(file: ConfigFile, texts: Sequence[str], headings: Mapping[int, str]) 
     section = ""
     for (number, original), text in zip(file.bare_lines, texts, strict=True):
         section = headings.get(number, section)
-        line = MaskedLine(number=number, section=section, text=text, identity=original.rstrip(), is_blank=not text)
+        line = MaskedLine(number=number, section=section, source=text, identity=original.rstrip(), is_blank=not text)
         lines.append(line)
     return lines
 
@@ -131,67 +131,43 @@ def _find_headings(file: ConfigFile, texts: Sequence[str]) -> dict[int, str]:
     return headings
 
 
-def _read_definitions(file: ConfigFile, texts: Sequence[str]) -> list[MaskedLine]:
+@lru_cache(maxsize=4)  # the result of one edit is the start of the next
+def _read_definitions(file: ConfigFile) -> list[MaskedLine]:
     """Return each entry as one line, whether the file is minified or not."""
-    entries = list(_list_entries("\n".join(texts)))
-    originals = list(_list_entries("\n".join(file.lines)))
-    if len(originals) != len(entries):  # masking has damaged the syntax
-        originals = entries
+    try:
+        parse_definitions(file)
+    except ValueError:
+        return _hide(file)
 
+    text = file.text
     lines = []
-    for entry, original in zip(entries, originals, strict=True):
-        line = MaskedLine(
-            number=entry.number,
-            section=entry.section,
-            text=clean(entry.text),  # a password may have been on another line than its key
-            identity=f"{original.section} {original.text}",
-            is_blank=not entry.text,
-        )
-        lines.append(line)
+    for section, start, end in _list_entries(text):
+        entry = _join_words(text[start:end])
+        number = find_line(file, start)
+        identity = f"{section} {entry}"
+        lines.append(MaskedLine(number=number, section=section, source=entry, identity=identity, is_blank=not entry))
     return lines
 
 
-def _list_entries(text: str) -> Iterator[_JsonEntry]:
-    """Yield the items of each list in the top object, and its other members.
+def _list_entries(text: str) -> Iterator[tuple[str, int, int]]:
+    """Yield the section, start and end of the items of each list in the top object, and of its other members.
 
-    The end of a list or of the object is an entry without text, which marks the place of one that is appended.
+    The end of a list or of the object is an empty entry, which marks the place of one that is appended.
     """
-    section = ""
-    depth = 0  # of the brackets that are open within the present entry
-    words: list[str] = []
-    first_line = 1
-    for number, word in _list_words(text):
-        if depth == 0 and word in (",", "]", "}"):
-            if words:
-                yield _JsonEntry(first_line, section, _join_words(words))
-            if word != ",":
-                yield _JsonEntry(number, section, "")
-                section = ""
-            words = []
-        elif depth == 0 and word == "[" and words and not section:
-            section = words[0].strip('"')
-            words = []
-        elif word != "{" or words or section:  # anything but the start of the top object
-            if not words:
-                first_line = number
-            words.append(word)
-            depth += _DEPTH_CHANGES.get(word, 0)
-    if words:
-        yield _JsonEntry(first_line, section, _join_words(words))
+    top = locate_values(text)
+    for member in top.children:
+        if text[member.value_start] == "[":
+            section = clean(member.key)
+            yield from ((section, item.start, item.end) for item in member.children)
+            yield section, member.end - 1, member.end - 1
+        else:
+            yield "", member.start, member.end
+    yield "", top.end - 1, top.end - 1
 
 
-def _list_words(text: str) -> Iterator[tuple[int, str]]:
-    """Yield each word of JSON with the number of its line."""
-    number = 1
-    position = 0
-    for word in _JSON_WORD.finditer(text):
-        number += text.count("\n", position, word.start())
-        position = word.start()
-        if not word["comment"]:
-            yield number, word[0]
-
-
-def _join_words(words: Sequence[str]) -> str:
+def _join_words(text: str) -> str:
+    """Return JSON on one line, without comments."""
+    words = [word for word in _JSON_WORD.findall(text) if not word.startswith("/")]
     return "".join(f"{word} " if word in (",", ":") else word for word in words)
 
 
@@ -202,12 +178,12 @@ def _read_resources(file: ConfigFile) -> list[MaskedLine]:
     except yaml.YAMLError:
         return _hide(file)
 
-    texts = [clean(line.rstrip()) for _, line in file.bare_lines]
+    texts = [line.rstrip() for _, line in file.bare_lines]
     lines = _label(file, texts, {get_line(document): _name_resource(document) for document in documents})
     for index, line in enumerate(lines):
         kind = line.section.partition(" ")[0]
         if kind in ("", "Secret"):  # a document without a kind is no resource, and may hold anything
-            lines[index] = replace(line, text=None)
+            lines[index] = replace(line, source=None)
 
     blocks: list[tuple[str, yaml.ScalarNode]] = []
     for document in documents:

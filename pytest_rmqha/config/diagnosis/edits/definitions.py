@@ -25,9 +25,9 @@ from pytest_rmqha.config.editing.json_values import (
     set_members,
 )
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.rabbitmq.declared_queues import DeclaredQueue, get_name, get_object
 from pytest_rmqha.config.rabbitmq.definitions import (
     Entry,
-    UnmirroredQueue,
     is_mirroring_policy,
     matches_queue,
     parse_definitions,
@@ -68,8 +68,7 @@ class _Item(NamedTuple):
         return self.section, self.index_in_section
 
     def get_object(self, key: str) -> Entry:
-        value = self.entry.get(key)
-        return value if isinstance(value, dict) else {}
+        return get_object(self.entry, key)
 
 
 def _list_items(files: Configuration, section: str) -> Iterator[_Item]:
@@ -119,23 +118,24 @@ def keep_two_copies(_: Match, files: Configuration) -> Iterator[Change]:
 )
 def mirror_queues(match: Match, files: Configuration) -> Iterator[Change]:
     """Add policies for exactly these queues. To widen an existing one could affect other queues and exchanges."""
-    unmirrored = match.context.stack.definitions.unmirrored
+    unmirrored = match.context.stack.unmirrored
     if unmirrored is None:
         raise NotEditable("the definitions have no queue, so only you know which to mirror")
 
-    queues_by_vhost: dict[str, list[UnmirroredQueue]] = {}
-    for queue in sorted(unmirrored, key=lambda queue: str(queue.queue.get("name"))):
-        queues_by_vhost.setdefault(str(queue.queue.get("vhost")), []).append(queue)
+    queues_by_vhost: dict[str, list[DeclaredQueue]] = {}
+    for declared in sorted(unmirrored, key=lambda declared: declared.queue.name):
+        queues_by_vhost.setdefault(declared.queue.vhost, []).append(declared)
+    files_by_vhost = _group_files(files, "queues", "vhost") | _group_files(files, "vhosts", "name")
     policies_by_file: dict[ConfigFile, list[Entry]] = {}
     for vhost, queues in sorted(queues_by_vhost.items()):
         policies = _draft_policies(vhost, queues, match.context.stack.definitions.policies)
-        for file in _find_files_of_vhost(vhost, files):
+        for file in files_by_vhost.get(vhost, ()):
             policies_by_file.setdefault(file, []).extend(policies)
     for file, policies in policies_by_file.items():
         yield from append_entries(file, "policies", policies)
 
 
-def _draft_policies(vhost: str, queues: Sequence[UnmirroredQueue], all_policies: Sequence[Entry]) -> list[Entry]:
+def _draft_policies(vhost: str, queues: Sequence[DeclaredQueue], all_policies: Sequence[Entry]) -> list[Entry]:
     """Return a policy for the queues of each present one. Only one policy applies, so it repeats that one's keys."""
     existing = [policy for policy in all_policies if policy.get("vhost") == vhost]
     priorities = [policy["priority"] for policy in existing if isinstance(policy.get("priority"), int)]
@@ -143,9 +143,9 @@ def _draft_policies(vhost: str, queues: Sequence[UnmirroredQueue], all_policies:
     candidates = itertools.chain(["mirrored"], (f"mirrored-{number}" for number in itertools.count(2)))
     free_names = (name for name in candidates if name not in taken_names)
 
-    groups: dict[object, list[UnmirroredQueue]] = {}
+    groups: dict[object, list[DeclaredQueue]] = {}
     for queue in queues:
-        groups.setdefault(queue.policy and queue.policy.get("name"), []).append(queue)
+        groups.setdefault(queue.policy.get("name"), []).append(queue)
     batches = []
     for group in groups.values():
         for start in range(0, len(group), MAX_NAMES_PER_POLICY):
@@ -153,8 +153,8 @@ def _draft_policies(vhost: str, queues: Sequence[UnmirroredQueue], all_policies:
 
     drafts: list[Entry] = []
     for group in batches:
-        names = dict.fromkeys(re.escape(str(queue.queue.get("name"))).replace(r"\-", "-") for queue in group)
-        present_keys = group[0].policy.get("definition", {}) if group[0].policy else {}
+        names = [re.escape(declared.queue.name).replace(r"\-", "-") for declared in group]
+        present_keys = get_object(group[0].policy, "definition")
         drafts.append(
             {
                 "vhost": vhost,
@@ -168,11 +168,12 @@ def _draft_policies(vhost: str, queues: Sequence[UnmirroredQueue], all_policies:
     return drafts
 
 
-def _find_files_of_vhost(vhost: str, files: Configuration) -> list[ConfigFile]:
-    """Return the files that define a vhost, or else its queues. Each broker may have a file of its own."""
-    defining = [item.file for item in _list_items(files, "vhosts") if item.entry.get("name") == vhost]
-    using = [item.file for item in _list_items(files, "queues") if str(item.entry.get("vhost")) == vhost]
-    return list(dict.fromkeys(defining or using))
+def _group_files(files: Configuration, section: str, key: str) -> dict[str, set[ConfigFile]]:
+    """Return the files by the values that their entries have for a key. Each broker may have a file of its own."""
+    groups: dict[str, set[ConfigFile]] = {}
+    for item in _list_items(files, section):
+        groups.setdefault(str(item.entry.get(key)), set()).add(item.file)
+    return groups
 
 
 @edit(
@@ -195,10 +196,10 @@ def remove_mirroring(_: Match, files: Configuration) -> Iterator[Change]:
 
 @edit("Make the classic queues quorum queues, which are replicated.", question=_REDECLARE)
 def use_quorum_queues(match: Match, files: Configuration) -> Iterator[Change]:
-    unmirrored = match.context.stack.definitions.unmirrored or []
-    policies = {(queue.get("vhost"), queue.get("name")): policy for queue, policy in unmirrored}
+    unmirrored = match.context.stack.unmirrored or []
+    policies = {get_name(declared.entry): declared.policy for declared in unmirrored}
     for queue in _list_items(files, "queues"):
-        key = (queue.entry.get("vhost"), queue.entry.get("name"))
+        key = get_name(queue.entry)
         if key not in policies:
             continue
         if _read_overflow(queue, policies[key]) == "reject-publish-dlx":
@@ -212,9 +213,8 @@ def use_quorum_queues(match: Match, files: Configuration) -> Iterator[Change]:
             yield from set_members(queue.file, queue.path, {"arguments": {"x-queue-type": "quorum"}})
 
 
-def _read_overflow(queue: _Item, policy: Entry | None) -> object:
-    definition = policy.get("definition") if policy else None
-    from_policy = definition.get("overflow") if isinstance(definition, dict) else None
+def _read_overflow(queue: _Item, policy: Entry) -> object:
+    from_policy = get_object(policy, "definition").get("overflow")
     return queue.get_object("arguments").get("x-overflow", from_policy)
 
 
@@ -249,7 +249,7 @@ def keep_messages_longer(_: Match, files: Configuration) -> Iterator[Change]:
 
     for queue in queues:
         has_policy = any(matches_queue(policy.entry, queue.entry) for policy in dead_lettering_policies)
-        if queue not in dead_lettering_queues and not has_policy:
+        if "x-dead-letter-exchange" not in queue.get_object("arguments") and not has_policy:
             yield from _raise_ttl(queue, "arguments", "x-message-ttl")
     for policy in policies:
         has_queue = any(matches_queue(policy.entry, queue.entry) for queue in dead_lettering_queues)

@@ -464,13 +464,13 @@ def find_classic_queues(context: Context) -> Iterator[Place]:
 def is_in_another_vhost(policy: Entry, context: Context) -> bool:
     """Return whether a mirroring policy seems misplaced: it would match a queue in a vhost that has no such policy."""
     definitions = context.stack.definitions
-    if not definitions.unmirrored or not is_mirroring_policy(policy):
+    if not context.stack.unmirrored or not is_mirroring_policy(policy):
         return False
     mirrored_vhosts = {str(other.get("vhost")) for other in definitions.policies if is_mirroring_policy(other)}
-    for queue, _ in definitions.unmirrored:
-        vhost = queue.get("vhost")
+    for declared in context.stack.unmirrored:
+        vhost = declared.entry.get("vhost")
         moved_policy = {**policy, "vhost": vhost}
-        if str(vhost) not in mirrored_vhosts and matches_queue(moved_policy, queue):
+        if str(vhost) not in mirrored_vhosts and matches_queue(moved_policy, declared.entry):
             return True
     return False
 
@@ -508,7 +508,7 @@ def misses_a_queue(text: str, context: Context) -> bool:
     """Return whether a mirroring policy misses a queue, or another policy takes precedence over it."""
     key, value = _parse_key_and_value(text)
     policies = [policy for policy in context.stack.definitions.policies if policy.get(key) == value]
-    unmirrored = context.stack.definitions.unmirrored
+    unmirrored = context.stack.unmirrored
     if value is not None and not policies:  # an operator policy, which has no effect on mirroring
         return False
     if key == "apply-to":
@@ -517,12 +517,12 @@ def misses_a_queue(text: str, context: Context) -> bool:
     if unmirrored is None:  # no queues are defined, so clients may declare any name
         return not _MATCHES_ALL.fullmatch(str(value))
 
-    return any(_leave_unmirrored(policies, queue, effective_policy) for queue, effective_policy in unmirrored)
+    return any(_leave_unmirrored(policies, declared.entry, declared.policy) for declared in unmirrored)
 
 
-def _leave_unmirrored(policies: list[Entry], queue: Entry, effective_policy: Entry | None) -> bool:
+def _leave_unmirrored(policies: list[Entry], queue: Entry, effective_policy: Entry) -> bool:
     """Return whether these policies are the reason why the queue has no mirror."""
-    if effective_policy is not None:  # it has the highest priority, and does not mirror
+    if effective_policy:  # it has the highest priority, and does not mirror
         return effective_policy in policies
 
     mirroring = [policy for policy in policies if is_mirroring_policy(policy)]

@@ -155,7 +155,7 @@ def find_undefined_references(context: Context) -> Iterator[Place]:
     if may_have_defaults and "load_definitions" not in context.settings.values:
         return
     bodies = {file: read_definitions(file) for file in find_boot_definitions(context.files)}
-    definitions = Definitions(list(bodies.values()), default_queue_type=None)
+    definitions = Definitions(tuple(bodies), default_queue_type=None)
     defined_names = {
         "user": {user.get("name") for user in definitions.list_entries("users")},
         "vhost": {vhost.get("name") for vhost in definitions.list_entries("vhosts")},

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import lru_cache
 
 from pytest_rmqha.config.diagnosis.context import Context
@@ -11,9 +10,10 @@ from pytest_rmqha.config.diagnosis.examples import Example, policy_json
 from pytest_rmqha.config.diagnosis.rule import FIRST, Place, finder_rule
 from pytest_rmqha.config.diagnosis.subjects import name_entry
 from pytest_rmqha.config.loading.origin import find_imported_definitions
+from pytest_rmqha.config.rabbitmq.declared_queues import group_queue_names, match_policies
 from pytest_rmqha.config.rabbitmq.definitions import Definitions, Entry, find_entry_line, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.patterns import compile_policy_pattern
+from pytest_rmqha.config.source.patterns import compile_policy_pattern, select_matching
 
 
 @finder_rule(
@@ -35,21 +35,9 @@ def find_unused_policies(context: Context) -> Iterator[Place]:
     A policy in a vhost without queues may be meant for queues that clients declare, so it is reported only if a queue
     elsewhere has no policy.
     """
-    if not context.member.is_broker:
-        return
-    bodies = {file: read_definitions(file) for file in _list_definitions(context)}
-    definitions = Definitions(list(bodies.values()), default_queue_type=None)
-    queues = definitions.list_entries("queues")
-    vhosts_with_queues = {str(queue.get("vhost")) for queue in queues}
-    matches = _match_policies(
-        tuple((str(policy.get("vhost")), str(policy.get("pattern", ""))) for policy in definitions.policies),
-        tuple((str(queue.get("vhost")), str(queue.get("name"))) for queue in queues),
-    )
-
-    for file, body in bodies.items():
-        for policy in body.get("policies", []):
-            if matches.some_queue_lacks_policy or str(policy.get("vhost", "")) in vhosts_with_queues:
-                yield from _check_policy_pattern(file, policy, matches)
+    if context.member.is_broker:
+        files = tuple(dict.fromkeys(_list_definitions(context)))
+        yield from _list_unused(Definitions(files, default_queue_type=None))
 
 
 def _list_definitions(broker: Context) -> list[ConfigFile]:
@@ -62,43 +50,31 @@ def _list_definitions(broker: Context) -> list[ConfigFile]:
     return files
 
 
-@dataclass(frozen=True)
-class _PolicyMatches:
-    vhosts_by_pattern: dict[str, list[str]]
-    """The vhosts in which each pattern matches a queue."""
-    some_queue_lacks_policy: bool
-
-
 @lru_cache(maxsize=1)  # the brokers usually have the same definitions
-def _match_policies(policies: tuple[tuple[str, str], ...], queues: tuple[tuple[str, str], ...]) -> _PolicyMatches:
-    """Try each distinct pattern once on each queue. A policy is a vhost and a pattern, a queue a vhost and a name."""
-    policy_vhosts: dict[str, set[str]] = {}
-    for vhost, text in policies:
-        policy_vhosts.setdefault(text, set()).add(vhost)
+def _list_unused(definitions: Definitions) -> list[Place]:
+    names_by_vhost = group_queue_names(definitions)
+    covered_queues = match_policies(definitions.policies, names_by_vhost)
+    some_queue_lacks_policy = len(covered_queues) < sum(map(len, names_by_vhost.values()))
 
-    vhosts_by_pattern = {}
-    without_policy = set(queues)
-    for text, vhosts in policy_vhosts.items():
-        pattern = compile_policy_pattern(text)  # one that cannot be compiled is assumed to match
-        matching = [(vhost, name) for vhost, name in queues if pattern is None or pattern.search(name)]
-        vhosts_by_pattern[text] = list(dict.fromkeys(vhost for vhost, _ in matching))
-        without_policy -= {(vhost, name) for vhost, name in matching if vhost in vhosts}
-    return _PolicyMatches(vhosts_by_pattern, some_queue_lacks_policy=bool(without_policy))
+    places: list[Place] = []
+    for file in definitions.files:
+        for policy in read_definitions(file).get("policies", []):
+            if some_queue_lacks_policy or str(policy.get("vhost", "")) in names_by_vhost:
+                places += _check_policy_pattern(file, policy, names_by_vhost)
+    return places
 
 
-def _check_policy_pattern(file: ConfigFile, policy: Entry, matches: _PolicyMatches) -> Iterator[Place]:
-    if policy.get("apply-to") == "exchanges":
+def _check_policy_pattern(file: ConfigFile, policy: Entry, names_by_vhost: dict[str, set[str]]) -> Iterator[Place]:
+    pattern = str(policy.get("pattern", ""))
+    if policy.get("apply-to") == "exchanges" or compile_policy_pattern(pattern) is None:
         return
-    pattern = compile_policy_pattern(str(policy.get("pattern", "")))
-    if pattern is None:
-        return
-    matching_vhosts = matches.vhosts_by_pattern[pattern.pattern]
     vhost = str(policy.get("vhost", ""))
-    if vhost in matching_vhosts:
+    if select_matching(pattern, names_by_vhost.get(vhost, set())):
         return
 
+    matching_vhosts = [other for other, names in names_by_vhost.items() if select_matching(pattern, names)]
     name = policy.get("name", "")
-    text = f"policy {name}: {pattern.pattern} matches no queue defined in vhost {vhost}"
+    text = f"policy {name}: {pattern} matches no queue defined in vhost {vhost}"
     suspect_key = "pattern"
     if matching_vhosts:
         text += f"; it would match in vhost {', '.join(matching_vhosts)}"

@@ -142,9 +142,9 @@ def test_arguments_of_queues(queues, expected, tmp_path):
 def test_run_advises_breaking_a_cycle_instead_of_dead_lettering(tmp_path):
     entries = [forwarding("a", "b", message_ttl=5000), forwarding("b", "a", message_ttl=5000)]
     files, _ = read_stack(tmp_path, queues=entries)
-    definitions = Definitions([{"queues": entries}], default_queue_type=None)
+    definitions = Definitions(tuple(files.definitions), default_queue_type=None)
     queues = [declared.queue for declared in resolve_queues(definitions)]
-    target = Target(queues[0], Route("", "a"), resolve_routers(definitions, queues)["/"])
+    target = Target(queues[0], Route("", "a"), resolve_routers(definitions)["/"])
 
     locations = QueueLoss(SimpleNamespace(configuration=files)).locate_limits([target], absence=60)
 

@@ -54,8 +54,10 @@ def read_deployment_topology(
 
 
 def load_configuration(settings: Settings, topology: Topology, *, checks_layout: bool = True) -> Configuration:
-    """Load the files, and register their secrets. Raise UserInputError if their layout does not fit the topology."""
+    """Load the files, and register their secrets. Raise UserInputError if they do not fit the topology, or a run."""
     configuration = Configuration.of_deployment(import_for_series(settings, topology, checks_layout=checks_layout))
+    if not settings.plan:
+        refuse_too_many_queues(configuration.queue_count)
     files = list(chain.from_iterable(configuration.members.values()))
     if configuration.imported is not None:
         files.append(configuration.imported)
@@ -67,8 +69,6 @@ def load_configuration(settings: Settings, topology: Topology, *, checks_layout:
 
 def collect_problems(files: Configuration, problems: Problems) -> None:
     """Add to ``problems`` the reasons why no back end can test these files."""
-    with problems.collecting():
-        refuse_too_many_queues(files.queue_count)
     with problems.collecting():
         reject_duplicate_node_names(files.node_names)
     for broker_files in files.brokers.values():

@@ -15,10 +15,12 @@ from pytest_rmqha.backends.containers.application import list_images
 from pytest_rmqha.backends.containers.doctor import MachineRequirement
 from pytest_rmqha.backends.containers.images.store import ensure, find_missing
 from pytest_rmqha.backends.containers.next_version import list_broker_images, list_named_images, list_preferred_images
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.errors import MissingImages, ToolFailed, UserInputError
 from pytest_rmqha.model.expectations.support import describe_assumed_series
+from pytest_rmqha.model.queues.limit import refuse_too_many_queues
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings import parsers
 from pytest_rmqha.settings.image_spec import ImageSpec
@@ -82,6 +84,7 @@ def check_requirements(checks: Sequence[MachineRequirement], say: Say) -> list[M
 def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
     """Pull or build the images that a command's run lacks. As root, this may install a build tool."""
     topology = from_settings.declared_topology(settings, with_docker=True)
+    refuse_too_many_queues(Configuration.of_deployment(import_deployment(settings, topology)).queue_count)
     _get_images(settings, topology, registry=registry, say=say, may_install=True)
 
 

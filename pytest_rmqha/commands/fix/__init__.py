@@ -32,6 +32,7 @@ from pytest_rmqha.commands.fix.request import (
 from pytest_rmqha.commands.fix.runs import NoResult, Runner
 from pytest_rmqha.commands.parser import add_unparsed_command, asks_for_help, refuse_undeclared_options
 from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.model.queues.limit import describe_excess
 from pytest_rmqha.procedures.fix import patch
 from pytest_rmqha.procedures.fix.search import Search
 from pytest_rmqha.report.terminal import fix as summary
@@ -102,7 +103,8 @@ def _fix(request: Request, scratch: Path) -> Ending:
     search = Search(workspace, request.settings.series, runner, list_predicting_rules(request), connections=connections)
     if request.settings.plan:
         plan = search.plan()
-        print("\n".join(summary.format_plan(plan, workspace.originals, get_width())))
+        lines = summary.format_plan(plan, workspace.originals, get_width())
+        print("\n".join([*lines, *describe_excess(request.files.queue_count)]))
         return Ending(SAFE, describe_plan(plan))
 
     outcome = search.run(earlier, request.arguments.rounds)

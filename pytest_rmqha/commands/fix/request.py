@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -25,6 +26,7 @@ from pytest_rmqha.config.loading.folder import compute_digests
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.procedures.fix import patch
+from pytest_rmqha.procedures.fix.outside_files import advise_enclosing_folder
 from pytest_rmqha.procedures.fix.search import DEFAULT_ROUNDS
 from pytest_rmqha.procedures.fix.trials import Trial
 from pytest_rmqha.procedures.fix.workspace import Workspace, copy_folder
@@ -141,12 +143,12 @@ def read_request(arguments: argparse.Namespace) -> Request:
         remedy = "name your deployment, or a configuration folder with --config"
         raise UserInputError("DEPLOYMENT", "nothing", "the files to correct", remedy)
 
+    if arguments.plan:
+        settings = replace(settings, plan=True)
     forget_deployments()
     topology = declared_topology(settings, with_docker=False)
     settings = resolve_series(settings, topology)
     files = _load_valid_files(settings, topology)
-    if arguments.plan:
-        settings = replace(settings, plan=True)
     return Request(arguments=arguments, settings=settings, files=files, folder=files.deployment.folder.resolve())
 
 
@@ -218,16 +220,14 @@ def make_copy(request: Request, scratch: Path) -> tuple[Workspace, Settings]:
     copy_folder(request.folder, copy, skipped=[request.settings.reports, scratch])
     settings = replace_own_files(request.settings, copy)
 
-    remedy = "name a folder that contains every file of the deployment"
-    try:
+    with contextlib.suppress(UserInputError):  # the original was usable, so only the copy's place can be the cause
         workspace = Workspace(copy, lambda: read_files(settings))
-    except UserInputError as error:
-        got = f"{request.folder}, of which a copy cannot be read ({error.what}: {error.got})"
-        raise UserInputError("DEPLOYMENT", got, "a folder that can be copied", remedy) from None
-    if list_digests(workspace.files) != list_digests(request.files):
-        got = f"{request.folder}, of which a copy has other files"
-        raise UserInputError("DEPLOYMENT", got, "a folder that can be copied", remedy)
-    return workspace, settings
+        if list_digests(workspace.files) == list_digests(request.files):
+            return workspace, settings
+
+    got = f"{request.folder}, which needs files from outside"
+    remedy = advise_enclosing_folder(request.files.deployment) or "name a folder that has them too, or move them here"
+    raise UserInputError("DEPLOYMENT", got, "a folder with all its files, because it is copied", remedy)
 
 
 def list_run_arguments(request: Request, copy_settings: Settings) -> list[str]:

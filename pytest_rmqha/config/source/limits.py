@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 import re
+from functools import lru_cache
 from pathlib import Path
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.queues.limit import refuse_too_many_queues
 
 MEGABYTE = 1_000_000
 MAX_FILE_MEGABYTES = 100
@@ -16,7 +16,8 @@ MAX_DEFINITIONS_MEGABYTES = 20
 MAX_DEPTH = 100
 MAX_OBJECTS = 100_000
 MAX_POLICIES = 2000
-"""Each policy is matched against each queue, so both need a limit."""
+MAX_POLICIES_TIMES_QUEUES = 40_000_000
+"""Each policy is matched against each queue."""
 SMALL_FILE_BYTES = 100_000
 SETTINGS_SUFFIXES = (".conf", ".config", ".cfg")
 REDUCE_DEFINITIONS = "verify some vhosts at a time, or keep a few objects of each kind"
@@ -37,10 +38,14 @@ def refuse_large_file(path: Path, size: int) -> None:
 
 
 def refuse_excessive_definitions(path: Path, content: bytes) -> None:
-    """Raise UserInputError if the content, in UTF-8, is that of definitions that no run accepts."""
+    """Raise UserInputError if the content, in UTF-8, is that of definitions that not even a plan accepts."""
     has_section = content.lstrip().startswith(b"{") and _DEFINITIONS_SECTION.search(content) is not None
-    if not has_section and path.suffix != ".json":
-        return
+    if has_section or path.suffix == ".json":
+        _refuse_excessive_json(path, content)
+
+
+@lru_cache(maxsize=16)  # a file is read for each broker, and again after each edit of ``rmqha fix``
+def _refuse_excessive_json(path: Path, content: bytes) -> None:
     what = f"definitions {path}"
     _refuse_size(what, len(content), MAX_DEFINITIONS_MEGABYTES, REDUCE_DEFINITIONS)
 
@@ -79,8 +84,12 @@ def _refuse_too_many_objects(what: str, text: str) -> None:
         return
 
     counts = {section: len(entries) for section, entries in body.items() if isinstance(entries, list)}
-    refuse_too_many_queues(counts.get("queues", 0))
-    if counts.get("policies", 0) > MAX_POLICIES:
-        raise UserInputError(what, f"{counts['policies']} policies", f"at most {MAX_POLICIES}", REDUCE_DEFINITIONS)
+    policies = counts.get("policies", 0)
+    queues = counts.get("queues", 0)
+    if policies > MAX_POLICIES:
+        raise UserInputError(what, f"{policies} policies", f"at most {MAX_POLICIES}", REDUCE_DEFINITIONS)
+    if policies * queues > MAX_POLICIES_TIMES_QUEUES:
+        expected = f"at most {MAX_POLICIES_TIMES_QUEUES // queues} with {queues} queues"
+        raise UserInputError(what, f"{policies} policies", expected, REDUCE_DEFINITIONS)
     if sum(counts.values()) > MAX_OBJECTS:
         raise UserInputError(what, f"{sum(counts.values())} objects", f"at most {MAX_OBJECTS}", REDUCE_DEFINITIONS)

@@ -14,6 +14,8 @@ from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind
 from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.queues.limit import MAX_QUEUES
+from pytest_rmqha.procedures.fix.outside_files import advise_enclosing_folder
 from pytest_rmqha.session import redundancy
 from pytest_rmqha.session.collection.uncollected import list_collection_errors
 from pytest_rmqha.session.known_failures import format_plan_comparison
@@ -23,7 +25,7 @@ from pytest_rmqha.session.stash import CONFIGURATION, DEFECTS, FINDINGS, SETTING
 
 NOT_SAFE = "NOT SAFE"
 NOTHING_STARTED = "Nothing was started. To test the stack, run the same command without --rmq-plan."
-TRY_FIX = "For a tested patch, run 'rmqha fix' on the same files."
+TRY_FIX = "run 'rmqha fix' on the same files"
 
 
 def can_run(config: pytest.Config) -> bool:
@@ -52,9 +54,12 @@ def format_outlook(config: pytest.Config) -> list[str]:
     verdict = expect_verdict(config) or "unknown until a run"
     lines = format_unread(files)
     lines.append(f"The files show {_format_counts(findings)}. Expected verdict: {verdict}.")
+    if files.queue_count > MAX_QUEUES:  # either command would be refused
+        return [*wrap_all(lines, get_width()), *format_plan_comparison(config)]
     editable_rules = {rule.id for rule in ALL_RULES if rule.edit}
     if any(finding.kind is FindingKind.DEFECT and finding.rule in editable_rules for finding in findings):
-        lines.append(TRY_FIX)
+        advice = advise_enclosing_folder(files.deployment) or TRY_FIX
+        lines.append(escape(f"For a tested patch, {advice}."))
     return [*wrap_all(lines, get_width()), NOTHING_STARTED, *format_plan_comparison(config)]
 
 

@@ -10,6 +10,7 @@ import pytest
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width
 from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.queues.limit import describe_excess
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.summary import count_deselected, format_deselected, format_summary
 from pytest_rmqha.results.model import Manifest
@@ -26,6 +27,7 @@ from pytest_rmqha.session.output.upgrade_blockers import format_blockers, list_b
 from pytest_rmqha.session.stash import (
     ACCEPTED,
     CHOSEN,
+    CONFIGURATION,
     DEFECTS,
     DESELECTED,
     FINDINGS,
@@ -103,7 +105,9 @@ def predict_problems(config: pytest.Config) -> list[str]:
     failure = redundancy.predict_failure(config) if is_dry_run(config) else ""
     findings = config.stash.get(FINDINGS, [])
     refusal = plan.predict_refusal(findings, config.stash[SETTINGS])
-    return [*failure.splitlines(), *refusal.splitlines(), *_describe_collection_errors(config)]
+    files = config.stash.get(CONFIGURATION, None)
+    excess = describe_excess(files.queue_count) if files else []
+    return [*failure.splitlines(), *refusal.splitlines(), *excess, *_describe_collection_errors(config)]
 
 
 def _describe_collection_errors(config: pytest.Config) -> list[str]:

@@ -30,16 +30,19 @@ def test_large_agreement_is_refused(tmp_path, read):
         read(file)
 
 
-@pytest.mark.parametrize(
-    ("section", "count", "message"),
-    [("queues", 3000, "got 3000; expected at most 2000"), ("bindings", 21_000, "expected at most 20 MB")],
-)
-def test_large_definitions_are_refused_when_read(tmp_path, section, count, message):
+def test_large_definitions_are_refused_when_read(tmp_path):
     file = tmp_path / "export"
-    entries = [{"name": f"{number:01000}"} for number in range(count)]
-    file.write_text(json.dumps({"vhosts": [], section: entries}))
+    file.write_text(json.dumps({"vhosts": [], "bindings": [{"name": "x" * 1000}] * 21_000}))
 
-    with pytest.raises(UserInputError, match=message):
+    with pytest.raises(UserInputError, match="expected at most 20 MB"):
+        read_file(file, "")
+
+
+def test_very_many_queues_allow_fewer_policies(tmp_path):
+    file = tmp_path / "definitions.json"
+    file.write_text(json.dumps({"queues": [{}] * 40_000, "policies": [{}] * 1001}))
+
+    with pytest.raises(UserInputError, match="1001 policies; expected at most 1000 with 40000 queues"):
         read_file(file, "")
 
 

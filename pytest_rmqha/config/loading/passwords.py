@@ -19,6 +19,8 @@ from pytest_rmqha.config.source.references import VALUE_IN_A_FILE, resolve_path
 
 _KEY_BODY = re.compile(r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY-----(.*?)-----END", re.DOTALL)
 """Matches a private key in PEM format. The group is the text between its first and last line."""
+_BETWEEN_ENTRIES = re.compile(r'(?<=\}), ?(?=\{"\w)')
+"""Matches the comma in ``},{"name"``, which cannot be within a string of JSON."""
 
 
 def extract_secrets(files: Iterable[ConfigFile]) -> frozenset[str]:
@@ -44,6 +46,9 @@ def _extract_from_file(file: ConfigFile) -> frozenset[str]:
 def _scan_file(file: ConfigFile) -> Iterator[str]:
     lines = [line for line in file.lines if not line.lstrip().startswith(("#", "%", "!"))]
     text = "\n".join(lines)
+    suffix = PurePosixPath(file.name).suffix
+    if suffix == ".json":  # a whole export can be on one line
+        lines = _BETWEEN_ENTRIES.sub("\n", text).split("\n")
     for line in lines:
         yield from _scan_line(line)
     for body in _KEY_BODY.findall(text):
@@ -51,7 +56,6 @@ def _scan_file(file: ConfigFile) -> Iterator[str]:
     if file.name == ".erlang.cookie":
         yield text.strip()
 
-    suffix = PurePosixPath(file.name).suffix
     if suffix == ".config":
         yield from _scan_erlang_terms(file)
     if suffix == ".json":  # also the values with escapes decoded

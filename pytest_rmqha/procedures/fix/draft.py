@@ -10,6 +10,7 @@ from pytest_rmqha.config.diagnosis.capacity.raising import adapt_rule
 from pytest_rmqha.config.diagnosis.rule import Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.diagnosis.stack_check import match_configuration
+from pytest_rmqha.config.diagnosis.stack_findings import list_findings
 from pytest_rmqha.config.editing.changes import NeedsChoice, NotEditable
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.procedures.fix.check_power import BalancerCheck, is_written_by_edit, read_powers
@@ -51,6 +52,7 @@ class PatchDraft:
         self.series = series
         self.log = log
         self.original = workspace.files
+        self.original_findings = list_findings(self.original, series)
         self.repairs: list[Repair] = []
         self.dropped: list[JudgedRepair] = []
         self._withheld: dict[str, WithheldEdit] = {}

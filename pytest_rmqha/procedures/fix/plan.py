@@ -84,7 +84,7 @@ def _list_open_rules(draft: PatchDraft, decisions: Sequence[Repair]) -> list[tup
 
     unlisted = {rule.id: rule for rule in ALL_RULES if rule.id in open_ids}
     rules = []
-    for finding in list_findings(draft.original, draft.series):
+    for finding in draft.original_findings:
         if finding.rule in unlisted:
             rules.append((unlisted.pop(finding.rule), finding))
     return rules
@@ -92,7 +92,7 @@ def _list_open_rules(draft: PatchDraft, decisions: Sequence[Repair]) -> list[tup
 
 def repair_stated_defects(draft: PatchDraft, predicting_rules: Sequence[Rule]) -> None:
     """Apply the edits that need no failure. Only the findings of ``rmqha verify --plan`` are considered."""
-    stated_ids = {finding.rule for finding in list_findings(draft.original, draft.series)}
+    stated_ids = {finding.rule for finding in draft.original_findings}
     for rule in ALL_RULES:
         if rule.id in stated_ids:
             draft.apply(rule, Basis.FILES)

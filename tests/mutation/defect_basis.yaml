@@ -111,6 +111,10 @@ deployment.shared-data-folder:
   source: rabbitmq.com/docs/production-checklist
   note: Nodes must never share a data directory.
 
+deployment.removed-variable:
+  source: docker-entrypoint.sh of the official image, 3.9 and June 2026
+  note: It exits if one of its deprecatedEnvVars is set. With another entrypoint, this is at most a risk.
+
 deployment.single-proxy:
   stacks: {one-proxy: G13}
 

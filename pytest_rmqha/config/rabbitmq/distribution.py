@@ -15,7 +15,7 @@ def find_distribution_port(files: Sequence[ConfigFile]) -> int:
     """Return the port that the broker has in a run. It takes the first of a range, which is free on its own host."""
     first_of_range = read_settings(files).values.get("distribution.listener.port_range.min")
     # RabbitMQ overwrites "-kernel inet_dist_listen_min" with DIST_PORT, before it reads its files (rabbit_env.erl).
-    is_overwritten = first_of_range in read_arguments(get_member(files))
+    is_overwritten = first_of_range in list(read_arguments(get_member(files)))
     if first_of_range and not is_overwritten and _is_port(first_of_range.value):
         return int(first_of_range.value)
     return read_port_variable(files)

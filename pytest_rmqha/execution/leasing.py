@@ -14,6 +14,7 @@ import traceback
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
+from pytest_rmqha.backends.adapters.debug_log import warn_on_error
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.clock import now
@@ -144,7 +145,7 @@ def _end_completed(stack: ManagedStack, stage: Stage, vhost: str) -> None:
 
 
 def _save_evidence(stack: ManagedStack, name: str, error: BaseException | None) -> None:
-    with contextlib.suppress(Exception):  # missing evidence does not change the verdict
+    with warn_on_error("save the evidence"):
         text = "" if error is None else "".join(traceback.format_exception(error))
         stack.dump(name, text)
 
@@ -156,7 +157,7 @@ def _make_vhost(stack: ManagedStack, vhost: str) -> None:
         for user in (ADMIN, LOAD_USER):
             api.put_permissions(vhost, user)
     except BaseException:
-        with contextlib.suppress(Exception):
+        with warn_on_error("delete the scenario's vhost"):
             api.delete_vhost(vhost)
         raise
 
@@ -351,5 +352,5 @@ def _abandon(stack: ManagedStack, stage: Stage, vhost: str) -> None:
         with _checking_safety(stage), stage.clean_up:
             stage.chaos.heal_all()
     finally:
-        with contextlib.suppress(Exception):
+        with warn_on_error("delete the scenario's vhost"):
             _delete_vhost_once(stack, vhost)

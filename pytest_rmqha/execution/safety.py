@@ -9,12 +9,12 @@ check is undecided. A queue is *swept* once the workload has seen it empty. A *p
 
 from __future__ import annotations
 
-import contextlib
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
+from pytest_rmqha.backends.adapters.debug_log import warn_on_error
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import format_error
@@ -193,6 +193,6 @@ def choose_loss_symptom(stage: Stage) -> Symptom:
 def _diagnose(stage: Stage, verdict: Verdict, symptom: Symptom) -> Verdict:
     """Add the suspect lines to a failed verdict."""
     if verdict.outcome is Outcome.BROKEN:
-        with contextlib.suppress(Exception):  # the verdict stands without suspect lines
+        with warn_on_error("find the suspect lines"):
             return replace(verdict, locations=tuple(stage.stack.suspects([symptom])))
     return verdict

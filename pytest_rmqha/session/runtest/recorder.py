@@ -10,6 +10,7 @@ from typing import Literal, SupportsFloat
 
 import pytest
 
+from pytest_rmqha.backends.adapters.debug_log import warn_on_error
 from pytest_rmqha.base.location import format_locations
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
@@ -333,12 +334,12 @@ def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: 
 def write_progress(config: pytest.Config, selected: Sequence[str], exit_status: int | None = None) -> None:
     """Write the manifest and Allure's verdict so far, which are what a killed run leaves.
 
-    An error in writing either is ignored here and reported at the end of the session.
+    An error in writing either does not stop the run, and is reported at the end of the session.
     """
     with contextlib.suppress(OSError):
         data = manifest.serialise(build_manifest(config, selected, exit_status))
         manifest.write_running(config.stash[RUN].folder, data)
-    with contextlib.suppress(Exception):
+    with warn_on_error("write the verdict so far for Allure"):
         write_allure_verdict(config)
 
 

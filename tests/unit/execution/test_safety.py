@@ -56,6 +56,30 @@ def test_a_loss_is_found_however_the_scenario_ends(stack, error):
     assert run(stack, scenario) == [(LOSS, BROKEN)]
 
 
+@pytest.mark.parametrize(("method", "action"), [("dump", "save the evidence"), ("suspects", "find the suspect lines")])
+def test_an_error_in_explaining_a_loss_is_logged_and_keeps_the_verdict(stack, monkeypatch, caplog, method, action):
+    def fail(*_):
+        raise OSError("the disk is full")
+
+    monkeypatch.setattr(stack, method, fail)
+
+    assert run(stack, lambda stage: publish(stage, lost=1)) == [(LOSS, BROKEN)]
+    assert f"could not {action}: OSError: the disk is full" in caplog.messages
+
+
+def test_a_vhost_that_remains_after_an_interrupt_is_logged(stack, monkeypatch, caplog):
+    def fail(*_):
+        raise ToolFailed("no broker answers")
+
+    def interrupt(_stage):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("pytest_rmqha.execution.leasing._delete_vhost_once", fail)
+
+    assert run(stack, interrupt) == []
+    assert "could not delete the scenario's vhost: ToolFailed: no broker answers" in caplog.messages
+
+
 def test_a_loss_is_found_although_the_workload_is_used_again(stack):
     assert run(stack, lambda stage: publish(stage, workload=publish(stage, lost=1))) == [(LOSS, BROKEN)]
 

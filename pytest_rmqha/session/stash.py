@@ -1,4 +1,4 @@
-"""The pytest stash keys that the parts of the plugin share."""
+"""The pytest stash keys and the queries of a session that the parts of the plugin share."""
 
 from __future__ import annotations
 
@@ -67,3 +67,11 @@ def is_dry_run(config: pytest.Config) -> bool:
     """Return whether the session only plans, or lists tests or fixtures."""
     listing_options = ("collectonly", "showfixtures", "show_fixtures_per_test")
     return config.stash[SETTINGS].plan or any(config.getoption(name, False) for name in listing_options)
+
+
+def read_optional_ini(config: pytest.Config, name: str) -> object:
+    """Return an ini value of another plugin, or None if that plugin is not loaded."""
+    try:
+        return config.getini(name)
+    except (KeyError, ValueError):
+        return None

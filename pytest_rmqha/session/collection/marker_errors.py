@@ -12,6 +12,7 @@ from pytest_rmqha.scenarios.catalogue import Scenario
 from pytest_rmqha.session.collection.capabilities import CAPABILITIES, Lack
 from pytest_rmqha.session.collection.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, read
+from pytest_rmqha.session.stash import read_optional_ini
 
 MAX_MARKER_ERRORS = 20
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
@@ -52,19 +53,12 @@ def read_marks(
 def refuse_repeats(config: pytest.Config) -> None:
     """Raise UsageError if another plugin would rerun failed scenarios."""
     for name in RERUN_OPTIONS:
-        value = config.getoption(name, None) or _read_ini(config, name)
+        value = config.getoption(name, None) or read_optional_ini(config, name)
         if value and str(value) not in ("0", "False"):
             option = "--" + name.replace("_", "-")
             expected = "0, because a verdict is never retried: a stack that loses messages occasionally is not safe"
             error = UserInputError(option, value, expected, f"remove {option} (also from the ini file)")
             raise pytest.UsageError(str(error))
-
-
-def _read_ini(config: pytest.Config, name: str) -> object:
-    try:
-        return config.getini(name)
-    except (KeyError, ValueError):
-        return None
 
 
 def refuse_conflicting_markers(items: Sequence[pytest.Item]) -> None:

@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.session.output.status import Status, cut
-from pytest_rmqha.session.stash import DESELECTED
+from pytest_rmqha.session.stash import DESELECTED, read_optional_ini
 
 REDRAW_INTERVAL = 0.5
 HEARTBEAT = 30.0  # seconds between two lines if the output is not a terminal
@@ -34,18 +34,11 @@ def is_terminal(fd: int, config: pytest.Config, environment: Mapping[str, str]) 
     """Return whether the line can be redrawn in place, which it cannot if tests or logging write to the terminal."""
     if config.getoption("capture", "fd") == "no":
         return False
-    if config.getoption("log_cli_level", None) or _is_log_cli_enabled(config):
+    if config.getoption("log_cli_level", None) or read_optional_ini(config, "log_cli"):
         return False
     is_dumb = environment.get("TERM", "dumb") in ("", "dumb")
     is_ci = environment.get("CI", "") not in ("", "0", "false")
     return os.isatty(fd) and not is_dumb and not is_ci
-
-
-def _is_log_cli_enabled(config: pytest.Config) -> bool:
-    try:
-        return bool(config.getini("log_cli"))
-    except (KeyError, ValueError):
-        return False
 
 
 class Display:

@@ -37,7 +37,7 @@ from pytest_rmqha.model.expectations.support import describe_asked_patch
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.settings import exported
 from pytest_rmqha.settings.folder_kinds import is_configuration_folder, is_evident_deployment
-from pytest_rmqha.settings.settings import OPTIONS, Settings, list_image_specs, resolve
+from pytest_rmqha.settings.settings import OPTIONS, Settings, list_image_specs, resolve_without_ini
 
 EXPORT_HELP = """\
 Write the reference configuration into a folder, as a starting point.
@@ -259,13 +259,10 @@ def _rename_options(error: UserInputError) -> UserInputError:
 
 def _resolve_settings(**given: str | None) -> Settings:
     """Read only the given settings, each from its option or else its variable. Errors name this command's options."""
-    here = Path.cwd()
     variables = [option.environment for option in OPTIONS if option.name in given]
     environment = {variable: os.environ.get(variable, "") for variable in variables}
     try:
-        settings = resolve(
-            lambda setting: given.get(setting.name), environment, lambda _: None, here=here, beside_ini=here
-        )
+        settings = resolve_without_ini(given, environment)
         if settings.image is None:
             settings.refuse_other_store()
         return settings

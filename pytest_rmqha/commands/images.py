@@ -8,7 +8,6 @@ import sys
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.backend import declared_topology, pull_official_image, resolve_series
@@ -35,7 +34,7 @@ from pytest_rmqha.settings import parsers
 from pytest_rmqha.settings.image_spec import PACKAGED, ROLES, ImageSpec, image_specs
 from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.parsers import parse_value
-from pytest_rmqha.settings.settings import Settings, list_image_specs, resolve
+from pytest_rmqha.settings.settings import Settings, list_image_specs, resolve_without_ini
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -176,8 +175,7 @@ def _report(text: str) -> None:
 def _read_deployment(given: Mapping[str, str | None]) -> tuple[Settings, Topology]:
     """Return the settings and the topology that a run of the deployment would use."""
     environment = {"RMQ_VERSION": os.environ.get("RMQ_VERSION", "")}
-    here = Path.cwd()
-    settings = resolve(lambda option: given.get(option.name), environment, lambda _: None, here=here, beside_ini=here)
+    settings = resolve_without_ini(given, environment)
     topology = declared_topology(settings, with_docker=False)
     return resolve_series(settings, topology), topology
 

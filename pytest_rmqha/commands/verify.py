@@ -34,7 +34,7 @@ from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
 from pytest_rmqha.results.runs.folder import refuse_unwritable
 from pytest_rmqha.settings.options import OPTIONS, TASKS
-from pytest_rmqha.settings.settings import DEFAULT, Option, Settings, resolve
+from pytest_rmqha.settings.settings import DEFAULT, Option, Settings, resolve_without_ini
 
 INSTALL = "--install-engine"
 JSON = "--json"
@@ -263,8 +263,7 @@ def _become_pytest(arguments: Sequence[str]) -> int:
 def parse_settings(words: Sequence[str]) -> Settings:
     """Return the settings as the pytest session will read them. Raise UserInputError for a bad value."""
     given = [*shlex.split(os.environ.get("PYTEST_ADDOPTS", "")), *words]
-    here = Path.cwd()
-    return resolve(partial(_find_last_value, given), os.environ, lambda _: None, here=here, beside_ini=here)
+    return resolve_without_ini({option.name: _find_last_value(given, option) for option in OPTIONS}, os.environ)
 
 
 def _find_last_value(words: Sequence[str], setting: Option) -> str | None:

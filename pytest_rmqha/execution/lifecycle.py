@@ -7,7 +7,6 @@ import os
 import secrets
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
-from pathlib import Path
 
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.backends.common.files import load_configuration
@@ -16,7 +15,7 @@ from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.scenario import OpenStack
-from pytest_rmqha.settings.settings import ONLY_WITH_SERVERS, Settings, resolve
+from pytest_rmqha.settings.settings import ONLY_WITH_SERVERS, Settings, resolve_without_ini
 
 IMAGES = ("image", "balancer_image", "client_image", "toxiproxy_image")
 STACK_OPTIONS = ("deployment", "topology", "version", "store", *IMAGES, "config", "disks", "reports")
@@ -28,9 +27,7 @@ def read_settings(**options: object) -> Settings:
     if unknown := sorted(options.keys() - known):
         raise UserInputError("option", ", ".join(unknown), ", ".join(known), "correct or omit it")
     given = {name: str(value) for name, value in options.items() if value is not None}
-    return resolve(
-        lambda option: given.get(option.name), os.environ, lambda _: None, here=Path.cwd(), beside_ini=Path.cwd()
-    )
+    return resolve_without_ini(given, os.environ)
 
 
 def load_files(settings: Settings) -> tuple[Settings, Configuration]:

@@ -364,6 +364,12 @@ def resolve(
     return _separate_patches(Settings(**values, sources=sources, set_by_environment=frozenset(set_by_environment)))
 
 
+def resolve_without_ini(given: Mapping[str, str | None], environment: Mapping[str, str]) -> Settings:
+    """Resolve options that are given by name, outside pytest. Relative paths start from the current folder."""
+    here = Path.cwd()
+    return resolve(lambda option: given.get(option.name), environment, lambda _: None, here=here, beside_ini=here)
+
+
 def _separate_patches(settings: Settings) -> Settings:
     """Return the settings with a series in place of each patch release, which is kept so that the run can say so."""
     via = settings.upgrade_via.split(",") if settings.upgrade_via else []

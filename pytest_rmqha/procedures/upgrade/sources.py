@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import chain
 
@@ -88,29 +88,17 @@ class Sources:
         """Return the line that names an Erlang key or a plugin. rabbitmq.conf may write ``a_b`` as ``a.b``."""
         spellings = re.escape(key).replace("_", "[_.]")
         mention = re.compile(rf"\b{spellings}\b")
-        for file in self._iter_settings_files():
-            for number, line in file.bare_lines:
-                if mention.search(line):
-                    return locate_line(file, number, fix=fix)
-        return None
+        return _find_line(self._iter_settings_files(), mention.search, fix)
 
     def find_health_check(self, fix: str) -> Location | None:
         """Return the line at which the first health check in HAProxy's files begins."""
-        for file in chain.from_iterable(self.configuration.balancers.values()):
-            for number, line in file.bare_lines:
-                if HEALTH_CHECK.match(line):
-                    return locate_line(file, number, fix=fix)
-        return None
+        return _find_line(chain.from_iterable(self.configuration.balancers.values()), HEALTH_CHECK.match, fix)
 
     def find_mention(self, text: str, fix: str) -> Location | None:
         """Return the first line in the files of any member that has this text outside a comment."""
-        for file in chain.from_iterable(self.configuration.members.values()):
-            if text.encode() not in file.content:
-                continue
-            for number, line in file.bare_lines:
-                if text in line:
-                    return locate_line(file, number, fix=fix)
-        return None
+        files = chain.from_iterable(self.configuration.members.values())
+        candidates = (file for file in files if text.encode() in file.content)
+        return _find_line(candidates, lambda line: text in line, fix)
 
     def locate_cluster_state(self, word: str, fix: str) -> Location:
         """Return the line of rmqha.yaml or servers.yaml that names a store, a feature flag or a deprecated feature."""
@@ -143,3 +131,12 @@ def _iter_definitions(configuration: Configuration) -> Iterator[Definition]:
         for section, entries in read_definitions(file).items():
             if section in NAMES:
                 yield from (Definition(file, section, entry) for entry in entries)
+
+
+def _find_line(files: Iterable[ConfigFile], matches: Callable[[str], object], fix: str) -> Location | None:
+    """Return the first line that matches without its comment."""
+    for file in files:
+        for number, line in file.bare_lines:
+            if matches(line):
+                return locate_line(file, number, fix=fix)
+    return None

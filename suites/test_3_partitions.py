@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from experiments.balancers.detection import omit_misrouted
 from experiments.balancers.reaction import await_lasting_service
+from experiments.events import find_last_event
 from experiments.partitions.cuts import (
     PAUSED_WITHIN,
     Isolation,
@@ -325,7 +326,7 @@ def require_enough_publishes(stream: Stream) -> None:
 
 
 def check_recovery(stage: Stage, history: History, limit: Budget, diagnosis: Diagnosis | None) -> Verdict:
-    healed_at = max(event.at for event in stage.events if event.kind == EventKind.FAULT_HEALED)
+    healed_at = find_last_event(stage.events, EventKind.FAULT_HEALED).at
     stall = measure_stall_after(history, healed_at)
     action = "resume after the partition ended"
     return check_time("served_again", stall, limit, "the slowest client", action, diagnosis=diagnosis, history=history)

@@ -6,12 +6,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import pytest
+from experiments.events import find_last_injection
 from experiments.membership.refused_join import REFUSED, misconfigure_cookie_and_host_names, reason_of
 from experiments.node_failure.leader_killed import kill_leader_node
 from experiments.probes.definitions import find_missing_names
 from experiments.restart.start_alone import await_clustered, watch_excluded
 from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
-from experiments.waits import await_counter, read_counter
+from experiments.waits import await_counter, count_delivered, read_counter
 
 from pytest_rmqha.testing import (
     BROKER_KILL,
@@ -514,8 +515,7 @@ def park_messages(workload: Workload, vhost: str) -> int:
     with using_vhost(workload, vhost):
         workload.publish_some(QUEUE, PARKED_MESSAGES, stream=PARKED_STREAM)
     workload.await_progress(within=seconds(10))
-    _, delivered = workload.progress()[PARKED_STREAM]
-    return delivered
+    return count_delivered(workload, PARKED_STREAM)
 
 
 def start_doomed_publisher(workload: Workload) -> None:
@@ -594,7 +594,7 @@ def consume_parked(workload: Workload) -> int:
 
 
 def await_disconnection(stage: Stage, stream: str) -> bool:
-    deleted_at = max(event.at for event in stage.events if event.kind == EventKind.FAULT_INJECTED)
+    deleted_at = find_last_injection(stage.events).at
     return await_match(
         lambda: stream in find_clients(stage.events, "disconnected", since=deleted_at),
         bool,

@@ -30,7 +30,7 @@ from experiments.balancers.vip_moves import (
     measure_failover,
     omit_fail_back,
 )
-from experiments.events import list_down_events
+from experiments.events import find_last_event, list_down_events
 from experiments.node_failure.leader_killed import kill_leader_node
 from experiments.partitions.isolated_backend import choose_victim
 from experiments.waits import await_stable
@@ -782,7 +782,7 @@ def await_vip_stays_on(stage: Stage, holder: Balancer) -> None:
 
 def measure_preemption(stage: Stage, master: Balancer) -> float:
     """Return the seconds from the master's boot until it held the VIP again, or infinity."""
-    booted = max(event.at for event in stage.events if event.kind == EventKind.FAULT_HEALED)
+    booted = find_last_event(stage.events, EventKind.FAULT_HEALED).at
     return takeover_time(stage, master, booted) - booted
 
 

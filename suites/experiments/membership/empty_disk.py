@@ -20,6 +20,7 @@ from pytest_rmqha.faults.membership import running_by_itself
 from pytest_rmqha.faults.node import has_exited
 from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.stack.cluster import format_ra_name
+from pytest_rmqha.stack.node import format_erlang_bytes
 from pytest_rmqha.testing import (
     EventKind,
     Fault,
@@ -216,7 +217,7 @@ def _count_in_replica(stage: Stage, node: Node, queue: str) -> int:
     """Return the number of messages in the node's replica of a quorum queue, which is 0 if it has none."""
     name = format_ra_name(stage.cluster.vhost, queue)
     try:
-        return int(node.evaluate(REPLICA_DEPTH_QUERY.format(",".join(map(str, name.encode())))))
+        return int(node.evaluate(REPLICA_DEPTH_QUERY.format(format_erlang_bytes(name))))
     except ToolFailed:
         return 0
 

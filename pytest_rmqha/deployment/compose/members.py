@@ -105,11 +105,9 @@ class ImportedProxies:
 def import_brokers(context: ImportContext, brokers: list[Candidate]) -> ImportedBrokers:
     """Choose the brokers' common image, and copy each of them."""
     image_notes = Notes()
-    try:
+    image_choice = BrokerImageChoice(image="", version="")  # after a problem, go on with the shipped image
+    with context.problems.collecting():
         image_choice = choose_broker_image(brokers, context.overrides.version, image_notes)
-    except UserInputError as error:
-        context.problems.add(error)
-        image_choice = BrokerImageChoice(image="", version="")  # go on with the shipped image
     if not image_choice.version:
         image_choice = image_choice._replace(version=_read_own_version(context, brokers[0], image_notes))
 
@@ -194,7 +192,10 @@ def import_proxies(context: ImportContext, services: Sequence[Candidate], broker
 
     with context.problems.collecting():
         reject_replicas(context, proxies)
-    image = _choose_common_image(context, copies)
+
+    image = ""  # after a problem, go on with the shipped image
+    with context.problems.collecting():
+        image = choose_proxy_image({name: copy.service for name, copy in copies.items()})
     return ImportedProxies(candidates=proxies, copies=copies, servers=all_servers, image=image)
 
 
@@ -223,14 +224,6 @@ def _copy_proxy(
     service = replace(service, stand_ins=list_stand_ins(sidecars[0] if sidecars else proxy))
     note_missing_capability(proxy, sidecars, context.notes)
     return ProxyCopy(candidate=inherit_networking(proxy, sidecars), service=service, program=HAPROXY, sidecars=sidecars)
-
-
-def _choose_common_image(context: ImportContext, copies: Mapping[str, ProxyCopy]) -> str:
-    try:
-        return choose_proxy_image({name: copy.service for name, copy in copies.items()})
-    except UserInputError as error:
-        context.problems.add(error)
-        return ""  # go on with the shipped image
 
 
 def _copy(context: ImportContext, service: Candidate) -> Service:

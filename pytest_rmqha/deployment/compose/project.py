@@ -120,13 +120,22 @@ def import_compose(folder: Path, files: Sequence[Path], overrides: Overrides, no
 def _import_stack(context: ImportContext, services: ProjectServices) -> ImportedStack:
     """Find, copy and check the members. Raise UserInputError if any step has recorded a problem."""
     brokers = import_brokers(context, _select_brokers(context, services))
-    joined_by = _choose_join_method(context, brokers)
+    joined_by = None
+    with context.problems.collecting():
+        joined_by = find_join_method(context, brokers.list_copied(), brokers.copies)
+
     proxies = import_proxies(context, services.active, brokers)
 
     with context.problems.collecting():
         require_common_networks(brokers.candidates, proxies.list_copied())
-    network = _plan_network(context, brokers, proxies)
-    definitions = _read_definitions(context)
+
+    network = None
+    with context.problems.collecting():
+        network = _plan_network(context, brokers, proxies)
+
+    definitions = None
+    with context.problems.collecting():
+        definitions = _read_definitions(context)
 
     # The brokers must be exactly the hosts that the proxies and the brokers' own files name.
     references = list(proxies.servers)
@@ -190,25 +199,12 @@ def _explain_missing_brokers(folder: Path, services: Sequence[Candidate]) -> Use
     return UserInputError(what, f"no broker among {join_names(services)}", expected, [advise_broker_roles(services)])
 
 
-def _choose_join_method(context: ImportContext, brokers: ImportedBrokers) -> str | None:
-    """Return how the cluster forms, or record a problem and return None."""
-    try:
-        return find_join_method(context, brokers.list_copied(), brokers.copies)
-    except UserInputError as error:
-        context.problems.add(error)
-        return None
-
-
-def _plan_network(context: ImportContext, brokers: ImportedBrokers, proxies: ImportedProxies) -> ComposeNetwork | None:
-    """Return the members' hosts and the VIP, or record a problem and return None."""
+def _plan_network(context: ImportContext, brokers: ImportedBrokers, proxies: ImportedProxies) -> ComposeNetwork:
+    """Return the members' hosts and the VIP."""
     members = brokers.candidates + proxies.list_copied()
-    try:
-        instances = _read_vrrp_instances(proxies)
-        vip = find_vip(instances, context.overrides)
-        return plan_network(members, vip, instances, context.overrides.hosts, context.notes)
-    except UserInputError as error:
-        context.problems.add(error)
-        return None
+    instances = _read_vrrp_instances(proxies)
+    vip = find_vip(instances, context.overrides)
+    return plan_network(members, vip, instances, context.overrides.hosts, context.notes)
 
 
 def _read_vrrp_instances(proxies: ImportedProxies) -> dict[str, list[Statement]]:
@@ -221,15 +217,11 @@ def _read_vrrp_instances(proxies: ImportedProxies) -> dict[str, list[Statement]]
 
 
 def _read_definitions(context: ImportContext) -> Export | None:
-    """Return the definitions that rmqha.yaml names, if any. Record a problem if they cannot be read."""
+    """Return the definitions that rmqha.yaml names, if any."""
     if not context.overrides.definitions:
         return None
     name = "definitions.json"
-    try:
-        file = read_file(context.folder / context.overrides.definitions, BROKER_TARGETS[name])
-    except UserInputError as error:
-        context.problems.add(error)
-        return None
+    file = read_file(context.folder / context.overrides.definitions, BROKER_TARGETS[name])
     return Export(name=name, origin=file.origin, target=file.target, content=file.content, mode=file.mode)
 
 

@@ -63,11 +63,13 @@ FAMILY = re.compile(r"^(?:stream\+)?(?:ipv|tcp)[46]?@")
 MAX_PORTS_PER_RANGE = 100
 
 
-class ServerPort(NamedTuple):
-    """How HAProxy connects to a final server. ``port`` is None if its address states none."""
+class FinalServer(NamedTuple):
+    """How HAProxy connects to a server outside itself. ``port`` is None if its address states none."""
 
     port: int | None
     uses_tls: bool
+    tls_options: tuple[str, ...] = ()
+    """The options of any link that terminates the client's TLS."""
 
 
 class PortRange(NamedTuple):
@@ -90,7 +92,7 @@ class Bind:
     port: int | None
     options: tuple[str, ...]
     """The words after ``bind``, and those of a link that terminates the client's TLS."""
-    servers: tuple[ServerPort, ...]
+    servers: tuple[FinalServer, ...]
     """The final servers behind it."""
     by_request: bool = False
     """Whether more servers are selected by a host name or path that the test clients do not use."""
@@ -175,19 +177,11 @@ class BindLine:
         return "ssl" in self.options
 
 
-class _FinalServer(NamedTuple):
-    """A server outside HAProxy. ``tls_options`` are those of any inner bind that terminates the client's TLS."""
-
-    port: int | None
-    uses_tls: bool
-    tls_options: tuple[str, ...] = ()
-
-
 @dataclass
 class _Chain:
     """What lies behind a frontend. The flags are those of ``Bind``."""
 
-    servers: list[_FinalServer]
+    servers: list[FinalServer]
     by_request: bool
     redirects: bool
 
@@ -206,16 +200,16 @@ class _Chain:
             self.redirects = True
 
 
-def _view_through_link(server: _FinalServer, link: BindLine, connects_with_tls: bool) -> _FinalServer:
+def _view_through_link(server: FinalServer, link: BindLine, connects_with_tls: bool) -> FinalServer:
     """Return a server behind ``link`` as it appears to the proxy in front of the link."""
     if connects_with_tls:
         # HAProxy starts this TLS session itself, so the link's options do not concern clients.
         session_reaches_server = not link.terminates_tls
-        return _FinalServer(server.port, uses_tls=server.uses_tls or session_reaches_server)
+        return FinalServer(server.port, uses_tls=server.uses_tls or session_reaches_server)
     if link.terminates_tls:
         # The client's TLS session ends at the link. A PROXY header comes from HAProxy, not from the client.
         client_options = tuple(word for word in link.options if word != "accept-proxy")
-        return _FinalServer(server.port, server.uses_tls, client_options)
+        return FinalServer(server.port, server.uses_tls, client_options)
     return server
 
 
@@ -236,7 +230,7 @@ def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> I
             host=bind.address.rpartition(":")[0],
             port=port,
             options=bind.options + chain.tls_options,
-            servers=tuple(ServerPort(server.port, server.uses_tls) for server in chain.servers),
+            servers=tuple(chain.servers),
             by_request=chain.by_request,
             redirects=chain.redirects,
         )
@@ -283,7 +277,7 @@ def _follow_chain(frontend: Section, port: int | None, sections: Sequence[Sectio
             uses_tls = server.find_last("ssl", "no-ssl") == "ssl"
             link = find_link(server.address, unvisited)
             if link is None:
-                chain.servers.append(_FinalServer(_parse_port(server.address), uses_tls))
+                chain.servers.append(FinalServer(_parse_port(server.address), uses_tls))
             else:
                 inner = _follow_chain(link.section, _parse_port(link.address) or port, unvisited)
                 chain.extend(inner, link, connects_with_tls=uses_tls)

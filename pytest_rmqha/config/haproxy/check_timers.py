@@ -58,6 +58,6 @@ def read_check_timers(sections: Iterable[Section]) -> dict[str, CheckTimers]:
                 fall=int(fall) if fall.isdecimal() else DEFAULT_FALL,
                 rise=int(rise) if rise.isdecimal() else DEFAULT_RISE,
             )
-            for name in server.names:
-                timers[f"{section.name}/{name}"] = server_timers
+            for name in section.qualify_names(server):
+                timers[name] = server_timers
     return timers

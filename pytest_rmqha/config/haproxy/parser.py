@@ -376,6 +376,15 @@ def iter_condition_depths(sections: Iterable[Section]) -> Iterator[tuple[Section
                 yield line, depth
 
 
+def merge_global_sections(sections: Iterable[Section]) -> Section:
+    """Return the lines of all ``global`` sections as one section, which is how HAProxy applies them."""
+    lines = []
+    for section in sections:
+        if section.kind == "global":
+            lines += section.lines
+    return Section(kind="global", lines=lines)
+
+
 def read_balancer_sections(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> list[Section]:
     """Return the sections of the HAProxy configuration among a balancer's files, if it has one."""
     config = find_haproxy_config(files)

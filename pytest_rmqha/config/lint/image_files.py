@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from enum import StrEnum
 
-from pytest_rmqha.config.haproxy.parser import Section, get_word, read_sections
+from pytest_rmqha.config.haproxy.parser import Section, get_word, merge_global_sections, read_sections
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.config_file import find_haproxy_config
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, make_finding
@@ -80,37 +80,29 @@ def check_file_limit(limit: str, files: Files) -> list[Finding]:
     haproxy = find_haproxy_config(files)
     if haproxy is None or not limit.isdigit():
         return []
-    global_sections = [section for section in read_sections(haproxy) if section.kind == "global"]
-    setting = _find_maxconn(global_sections)
-    if setting is None:  # HAProxy then derives maxconn from the limit
+    global_section = merge_global_sections(read_sections(haproxy))
+    setting = global_section.find_last("maxconn")
+    if setting is None or not get_word(setting.words, 1).isdecimal():  # if unset, HAProxy derives it from the limit
         return []
-    line, maxconn = setting
+
+    line = setting.number
+    maxconn = int(setting.words[1])
     needed = FILES_PER_CONNECTION * maxconn + EXTRA_FILES
     if needed <= int(limit):
         return []
 
     text = f"maxconn {maxconn} needs about {needed} open files, but the container allows {limit}"
-    if not _has_strict_limits(global_sections):
+    if not _has_strict_limits(global_section):
         text += "; HAProxy still starts because of 'no strict-limits'"
         return [make_finding(haproxy, line, text, "ulimit -Hn")]
     remedy = "raise ulimits in the Compose file or LimitNOFILE of docker.service, or lower maxconn"
     return [make_finding(haproxy, line, f"{text}; {remedy}", "ulimit -Hn", ERROR)]
 
 
-def _find_maxconn(global_sections: Sequence[Section]) -> tuple[int, int] | None:
-    """Return the line number and value of the effective ``maxconn``."""
-    for section in reversed(global_sections):
-        directive = section.find_last("maxconn")
-        if directive and get_word(directive.words, 1).isdecimal():
-            return directive.number, int(directive.words[1])
-    return None
-
-
-def _has_strict_limits(global_sections: Sequence[Section]) -> bool:
+def _has_strict_limits(global_section: Section) -> bool:
     """Return whether ``strict-limits`` applies. It is the default since 2.3, and the last directive wins."""
     is_strict = True
-    for section in global_sections:
-        for line in section.lines:
-            if "strict-limits" in line.words[:2]:
-                is_strict = line.words != ["no", "strict-limits"]
+    for line in global_section.lines:
+        if "strict-limits" in line.words[:2]:
+            is_strict = line.words != ["no", "strict-limits"]
     return is_strict

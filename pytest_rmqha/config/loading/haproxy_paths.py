@@ -7,9 +7,8 @@ import os.path
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
-from typing import NamedTuple
 
-from pytest_rmqha.config.haproxy.parser import Section, SectionLine, read_sections
+from pytest_rmqha.config.haproxy.parser import Section, SectionLine, merge_global_sections, read_sections
 from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.config.source.references import PathReference
 
@@ -26,14 +25,6 @@ _CERTIFICATE_KEYS = ("crt", "default-crt", "ca-file", "ca-verify-file")
 _TRUST_KEYS = ("ca-file", "crl-file")
 
 
-class TrustedPath(NamedTuple):
-    """A file against which HAProxy verifies its peers."""
-
-    line: int
-    keyword: str
-    path: str
-
-
 @dataclass(frozen=True)
 class HaproxyPaths:
     """The paths that haproxy.cfg refers to, resolved against ``crt-base``, ``ca-base`` or the working directory."""
@@ -47,7 +38,8 @@ class HaproxyPaths:
     """Whether the key of ``a.crt`` is ``a.key`` rather than ``a.crt.key`` (ssl-load-extra-del-ext)."""
     certificates: tuple[PathReference, ...] = ()
     """The certificates and keys needed at startup. A folder keeps its final slash."""
-    trusted: tuple[TrustedPath, ...] = ()
+    trusted: tuple[PathArgument, ...] = ()
+    """The files against which HAProxy verifies its peers."""
 
 
 @dataclass(frozen=True)
@@ -61,7 +53,7 @@ class _GlobalSettings:
 
 
 @dataclass(frozen=True)
-class _PathArgument:
+class PathArgument:
     """A name that follows a keyword, as in ``crt site.pem``, and the folder against which it is resolved."""
 
     line: SectionLine
@@ -89,7 +81,7 @@ def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, st
             if certificate := _find_certificate_path(argument):
                 certificates.append(PathReference(config, argument.line.number, certificate))
             if argument.keyword in _TRUST_KEYS:
-                trusted.append(TrustedPath(argument.line.number, argument.keyword, argument.path))
+                trusted.append(argument)
             if argument.keyword == "crt-list":
                 crt_lists.add(argument.path)
 
@@ -104,25 +96,23 @@ def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, st
 
 
 def _read_global_settings(config: ConfigFile, sections: Sequence[Section]) -> _GlobalSettings:
-    global_sections = [section for section in sections if section.kind == "global"]
-    workdir = _find_workdir(config, global_sections)
+    global_section = merge_global_sections(sections)
+    workdir = _find_workdir(config, global_section)
     return _GlobalSettings(
         workdir=workdir,
-        crt_base=_find_base(global_sections, "crt-base", workdir) or workdir,
-        ca_base=_find_base(global_sections, "ca-base", workdir) or workdir,
-        drops_crt=any(section.find_last("ssl-load-extra-del-ext") for section in global_sections),
+        crt_base=_find_base(global_section, "crt-base", workdir) or workdir,
+        ca_base=_find_base(global_section, "ca-base", workdir) or workdir,
+        drops_crt=global_section.find_last("ssl-load-extra-del-ext") is not None,
     )
 
 
-def _find_workdir(config: ConfigFile, global_sections: Sequence[Section]) -> str:
+def _find_workdir(config: ConfigFile, global_section: Section) -> str:
     """Return the base of relative paths: ``default-path``, or else /, the working directory of a service."""
-    directives = []
-    for section in global_sections:
-        directives += section.find_all("default-path")
-    if not directives:
+    directive = global_section.find_last("default-path")
+    if directive is None:
         return "/"
 
-    number, words = directives[-1]
+    number, words = directive
     file, _ = config.place(number)
     folder = PurePosixPath(file.target).parent
     match words[1:]:
@@ -135,25 +125,24 @@ def _find_workdir(config: ConfigFile, global_sections: Sequence[Section]) -> str
     return "/"
 
 
-def _find_base(sections: Sequence[Section], keyword: str, workdir: str) -> str | None:
+def _find_base(section: Section, keyword: str, workdir: str) -> str | None:
     """Return the folder in the last directive with this keyword, such as ``crt-base /etc/ssl``, if there is one."""
-    for section in reversed(sections):
-        directive = section.find_last(keyword)
-        if directive and len(directive.words) > 1:
-            return _resolve(workdir, directive.words[1])
+    directive = section.find_last(keyword)
+    if directive and len(directive.words) > 1:
+        return _resolve(workdir, directive.words[1])
     return None
 
 
-def _find_path_arguments(sections: Sequence[Section], settings: _GlobalSettings) -> Iterator[_PathArgument]:
+def _find_path_arguments(sections: Sequence[Section], settings: _GlobalSettings) -> Iterator[PathArgument]:
     for section in sections:
         bases = _map_keywords_to_bases(section, settings)
         for line in section.lines:
             for keyword, name in itertools.pairwise(line.words):
                 if keyword in bases:
-                    yield _PathArgument(line=line, keyword=keyword, name=name, base=bases[keyword])
+                    yield PathArgument(line=line, keyword=keyword, name=name, base=bases[keyword])
             match line.words:
                 case ["errorfile", _status, name, *_]:
-                    yield _PathArgument(line=line, keyword="errorfile", name=name, base=settings.workdir)
+                    yield PathArgument(line=line, keyword="errorfile", name=name, base=settings.workdir)
 
 
 def _map_keywords_to_bases(section: Section, settings: _GlobalSettings) -> dict[str, str]:
@@ -161,8 +150,8 @@ def _map_keywords_to_bases(section: Section, settings: _GlobalSettings) -> dict[
     crt_base = settings.crt_base
     key_base = settings.crt_base
     if section.kind == "crt-store":
-        crt_base = _find_base([section], "crt-base", settings.workdir) or crt_base
-        key_base = _find_base([section], "key-base", settings.workdir) or crt_base
+        crt_base = _find_base(section, "crt-base", settings.workdir) or crt_base
+        key_base = _find_base(section, "key-base", settings.workdir) or crt_base
     return {
         "key": key_base,
         **dict.fromkeys(_CRT_BASE_KEYS, crt_base),
@@ -171,13 +160,13 @@ def _map_keywords_to_bases(section: Section, settings: _GlobalSettings) -> dict[
     }
 
 
-def _list_opened_paths(argument: _PathArgument, settings: _GlobalSettings) -> list[str]:
+def _list_opened_paths(argument: PathArgument, settings: _GlobalSettings) -> list[str]:
     if argument.keyword == "key" or argument.keyword in _CRT_BASE_KEYS:
         return _expand_certificate(argument.base, argument.name, settings.drops_crt)
     return [argument.path]
 
 
-def _find_certificate_path(argument: _PathArgument) -> str | None:
+def _find_certificate_path(argument: PathArgument) -> str | None:
     """Return the path if it is that of a certificate or of its key. A folder keeps its final slash."""
     if argument.keyword == "key" and "crt" in argument.line.words:  # load crt site.crt key site.key
         return argument.path

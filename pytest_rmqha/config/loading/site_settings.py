@@ -324,14 +324,10 @@ class _HaproxySiteReader:
 
     def _add_trust_files(self, files: Files) -> None:
         """Add the files against which HAProxy verifies clients."""
-        verifying_lines: set[int] = set()
-        for section in self.sections:
-            verifying_lines.update(line.number for line in section.lines if _verifies_clients(line))
-
-        for number, keyword, path in find_haproxy_paths(files, dict(self.balancer.environment)).trusted:
-            if number in verifying_lines:
-                location = locate_line(self.config, number, fix=_PROVIDE_FILE)
-                trust_file = TrustFile(path, location, is_crl=keyword == "crl-file")
+        for argument in find_haproxy_paths(files, dict(self.balancer.environment)).trusted:
+            if _verifies_clients(argument.line):
+                location = locate_line(self.config, argument.line.number, fix=_PROVIDE_FILE)
+                trust_file = TrustFile(argument.path, location, is_crl=argument.keyword == "crl-file")
                 self.site.trust_files.setdefault(self.balancer.service, []).append(trust_file)
 
     def _add_certificate_rules(self) -> None:

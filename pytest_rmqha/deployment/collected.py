@@ -13,7 +13,7 @@ import yaml
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError
 
 from pytest_rmqha.config.source.config_file import convert_to_utf8
-from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
+from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null, list_entries
 from pytest_rmqha.errors import UserInputError
 
 FILE_NAME = "servers.yaml"
@@ -299,7 +299,7 @@ class _RecordReader(YamlReader):
 
 def _has_shape_of_record(root: yaml.Node | None) -> bool:
     """Tell whether the top level has ``hosts`` and another key of a record, and a host has ``ssh`` and ``address``."""
-    top_level = _list_entries(root)
+    top_level = [(key.value.casefold(), value) for key, value in list_entries(root)]
     record_keys = {key for key, _ in top_level if key in Collected.model_fields}
     has_other_key = any(key != "hosts" for key in record_keys)
     if not has_other_key:
@@ -308,17 +308,11 @@ def _has_shape_of_record(root: yaml.Node | None) -> bool:
 
 
 def _has_collected_host(hosts: yaml.Node) -> bool:
-    for _, host in _list_entries(hosts):
-        settings = dict(_list_entries(host))
-        if "ssh" in settings and "address" in settings:
+    for _, host in list_entries(hosts):
+        keys = {key.value.casefold() for key, _ in list_entries(host)}
+        if "ssh" in keys and "address" in keys:
             return True
     return False
-
-
-def _list_entries(node: yaml.Node | None) -> list[tuple[str, yaml.Node]]:
-    if not isinstance(node, yaml.MappingNode):
-        return []
-    return [(key.value.casefold(), value) for key, value in node.value if isinstance(key, yaml.ScalarNode)]
 
 
 def _resembles_record(text: str) -> bool:

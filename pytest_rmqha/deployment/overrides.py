@@ -24,7 +24,7 @@ from pytest_rmqha.base.advice import (
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.config.source.yaml_loader import MAX_BRACKETS, TooManyValues
-from pytest_rmqha.config.source.yaml_reader import describe_node, get_line, is_null, parse_nodes
+from pytest_rmqha.config.source.yaml_reader import describe_node, get_line, is_null, list_entries, parse_nodes
 from pytest_rmqha.deployment.listing import is_file
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import UserInputError
@@ -162,11 +162,9 @@ def _parse(path: Path) -> yaml.Node | None:
 
 def _locate_keys(node: yaml.Node | None, parent_path: tuple[str, ...] = ()) -> dict[tuple[str, ...], int]:
     """Return the line of each key by its path. An empty key is left out, unless it names a host or a service."""
-    if not isinstance(node, yaml.MappingNode):
-        return {}
     lines: dict[tuple[str, ...], int] = {}
     keys_are_names = len(parent_path) == 1
-    for key, value in node.value:
+    for key, value in list_entries(node):
         has_value = not is_null(value) and bool(value.value)
         if has_value or keys_are_names:
             path = (*parent_path, key.value)

@@ -182,6 +182,13 @@ def normalise_key(text: str) -> str:
     return _WORD_SEPARATOR.sub("_", text.strip().casefold())
 
 
+def list_entries(node: yaml.Node | None) -> list[tuple[yaml.ScalarNode, yaml.Node]]:
+    """Return the keys and values of a mapping, except where the key is not text. Any other node has none."""
+    if not isinstance(node, yaml.MappingNode):
+        return []
+    return [(key, value) for key, value in node.value if isinstance(key, yaml.ScalarNode)]
+
+
 def get_line(node: yaml.Node) -> int:
     return int(node.start_mark.line) + 1
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Mapping
 from pathlib import Path
 
 import yaml
@@ -12,7 +11,7 @@ import yaml
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME
 from pytest_rmqha.config.source.config_file import SourceLine, find_file_at, read_file
 from pytest_rmqha.config.source.deployment import SCRIPTED_SETTINGS, Container
-from pytest_rmqha.config.source.yaml_reader import get_line, parse_nodes
+from pytest_rmqha.config.source.yaml_reader import get_line, list_entries, parse_nodes
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.compose.candidate import Candidate
 from pytest_rmqha.deployment.compose.container_settings import BITNAMI, SHIPPED_IMAGE_PREFIX, get_nested
@@ -115,13 +114,7 @@ def _locate_services(context: ImportContext) -> dict[str, SourceLine]:
             root = parse_nodes(file.text)
         except yaml.YAMLError:  # Compose also accepts several documents
             continue
-        sections = {key.value: value for key, value in _read_mapping(root).items()}
-        for key in _read_mapping(sections.get("services", root)):  # version 1 of the format has no such section
+        sections = {key.value: value for key, value in list_entries(root)}
+        for key, _ in list_entries(sections.get("services", root)):  # version 1 of the format has no such section
             lines.setdefault(key.value, SourceLine(file, get_line(key), key.value))
     return lines
-
-
-def _read_mapping(node: yaml.Node | None) -> Mapping[yaml.ScalarNode, yaml.Node]:
-    if not isinstance(node, yaml.MappingNode):
-        return {}
-    return {key: value for key, value in node.value if isinstance(key, yaml.ScalarNode)}

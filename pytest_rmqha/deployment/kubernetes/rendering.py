@@ -12,7 +12,7 @@ from pathlib import Path
 import yaml
 
 from pytest_rmqha.base.advice import Advice, Command, advise, quote_path, verify_command
-from pytest_rmqha.config.source.yaml_reader import parse_nodes
+from pytest_rmqha.config.source.yaml_reader import list_entries, parse_nodes
 from pytest_rmqha.deployment.kubernetes.releases import HelmRelease
 from pytest_rmqha.deployment.kubernetes.resources import CHART_FILE, RENDERED_FOLDER, YAML_SUFFIXES, Manifests
 from pytest_rmqha.deployment.listing import read_head
@@ -62,7 +62,7 @@ def _read_mapping(path: Path) -> dict[str, yaml.Node]:
         root = parse_nodes(read_head(path))
     except yaml.YAMLError:
         return {}
-    return {str(key.value): value for key, value in root.value} if isinstance(root, yaml.MappingNode) else {}
+    return {key.value: value for key, value in list_entries(root)}
 
 
 def _has_effect(kustomization: dict[str, yaml.Node]) -> bool:
@@ -124,8 +124,7 @@ def _list_dependency_names(chart: Path) -> Iterator[str]:
     for file in DEPENDENCY_FILES:
         dependencies = _read_mapping(chart / file).get("dependencies")
         for entry in dependencies.value if isinstance(dependencies, yaml.SequenceNode) else ():
-            if isinstance(entry, yaml.MappingNode):
-                yield from (str(value.value) for key, value in entry.value if key.value == "name")
+            yield from (str(value.value) for key, value in list_entries(entry) if key.value == "name")
 
 
 def explain_charts(manifests: Manifests, charts: Sequence[Path]) -> UserInputError:

@@ -18,7 +18,7 @@ from pytest_rmqha.base.escaping import has_control_character
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.yaml_reader import describe_node, get_line, is_null
+from pytest_rmqha.config.source.yaml_reader import describe_node, get_line, is_null, list_entries
 from pytest_rmqha.errors import UserInputError
 
 MAX_SHOWN = 60
@@ -185,7 +185,7 @@ def _list_pairs(mapping: yaml.MappingNode) -> list[tuple[yaml.ScalarNode, yaml.N
     """Return the keys and values, with those that ``<<`` merges in. Of equal keys, the last one counts."""
     pairs = []
     for merged in reversed(list(walk_mappings([mapping], _list_merged))):
-        pairs += [(key, node) for key, node in merged.value if isinstance(key, yaml.ScalarNode)]
+        pairs += list_entries(merged)
     return [(key, node) for key, node in pairs if key.value != MERGE_KEY]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from pytest_rmqha.base.advice import (
@@ -10,7 +11,7 @@ from pytest_rmqha.base.advice import (
     Correction,
     advise,
 )
-from pytest_rmqha.config.lint.peers import BACKEND, CLASSIC
+from pytest_rmqha.config.lint.peers import BACKEND, CLASSIC, NODES, get_backend_name
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.errors import UserInputError
@@ -36,7 +37,7 @@ def strip_domain(hostname: str) -> str:
 def uses_node_list(files: MemberFiles) -> bool:
     """Return whether peer discovery reads the nodes from the settings, which is the default."""
     backend = read_settings(files).values.get(BACKEND)
-    return backend is None or backend.value.removeprefix("rabbit_peer_discovery_") in CLASSIC
+    return backend is None or get_backend_name(backend) in CLASSIC
 
 
 def find_peers(files: MemberFiles) -> list[str]:
@@ -49,13 +50,18 @@ def locate_peers(files: MemberFiles) -> list[HostReference]:
     if not uses_node_list(files):
         return []
     peers = []
-    for key, setting in read_settings(files).values.items():
-        if not key.startswith("cluster_formation.classic_config.nodes."):
-            continue
+    for setting in read_settings(files).with_prefix(NODES):
         _, _, host = setting.value.strip("\"'").partition("@")
         if HOST_NAME.fullmatch(host):
             peers.append(HostReference(host, setting.file.where(setting.line)))
     return peers
+
+
+def format_node_list(node_names: Sequence[str]) -> str:
+    """Return the settings that make peer discovery use a list of these nodes."""
+    lines = [f"{BACKEND} = classic_config\n"]
+    lines += [f"{NODES}{number} = {node}\n" for number, node in enumerate(node_names, 1)]
+    return "".join(lines)
 
 
 def find_external_discovery(files: MemberFiles) -> BrokerSetting | None:

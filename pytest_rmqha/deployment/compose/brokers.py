@@ -142,9 +142,7 @@ def list_amqp_ports(brokers: Sequence[Candidate], services: Mapping[str, Service
     ports = set(DEFAULT_AMQP_PORTS)
     for broker in brokers:
         files = MemberFiles(services[broker.name].files, environment=broker.environment)
-        for key, setting in read_settings(files).values.items():
-            if not key.startswith("listeners."):
-                continue
+        for setting in read_settings(files).with_prefix("listeners."):
             if port := _LISTENER_PORT.search(setting.value):
                 ports.add(int(port[0]))
     return ports

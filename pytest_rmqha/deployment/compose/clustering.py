@@ -28,7 +28,7 @@ from pytest_rmqha.deployment.compose.files import UNSET
 from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE
 from pytest_rmqha.deployment.compose.overlay import Overlay
 from pytest_rmqha.deployment.compose.peers import is_any_called, is_called, list_peers
-from pytest_rmqha.deployment.discovery import reject_external_discovery
+from pytest_rmqha.deployment.discovery import format_node_list, reject_external_discovery
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT
@@ -100,14 +100,14 @@ def _reject_several_seeds(brokers: Sequence[Candidate]) -> None:
 
 def _advise_node_list(context: ImportContext, brokers: Sequence[Candidate]) -> Advice:
     """Return how to replace the peer discovery by a list of the brokers, in a file that RabbitMQ reads last."""
-    lines = ["cluster_formation.peer_discovery_backend = classic_config"]
-    for number, broker in enumerate(brokers, start=1):
+    nodes = []
+    for broker in brokers:
         node = broker.environment.get("RABBITMQ_NODENAME", "rabbit")
         if "@" not in node:
             node += f"@{broker.hostname}"
-        lines.append(f"cluster_formation.classic_config.nodes.{number} = {node}")
+        nodes.append(node)
     overlay = Overlay(context, "peers")
-    overlay.mount_new_file(brokers, "rmqha.peers.conf", "\n".join(lines) + "\n", "/etc/rabbitmq/conf.d/zz-peers.conf")
+    overlay.mount_new_file(brokers, "rmqha.peers.conf", format_node_list(nodes), "/etc/rabbitmq/conf.d/zz-peers.conf")
     return advise(*overlay.list_steps(), when="to list the nodes with classic_config for the test")
 
 

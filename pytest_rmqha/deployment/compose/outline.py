@@ -20,8 +20,8 @@ from pytest_rmqha.deployment.compose.candidate import (
 from pytest_rmqha.deployment.compose.files import FILES_READ, STANDARD_NAMES, add_override_file, read_project
 from pytest_rmqha.deployment.compose.peers import (
     find_unknown_hosts,
-    is_called,
-    list_peers,
+    is_any_called,
+    list_all_peers,
 )
 from pytest_rmqha.deployment.compose.roles import find_brokers, is_proxy
 from pytest_rmqha.deployment.listing import read_head
@@ -87,7 +87,7 @@ class ProjectOutline:
         return file in self.files_read and file not in self.files
 
     def defines_any_broker(self, hosts: Sequence[str]) -> bool:
-        return any(is_called(host, broker.names) for host in hosts for broker in self.brokers)
+        return any(is_any_called(hosts, broker.names) for broker in self.brokers)
 
     def format_name(self, folder: Path) -> str:
         return " + ".join(os.path.relpath(file, folder) for file in self.files)
@@ -121,8 +121,7 @@ def read_outline(files: tuple[Path, ...], overrides: Overrides) -> ProjectOutlin
             return ProjectOutline(files)
         other_services = [service for service in services if service not in brokers]
         proxies = [service for service in other_services if is_proxy(service, brokers, [AMQP.port])]
-        peers = (peer for broker in brokers for peer in list_peers(broker))
-        absent_peers = list(find_unknown_hosts(peers, brokers))
+        absent_peers = list(find_unknown_hosts(list_all_peers(brokers), brokers))
     except UserInputError as error:
         return ProjectOutline(files, error=error)
     files_read = {Path(name) for name in config[FILES_READ]}

@@ -55,6 +55,13 @@ def list_peers(broker: Candidate) -> list[HostReference]:
     return peers
 
 
+def list_all_peers(brokers: Iterable[Candidate]) -> list[HostReference]:
+    peers = []
+    for broker in brokers:
+        peers += list_peers(broker)
+    return peers
+
+
 def list_configured_peers(broker: Candidate) -> list[HostReference]:
     """Return the hosts that a broker's effective settings list for peer discovery."""
     return locate_peers(_get_files(broker))

@@ -43,7 +43,7 @@ from pytest_rmqha.deployment.compose.peers import (
     find_unknown_hosts,
     find_unserved_brokers,
     is_called,
-    list_peers,
+    list_all_peers,
 )
 from pytest_rmqha.deployment.compose.proxies import find_vip
 from pytest_rmqha.deployment.compose.related_files import add_related_files
@@ -140,7 +140,7 @@ def _import_stack(context: ImportContext, services: ProjectServices) -> Imported
     # The brokers must be exactly the hosts that the proxies and the brokers' own files name.
     references = list(proxies.servers)
     with context.problems.collecting():
-        references += _list_all_peers(brokers.candidates)
+        references += list_all_peers(brokers.candidates)
         addresses = _list_known_addresses(context.overrides, network)
         unknown_hosts = find_unknown_hosts(references, brokers.candidates + proxies.candidates, addresses)
         _reject_unknown_hosts(context, unknown_hosts, services, brokers, proxies)
@@ -223,13 +223,6 @@ def _read_definitions(context: ImportContext) -> Export | None:
     name = "definitions.json"
     file = read_file(context.folder / context.overrides.definitions, BROKER_TARGETS[name])
     return Export(name=name, origin=file.origin, target=file.target, content=file.content, mode=file.mode)
-
-
-def _list_all_peers(brokers: Sequence[Candidate]) -> list[HostReference]:
-    peers = []
-    for broker in brokers:
-        peers += list_peers(broker)
-    return peers
 
 
 def _list_known_addresses(overrides: Overrides, network: ComposeNetwork | None) -> list[str]:

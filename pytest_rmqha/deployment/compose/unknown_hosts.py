@@ -10,7 +10,7 @@ from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.members import ImportedProxies
 from pytest_rmqha.deployment.compose.overlay import Overlay
-from pytest_rmqha.deployment.compose.peers import is_any_called, is_called, list_peers
+from pytest_rmqha.deployment.compose.peers import is_any_called, is_called, list_all_peers, list_peers
 from pytest_rmqha.deployment.overrides import StatedRole, draft_roles
 from pytest_rmqha.errors import UserInputError
 
@@ -102,7 +102,7 @@ def _draft_names(
 
     Otherwise a service that only serves as a model would become one more broker.
     """
-    peers = [peer.host for broker in brokers for peer in list_peers(broker)]
+    peers = [peer.host for peer in list_all_peers(brokers)]
     # A broker that names one peer joins it. One that names several lists the whole cluster, including itself.
     not_among_peers = [broker for broker in _select_unnamed(brokers, peers) if _count_peers(broker) != 1]
     not_among_servers = _select_unnamed(brokers, [server.host for server in proxies.servers])

@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import PurePosixPath
 
 from pytest_rmqha.base.advice import Draft, advise
-from pytest_rmqha.config.lint.peers import BACKEND, NODES
 from pytest_rmqha.config.loading.origin import LOAD_KEYS
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME, get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
@@ -31,6 +30,7 @@ from pytest_rmqha.errors import UserInputError
 SETTINGS_FOLDER = PurePosixPath("/etc/rabbitmq")
 DROP_INS = SETTINGS_FOLDER / "conf.d"
 PEERS_FILE = str(DROP_INS / "zz-rmqha-peers.conf")
+"""It replaces peer discovery through Kubernetes. It is read last, and so takes effect."""
 PATH_VARIABLES = {
     "rabbitmq.conf": "CONFIG_FILE",
     "advanced.config": "ADVANCED_CONFIG_FILE",
@@ -210,10 +210,3 @@ def _find_main_paths(files: Sequence[ConfigFile], variables: Mapping[str, str]) 
         else:
             paths[name] = path if path.endswith(suffix) else path + suffix  # RabbitMQ adds a missing suffix
     return paths
-
-
-def list_peers(node_names: Sequence[str]) -> ConfigFile:
-    """Return the settings that replace peer discovery through Kubernetes. They are read last, and so take effect."""
-    lines = [f"{BACKEND} = classic_config\n"]
-    lines += [f"{NODES}{number} = {node}\n" for number, node in enumerate(node_names, 1)]
-    return make_file(PEERS_FILE, "".join(lines))

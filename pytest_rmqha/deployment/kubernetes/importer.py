@@ -22,12 +22,12 @@ from pytest_rmqha.deployment.compose.broker_image import (
     read_version,
 )
 from pytest_rmqha.deployment.compose.container_settings import BITNAMI
-from pytest_rmqha.deployment.discovery import find_peers, uses_node_list
+from pytest_rmqha.deployment.discovery import find_peers, format_node_list, uses_node_list
 from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file
 from pytest_rmqha.deployment.importer import Source
 from pytest_rmqha.deployment.kubernetes import bitnami, rendering, topology
 from pytest_rmqha.deployment.kubernetes.availability import inspect_pods
-from pytest_rmqha.deployment.kubernetes.broker_files import PEERS_FILE, PodFiles, list_peers
+from pytest_rmqha.deployment.kubernetes.broker_files import PEERS_FILE, PodFiles
 from pytest_rmqha.deployment.kubernetes.cluster_operator import read_operated_workload
 from pytest_rmqha.deployment.kubernetes.own_image import OwnImage, find_own_image
 from pytest_rmqha.deployment.kubernetes.references import References
@@ -226,7 +226,7 @@ def _replace_discovery(pods: Mapping[str, MemberFiles], node_names: Mapping[str,
     notes.substitute(f"A list of the nodes replaces peer discovery by {get_backend_name(backend)}, and its plugin.")
     for files in pods.values():
         _disable_discovery_plugin(backend, files)
-        files.append(list_peers(list(node_names.values())))
+        files.append(make_file(PEERS_FILE, format_node_list(list(node_names.values()))))
     effective = read_settings(first_pod).values
     if any(key not in effective or effective[key].file.target != PEERS_FILE for key in (BACKEND, f"{NODES}1")):
         what = f"peer discovery in {backend.file.where(backend.line)}"

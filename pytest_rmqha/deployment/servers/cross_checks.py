@@ -50,9 +50,7 @@ def check_peers(members: Members, file_sets: Sequence[MemberFiles]) -> None:
 
 def _check_node_list(members: Members, files: MemberFiles) -> None:
     name_by_broker: dict[DraftMember | None, str] = {}
-    for key, setting in read_settings(files).values.items():
-        if not key.startswith(NODES):
-            continue
+    for setting in read_settings(files).with_prefix(NODES):
         what = f"peer in {setting.file.where(setting.line)}"
         node = setting.value.strip("\"'")
         name, _, host = node.partition("@")

@@ -170,7 +170,6 @@ def _adopt_configured_identity(members: Members, broker: DraftMember) -> None:
         broker.aliases.append(node_host)
 
     addresses = [members.resolve(node_host)]
-    for key, setting in read_settings(broker.files).values.items():
-        if key.startswith("listeners."):
-            addresses.append(setting.value.partition(":")[0])
+    for setting in read_settings(broker.files).with_prefix("listeners."):
+        addresses.append(setting.value.partition(":")[0])
     broker.claim_address(addresses, members.brokers)

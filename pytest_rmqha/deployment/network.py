@@ -78,19 +78,14 @@ def _derive_subnet(address: IPv4Address, prefix_length: int) -> IPv4Network:
 def read_instances(files: Sequence[ConfigFile], host: str | None) -> list[Statement]:
     """Return the statements of a host's VRRP instances."""
     statements = parse_statements(read(files, host).lines)
-    return [statement for statement in statements if statement.block and statement.block[0].startswith("vrrp_instance")]
-
-
-def is_in_block(statement: Statement, name: str) -> bool:
-    """Return whether a statement is directly inside this block of its VRRP instance."""
-    return statement.block[1:] == (name,)
+    return [statement for statement in statements if statement.outer_kind.startswith("vrrp_instance")]
 
 
 def list_vips(statements: Iterable[Statement]) -> dict[str, int | None]:
     """Return each virtual address with its prefix length, if that is stated."""
     vips = {}
     for statement in statements:
-        if is_in_block(statement, "virtual_ipaddress") or is_in_block(statement, "virtual_ipaddress_excluded"):
+        if statement.inner_blocks in [("virtual_ipaddress",), ("virtual_ipaddress_excluded",)]:
             address, _, prefix_length = statement.words[0].partition("/")
             vips[address] = int(prefix_length) if prefix_length.isdecimal() else None
     return vips
@@ -140,7 +135,7 @@ def _list_interfaces(statements: Iterable[Statement]) -> Iterator[str]:
         words = statement.words
         if words[0] == "interface" and len(words) > 1:
             yield words[1]
-        if is_in_block(statement, "track_interface"):
+        if statement.inner_blocks == ("track_interface",):
             yield words[0]
         if "dev" in words[:-1]:  # 198.18.0.10/24 dev eth0
             yield words[words.index("dev") + 1]

@@ -15,7 +15,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import find_unevaluated
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, get_member
-from pytest_rmqha.config.source.findings import UNCHECKED, Finding, make_finding
+from pytest_rmqha.config.source.findings import Finding, report_unchecked
 
 _NONSTANDARD_SETTINGS_PATH = re.compile(
     r"""
@@ -50,10 +50,10 @@ def check_settings(broker: Files) -> Iterator[Finding]:
     """Report settings that could not be checked."""
     settings = read_settings(broker)
     for file, number, reason in (*settings.unparsed, *find_unevaluated(broker)):
-        yield _report_unchecked(file, number, reason)
+        yield report_unchecked(file, number, reason)
     if address := settings.values.get("definitions.https.url"):
         text = "remote definitions are not checked and may be unreachable in a run; use load_definitions with a file"
-        yield _report_unchecked(address.file, address.line, text)
+        yield report_unchecked(address.file, address.line, text)
     yield from _check_settings_paths(broker)
 
 
@@ -62,12 +62,7 @@ def _check_settings_paths(broker: Files) -> Iterator[Finding]:
         for number, line in env_conf.bare_lines:
             for path in _NONSTANDARD_SETTINGS_PATH.findall(line):
                 text = f"the settings in {path} are not checked; use the standard file name in /etc/rabbitmq"
-                yield _report_unchecked(env_conf, number, text)
-
-
-def _report_unchecked(file: ConfigFile, line: int, text: str) -> Finding:
-    """Return the finding for a line that could not be checked. It cites no manual."""
-    return make_finding(file, line, text, source="", severity=UNCHECKED)
+                yield report_unchecked(env_conf, number, text)
 
 
 def _check_conditions(haproxy: ConfigFile) -> Iterator[Finding]:
@@ -76,4 +71,4 @@ def _check_conditions(haproxy: ConfigFile) -> Iterator[Finding]:
         for line in section.lines:
             if line.starts_with(".if"):
                 text = f"{line.text.strip()} is not evaluated; all lines up to its .endif are assumed to apply"
-                yield _report_unchecked(haproxy, line.number, text)
+                yield report_unchecked(haproxy, line.number, text)

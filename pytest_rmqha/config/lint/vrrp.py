@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pytest_rmqha.config.keepalived.parser import ReadLine
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4, read_vrrp
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.config_file import get_member
-from pytest_rmqha.config.source.findings import UNCHECKED, Finding, make_finding
+from pytest_rmqha.config.source.findings import Finding, report_unchecked
 
 KEEPALIVED_MANUAL = "keepalived.conf(5)"
 
@@ -19,14 +18,10 @@ def check_vrrp(balancer: Files, tested_vip: str) -> Iterator[Finding]:
     if vrrp is None:
         return
     for line in vrrp.unparsed:
-        yield _report_unchecked(line, f"could not be parsed: {line.text}")
+        yield report_unchecked(line.file, line.number, f"could not be parsed: {line.text}")
 
     for instance in vrrp.instances:
         unmonitored = sorted(address for address in instance.vips if not is_ipv4(address))
         if tested_vip and unmonitored:
             text = f"{', '.join(unmonitored)} of {instance.name} is not monitored, because only IPv4 is supported"
-            yield _report_unchecked(instance.line, text)
-
-
-def _report_unchecked(line: ReadLine, text: str) -> Finding:
-    return make_finding(line.file, line.number, text, source="", severity=UNCHECKED)
+            yield report_unchecked(instance.line.file, instance.line.number, text)

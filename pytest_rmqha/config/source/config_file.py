@@ -92,7 +92,7 @@ class ConfigFile:
 
     def place(self, line: int) -> tuple[ConfigFile, int]:
         """Return the source file and line number that correspond to ``line``."""
-        return self, line
+        return self.find_part(line)
 
     def find_part(self, line: int) -> tuple[ConfigFile, int]:
         """Return the file whose content has this line, and the line's number in that."""
@@ -134,9 +134,6 @@ class JoinedFiles(ConfigFile):
     @property
     def lines(self) -> list[str]:
         return [line for part in self.parts for line in part.lines]
-
-    def place(self, line: int) -> tuple[ConfigFile, int]:
-        return self.find_part(line)
 
     def find_part(self, line: int) -> tuple[ConfigFile, int]:
         if not line:

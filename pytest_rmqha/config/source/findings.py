@@ -88,6 +88,11 @@ def make_finding(file: ConfigFile, line: int, text: str, source: str, severity: 
     return Finding(file=str(original.origin), line=number, severity=severity, text=text, source=source)
 
 
+def report_unchecked(file: ConfigFile, line: int, text: str) -> Finding:
+    """Return the finding for a line that could not be checked. It cites no manual."""
+    return make_finding(file, line, text, source="", severity=UNCHECKED)
+
+
 def locate(file: ConfigFile, number: int, text: str, why: str, fix: str, rule: str = "") -> Location:
     """Return the location of a line, or of the whole file for 0. The file is named ``FOLDER/FILE``."""
     source, number_in_source = file.place(number)

@@ -13,9 +13,10 @@ from pytest_rmqha.config.loading.origin import LOAD_KEYS
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME, get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, MemberFiles, find_file_at
+from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE, is_within
 from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file, make_plugins_file
 from pytest_rmqha.deployment.kubernetes import bitnami
-from pytest_rmqha.deployment.kubernetes.commands import COOKIE_FILE, CommandFollower, UnknownCommand
+from pytest_rmqha.deployment.kubernetes.commands import CommandFollower, UnknownCommand
 from pytest_rmqha.deployment.kubernetes.own_image import OwnImage
 from pytest_rmqha.deployment.kubernetes.pods import advise_copying_from_pods
 from pytest_rmqha.deployment.kubernetes.references import SECRET, References
@@ -188,7 +189,7 @@ class PodFiles:
         for mount in self._mounts:
             volume = self._workload.find_volume(mount.volume)
             is_read_only = volume is not None and any(volume[key] for key in ("configMap", "secret", "projected"))
-            is_in_image = any(mount.path.is_relative_to(folder) for folder in (BROKER_HOME, SETTINGS_FOLDER))
+            is_in_image = is_within(mount.path, [BROKER_HOME, SETTINGS_FOLDER])
             if not is_read_only and not is_in_image and find_file_at(files, str(mount.path)) is None:
                 yield make_file(f"{mount.path}/", "", 0o777)
 

@@ -17,10 +17,10 @@ from pytest_rmqha.config.editing.changes import NotEditable, Splice
 from pytest_rmqha.config.editing.derived import DerivedFile
 from pytest_rmqha.config.rabbitmq.shell_syntax import read_commands, read_shell_call
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE
 from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.volumes import Volumes
 
-COOKIE_FILE = ".erlang.cookie"
 INTERPRETERS = (".", "source", "python", "python3")
 BROKER_PROGRAMS = ("rabbitmq-server", "docker-entrypoint.sh")
 WITHOUT_EFFECT = ("ls", "echo", "cat", "chmod", "chown", "chgrp", "mkdir", "set", "sleep", "true", "ulimit", "touch")

@@ -16,6 +16,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, find_file
+from pytest_rmqha.deployment.compose.mounts import is_within
 from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file, make_plugins_file
 from pytest_rmqha.deployment.servers.main_files import MAIN_FILES
 
@@ -81,11 +82,7 @@ def list_broker_folders(files: MemberFiles) -> Iterator[ConfigFile]:
 
     folders = [PurePosixPath(values.get(key, "")) for key in ("MNESIA_BASE", "LOG_BASE", "log.dir")]
     folders += [PurePosixPath(values.get(key, "")).parent for key in ("MNESIA_DIR", "PID_FILE", "log.file")]
-    return _make_folders([folder for folder in folders if not _is_owned_by_broker(folder)], _WORLD_WRITABLE)
-
-
-def _is_owned_by_broker(folder: PurePosixPath) -> bool:
-    return any(folder.is_relative_to(broker_folder) for broker_folder in _BROKER_FOLDERS)
+    return _make_folders([folder for folder in folders if not is_within(folder, _BROKER_FOLDERS)], _WORLD_WRITABLE)
 
 
 def _make_folders(folders: Sequence[PurePosixPath], mode: int) -> Iterator[ConfigFile]:

@@ -14,7 +14,6 @@ from pytest_rmqha.deployment.network import (
     GATEWAY_OCTET,
     AddressPool,
     is_host_address,
-    is_in_block,
     list_vips,
 )
 from pytest_rmqha.deployment.overrides import FILE_NAME
@@ -185,4 +184,4 @@ def list_amqp_hosts(members: Members, proxy: DraftMember) -> list[str]:
 
 
 def _list_unicast_peers(proxy: DraftMember) -> list[str]:
-    return [statement.words[0] for statement in proxy.vrrp_statements if is_in_block(statement, "unicast_peer")]
+    return [statement.words[0] for statement in proxy.vrrp_statements if statement.inner_blocks == ("unicast_peer",)]

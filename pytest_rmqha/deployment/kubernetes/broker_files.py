@@ -9,14 +9,14 @@ from functools import partial
 from pathlib import PurePosixPath
 
 from pytest_rmqha.base.advice import Draft, advise
-from pytest_rmqha.config.lint.peers import BACKEND, NODES
 from pytest_rmqha.config.loading.origin import LOAD_KEYS
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME, get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, MemberFiles, find_file_at
+from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE, is_within
 from pytest_rmqha.deployment.generated import PLUGINS_FILE, make_file, make_plugins_file
 from pytest_rmqha.deployment.kubernetes import bitnami
-from pytest_rmqha.deployment.kubernetes.commands import COOKIE_FILE, CommandFollower, UnknownCommand
+from pytest_rmqha.deployment.kubernetes.commands import CommandFollower, UnknownCommand
 from pytest_rmqha.deployment.kubernetes.own_image import OwnImage
 from pytest_rmqha.deployment.kubernetes.pods import advise_copying_from_pods
 from pytest_rmqha.deployment.kubernetes.references import SECRET, References
@@ -31,6 +31,7 @@ from pytest_rmqha.errors import UserInputError
 SETTINGS_FOLDER = PurePosixPath("/etc/rabbitmq")
 DROP_INS = SETTINGS_FOLDER / "conf.d"
 PEERS_FILE = str(DROP_INS / "zz-rmqha-peers.conf")
+"""It replaces peer discovery through Kubernetes. It is read last, and so takes effect."""
 PATH_VARIABLES = {
     "rabbitmq.conf": "CONFIG_FILE",
     "advanced.config": "ADVANCED_CONFIG_FILE",
@@ -188,7 +189,7 @@ class PodFiles:
         for mount in self._mounts:
             volume = self._workload.find_volume(mount.volume)
             is_read_only = volume is not None and any(volume[key] for key in ("configMap", "secret", "projected"))
-            is_in_image = any(mount.path.is_relative_to(folder) for folder in (BROKER_HOME, SETTINGS_FOLDER))
+            is_in_image = is_within(mount.path, [BROKER_HOME, SETTINGS_FOLDER])
             if not is_read_only and not is_in_image and find_file_at(files, str(mount.path)) is None:
                 yield make_file(f"{mount.path}/", "", 0o777)
 
@@ -210,10 +211,3 @@ def _find_main_paths(files: Sequence[ConfigFile], variables: Mapping[str, str]) 
         else:
             paths[name] = path if path.endswith(suffix) else path + suffix  # RabbitMQ adds a missing suffix
     return paths
-
-
-def list_peers(node_names: Sequence[str]) -> ConfigFile:
-    """Return the settings that replace peer discovery through Kubernetes. They are read last, and so take effect."""
-    lines = [f"{BACKEND} = classic_config\n"]
-    lines += [f"{NODES}{number} = {node}\n" for number, node in enumerate(node_names, 1)]
-    return make_file(PEERS_FILE, "".join(lines))

@@ -81,22 +81,25 @@ def _find_lasting_outages(events: Sequence[Event]) -> Iterator[ExcusedPeriod]:
 
     TCP doubles its pause between retransmissions, so an idle client can take as long again to learn of a reset.
     """
-    publishers: set[str] = set()
-    gone_at: dict[str, float] = {}  # for each publisher that has not reconnected since the last fault
+    gone_at = math.inf  # the end of this experiment's last fault
+    cut_at: dict[str, float] = {}  # for each client that has had no confirm since it was disconnected
     for event in events:
         if event.kind == EventKind.FAULT_GONE:
-            gone_at = dict.fromkeys(publishers, event.at)
-        elif event.kind == EventKind.FAULT_INJECTED:
-            gone_at.clear()
-        elif event.kind == EventKind.SCENARIO_END:
-            gone_at.clear()
-            publishers.clear()
-        elif event.kind == EventKind.CLIENT and event.text == "first_confirm":
-            publishers.add(event.subject)
-            start = gone_at.pop(event.subject, event.at)
-            outage = event.at - start
-            if outage > MARGIN_AFTER_FAULT:
-                yield start, event.at + outage
+            gone_at = event.at
+        elif event.kind in (EventKind.FAULT_INJECTED, EventKind.SCENARIO_END):
+            gone_at = math.inf
+        if event.kind != EventKind.CLIENT:
+            continue
+
+        if event.text == "disconnected":
+            cut_at.setdefault(event.subject, event.at)
+        elif event.text == "connected" and not event.data.get("again"):  # a new client of that name has not waited
+            cut_at.pop(event.subject, None)
+        elif event.text == "first_confirm" and event.subject in cut_at:
+            was_cut_by_fault = cut_at.pop(event.subject) <= gone_at + MARGIN_AFTER_FAULT
+            outage = event.at - gone_at
+            if was_cut_by_fault and outage > MARGIN_AFTER_FAULT:
+                yield gone_at, event.at + outage
 
 
 def _is_rebuild(event: Event) -> bool:

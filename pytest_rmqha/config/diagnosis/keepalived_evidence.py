@@ -198,9 +198,14 @@ def has_tested_vip(match: Match) -> bool:
 
 def leaves_arp_caches_stale(match: Match) -> bool:
     """Return whether a split brain of the tested VIP can end without a new announcement of its holder."""
-    instances = certainty.list_tested_instances(match.context)
-    is_announced = all(_announces_after_split(instance, match.context) for instance in instances)
-    return certainty.concerns_tested_vip(match) and not is_announced
+    if not certainty.concerns_tested_vip(match):
+        return False
+    stack = match.context.stack
+    for balancer in stack.balancers:  # the holder announces only if the one that yields sends an advertisement
+        context = Context(stack, balancer.files)
+        if not all(_announces_after_split(instance, context) for instance in certainty.list_tested_instances(context)):
+            return True
+    return False
 
 
 def _announces_after_split(instance: VrrpInstance, context: Context) -> bool:

@@ -165,6 +165,12 @@ def test_last_advert_of_the_loser_replaces_garp_refresh(hosts, global_defs, in_i
     assert {finding.kind for finding in findings if "garp" in finding.rule} == ({"defect"} if is_defect else set())
 
 
+def test_last_advert_is_no_remedy_if_the_partner_sends_none(tmp_path):
+    changes = [(EAST, "garp_master_refresh 5", "higher_prio_send_advert")]
+
+    assert summarise_findings(write_pair(tmp_path, changes)) == {"defect no-garp-refresh"}
+
+
 def test_risk_says_what_it_depends_on(tmp_path):
     [finding] = list_balancer_findings(write_pair(tmp_path, in_amqp("maxconn 20")))
 

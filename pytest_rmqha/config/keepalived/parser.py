@@ -35,6 +35,8 @@ _PARAMETER = re.compile(r"\$(?:\{(?P<braced>[A-Za-z_]\w*)\}|(?P<bare>[A-Za-z_]\w
 """Matches ``${VIP}``, and ``$VIP`` at the end of a word."""
 _WORD = re.compile(r"\"[^\"]*\"|[{}]|[^\s{}\"]+")
 """Matches ``"pidof haproxy"``, a brace or a bare word."""
+_QUOTED_ARGUMENT = re.compile(r"\b(?P<keyword>\w+)\s+(?P<quote>[\"'])(?P<text>.*)(?P=quote)")
+"""Matches ``script 'sh -c "pidof haproxy"'``, up to the last quote of the line."""
 
 
 @dataclass(frozen=True)
@@ -64,9 +66,11 @@ class Statement:
 
     @property
     def command(self) -> str:
-        """Return the command of a statement such as ``script``, without the kind of quote that encloses it."""
-        quote = "'" if self.argument.startswith("'") else '"'
-        return " ".join(self.words[1:]).replace(quote, "")
+        """Return the command of a statement such as ``script``. Unlike ``words``, it keeps its inner quotes."""
+        quoted = _QUOTED_ARGUMENT.search(self.line.text)
+        if quoted and quoted["keyword"] == self.keyword:
+            return quoted["text"].replace("\\" + quoted["quote"], quoted["quote"])
+        return " ".join(self.words[1:])
 
     @property
     def argument(self) -> str:

@@ -1,8 +1,12 @@
 """A check counts as harmless only if every command that a shell would run is."""
 
+from pathlib import Path
+
 import pytest
 
 from pytest_rmqha.config.diagnosis.script_commands import only_observe
+from pytest_rmqha.config.keepalived.parser import ReadLine, parse_statements
+from pytest_rmqha.config.source.config_file import ConfigFile
 
 
 @pytest.mark.parametrize(
@@ -34,3 +38,17 @@ def test_script_only_observes(script):
 )
 def test_script_may_change_something(script):
     assert not only_observe(script.splitlines())
+
+
+@pytest.mark.parametrize(
+    "template",
+    ["script '/bin/sh -c \"{}\"'", "script \"/bin/sh -c '{}'\"", r'script "/bin/sh -c \"{}\""', 'script "{}"'],
+)
+@pytest.mark.parametrize(("command", "is_harmless"), [("killall -0 haproxy", True), ("curl -X POST localhost", False)])
+def test_inline_check_keeps_its_arguments_in_any_quotes(template, command, is_harmless):
+    text = template.format(command)
+    file = ConfigFile("keepalived.conf", Path("keepalived.conf"), "", text.encode(), 0o644)
+
+    [statement] = parse_statements([ReadLine(file, 1, text)])
+
+    assert only_observe([statement.command]) is is_harmless

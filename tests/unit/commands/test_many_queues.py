@@ -6,8 +6,11 @@ import sys
 
 import pytest
 
+from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers import machine
+from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.cli import main
+from pytest_rmqha.commands import up
 from pytest_rmqha.commands.fix import runs
 from pytest_rmqha.commands.verify import parse_settings
 from pytest_rmqha.config.source.patterns import compile_policy_pattern, select_matching
@@ -68,6 +71,19 @@ def test_fix_plans_more_queues_than_it_runs(tmp_path, monkeypatch, capsys):
     assert main(["fix", folder, "--plan"]) == 0
     assert "A run needs fewer than these 3 queues" in capsys.readouterr().out
     assert main(["fix", folder]) == WRONG_USE
+    assert "queues in the definitions: got 3" in capsys.readouterr().err
+
+
+def test_up_refuses_too_many_queues_even_if_the_environment_asks_for_plans(tmp_path, monkeypatch, capsys):
+    def load_without_engine(settings):
+        load_configuration(settings, declared_topology(settings, with_docker=False))
+        pytest.fail("the stack would be started")
+
+    monkeypatch.setattr(limit, "MAX_QUEUES", 2)
+    monkeypatch.setattr(up, "load_files", load_without_engine)
+    monkeypatch.setenv("RMQ_PLAN", "1")
+
+    assert main(["up", write_export(tmp_path, 3)]) == 2
     assert "queues in the definitions: got 3" in capsys.readouterr().err
 
 

@@ -36,6 +36,8 @@ MAX_QUOTE = 160
 _STANDARD_NAMES = frozenset((*BROKER_TARGETS, *BALANCER_TARGETS))
 _DROP_INS = {"rabbitmq.conf": "*.conf", "haproxy.cfg": "*.cfg"}
 """The names of the further files that a program loads, by its main file."""
+_APPENDED_TEXT = re.compile(r"\becho [^$`;&|>\n]*>>\s*\S+")
+"""Matches ``echo 'heartbeat = 5' >> rabbitmq.conf``, but no text that needs a shell to evaluate."""
 
 
 def suspects(
@@ -104,13 +106,24 @@ def find_matches(
                     matches += _apply_to_listeners(prepared, context)
                 else:
                     matches += _apply_rule(prepared, context)
-    return [match for match in matches if not _misses_scripted_setting(match)]
+    # Such a match stays suspect. Without it, a known defect would count as repaired, and a failure lose its cause.
+    return [
+        replace(match, is_only_suspect=True, is_certain=False) if _misses_scripted_setting(match) else match
+        for match in matches
+    ]
 
 
 def _misses_scripted_setting(match: Match) -> bool:
-    """Return whether the match says that a setting is missing from a file that a script writes."""
+    """Return whether the match says that a setting is missing which a script may write."""
     is_missing_setting = match.rule.program == "rabbitmq" and match.number == WHOLE_FILE
-    return is_missing_setting and match.depends_on == describe_unread(SCRIPTED_SETTINGS)
+    if not is_missing_setting or match.depends_on != describe_unread(SCRIPTED_SETTINGS):
+        return False
+    files = match.context.stack.configuration
+    if files is None or not match.rule.setting:
+        return True
+    containers = files.deployment.containers.values()
+    scripts = "\n".join(f"{container.start_script}\n{container.build_steps}" for container in containers)
+    return match.rule.setting in scripts or "/etc/rabbitmq" in _APPENDED_TEXT.sub("", scripts)
 
 
 def _any_matches(pattern: str, lines: Lines) -> bool:

@@ -28,7 +28,7 @@ from pytest_rmqha.config.loading.data_folders import find_data_mount
 from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME, get_variable
 from pytest_rmqha.config.rabbitmq.removed_variables import list_removed_variables
 from pytest_rmqha.config.source.deployment import Container, Service, Storage
-from pytest_rmqha.model import known_risks
+from pytest_rmqha.model import known_risks, releases
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.model.topology import BY_OPERATOR
@@ -219,7 +219,10 @@ def _may_replace_entrypoint(service: Service) -> bool:
     ),
 )
 @once_per_deployment
-def find_removed_variables(files: Configuration, _: Context) -> Iterator[Place]:
+def find_removed_variables(files: Configuration, context: Context) -> Iterator[Place]:
+    series = context.stack.series
+    if series and not releases.IMAGE_KEEPS_SETTINGS.is_in(series.name):
+        return
     for name, container in select_broker_containers(files).items():
         removed = list_removed_variables(dict(files.topology.member(name).environment))
         if not removed:

@@ -1,12 +1,15 @@
 """The plan states what the hosts, containers and pods of a deployment show, and claims nothing about unread files."""
 
 import json
+from datetime import date
 from pathlib import Path
 
 import pytest
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.short_paths import shorten_path
+from pytest_rmqha.config.agreement.baseline import build_baseline
+from pytest_rmqha.config.agreement.terms import AgreementTerms
 from pytest_rmqha.config.diagnosis.capacity.judging import describe_limits
 from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
 from pytest_rmqha.config.diagnosis.deployment_examples import DATA_VOLUME, HOSTNAME, compose_project, stateful_set
@@ -19,7 +22,10 @@ from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model import known_risks
 from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.known_failures import FailureKey, KnownFailure
 from pytest_rmqha.report.locales.translator import CHINESE
+from pytest_rmqha.results.known.defects import Defects
+from pytest_rmqha.results.known.entries import Entries, Standing
 from pytest_rmqha.session.output.outlook import format_unread
 from pytest_rmqha.session.runtest.notes import list_deployment_risks
 from tests.mutation.shapes import SHAPES
@@ -171,6 +177,8 @@ def test_missing_setting_is_only_a_risk_if_something_was_not_read(tmp_path, file
     [
         "cat > /etc/rabbitmq/rabbitmq.conf <<END\ncluster_partition_handling = pause_minority\nEND",
         "cp /config/site /etc/rabbitmq/conf.d/site.conf",
+        "echo cluster_partition_handling = pause_minority >> /etc/rabbitmq/rabbitmq.conf",
+        "echo $$SETTINGS >> /etc/rabbitmq/rabbitmq.conf",
     ],
 )
 def test_no_setting_is_called_missing_from_a_file_that_a_script_writes(tmp_path, script):
@@ -178,6 +186,26 @@ def test_no_setting_is_called_missing_from_a_file_that_a_script_writes(tmp_path,
 
     assert find(tmp_path, compose_project(f"entrypoint: {command}"), "rabbitmq.partition-strategy") == []
     assert "has not read the configuration that a script writes" in format_unread(load(tmp_path, {}))[0]
+
+
+def test_script_that_appends_another_setting_leaves_the_risk(tmp_path):
+    command = json.dumps(["sh", "-c", "echo 'log.console = true' >> /etc/rabbitmq/rabbitmq.conf; rabbitmq-server"])
+
+    [finding] = find(tmp_path, compose_project(f"entrypoint: {command}"), "rabbitmq.partition-strategy")
+
+    assert finding.kind == "risk"
+
+
+def test_known_defect_is_not_repaired_by_a_script_that_was_not_read(tmp_path):
+    command = json.dumps(["sh", "-c", "cp /config/site /etc/rabbitmq/conf.d/site.conf; rabbitmq-server"])
+    files = load(tmp_path, compose_project(f"entrypoint: {command}"))
+    key = FailureKey(rule="rabbitmq.partition-strategy", subject="brokers")
+    entry = KnownFailure(key=key, owner="ops", reason="planned", expires="2030-01-01")
+    series = Series("3.13")
+
+    baseline = build_baseline(files, series, list_findings(files, series), AgreementTerms(), date(2027, 1, 1))
+
+    assert Defects(baseline, Entries(baseline)).judge_unused(entry) is Standing.UNCHECKED
 
 
 def test_gaps_that_a_copy_hides_are_known_risks_in_both_languages(tmp_path):
@@ -364,6 +392,12 @@ def watermark_build(*instructions):
 )
 def test_removed_variable_is_a_defect_only_with_the_official_entrypoint(tmp_path, files, kinds):
     assert find_kinds(tmp_path, files, "removed-variable") == kinds
+
+
+def test_removed_variable_is_sound_with_an_image_that_still_reads_it(tmp_path):
+    files = project_with_image("rabbitmq:3.8-management", WATERMARK)
+
+    assert find_kinds(tmp_path, files, "removed-variable", series="3.8") == NOTHING
 
 
 def test_volume_that_is_borrowed_through_another_service_keeps_the_data(tmp_path):

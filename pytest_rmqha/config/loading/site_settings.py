@@ -101,7 +101,8 @@ class SiteSettings:
 
 
 def _format_position(file: ConfigFile, line: int) -> str:
-    return locate_line(file, line, fix="").position
+    source, number = file.place(line)
+    return f"{source.short_origin}:{number}" if number else source.short_origin
 
 
 def locate_line(file: ConfigFile, line: int, why: str = "", *, fix: str) -> Location:

@@ -277,7 +277,8 @@ class Candidate:
         """Return the number of replicas as it is written, which may be malformed."""
         if "scale" in self.body:
             return str(self.body["scale"])
-        return str(self.body.get("deploy", {}).get("replicas", 1))
+        replicas = self.body.get("deploy", {}).get("replicas")
+        return "1" if replicas is None else str(replicas)
 
     @property
     def addresses(self) -> dict[str, str]:

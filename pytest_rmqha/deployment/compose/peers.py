@@ -127,7 +127,7 @@ def _list_haproxy_hosts(
         if section.is_disabled or section in unused_backends:
             continue
         for server in section.servers:
-            if "disabled" in server.options or NO_TCP_PORT.match(server.address):
+            if server.is_disabled or NO_TCP_PORT.match(server.address):
                 continue
             host, _, port = FAMILY.sub("", server.address).partition(":")
             if section in amqp_sections or port in broker_ports:

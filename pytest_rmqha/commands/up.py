@@ -37,7 +37,7 @@ def run_up(arguments: argparse.Namespace) -> int:
     """Check the configuration, start the stack and keep it. On an error, SIGINT or SIGTERM, remove everything."""
     apply_operand(arguments, print_remark)
     given = read_settings(**{name: getattr(arguments, name, None) for name in STACK_OPTIONS})
-    settings, files = load_files(replace(given, keep="always", reuse=None, plan=False))
+    settings, files = load_files(replace(given, keep="always", reuse=None))
     print(endpoint.describe(), file=sys.stderr)
     if settings.asked_patch:
         print(f"rmqha: {describe_asked_patch(settings.asked_patch)}", file=sys.stderr)

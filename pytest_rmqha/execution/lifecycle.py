@@ -6,6 +6,7 @@ import contextlib
 import os
 import secrets
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
 
 from pytest_rmqha.backends.choice import get_backend
@@ -32,6 +33,7 @@ def read_settings(**options: object) -> Settings:
 
 def load_files(settings: Settings) -> tuple[Settings, Configuration]:
     """Return the settings with their release series, and the files. Raise UserInputError if no stack can be started."""
+    settings = replace(settings, plan=False)  # RMQ_PLAN must not lift the limits of a run
     backend = get_backend(settings)
     topology = backend.read_topology(settings)
     settings = backend.resolve_series(settings, topology)

@@ -3,18 +3,18 @@
 import cProfile
 import subprocess
 import sys
+from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers import machine
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.cli import main
-from pytest_rmqha.commands import up
 from pytest_rmqha.commands.fix import runs
 from pytest_rmqha.commands.verify import parse_settings
 from pytest_rmqha.config.source.patterns import compile_policy_pattern, select_matching
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.execution import lifecycle
 from pytest_rmqha.model.queues import limit
 from pytest_rmqha.results.exit_code import WRONG_USE
 from tests.support.upgrades import define_policy, define_queue, write_cluster
@@ -75,12 +75,13 @@ def test_fix_plans_more_queues_than_it_runs(tmp_path, monkeypatch, capsys):
 
 
 def test_up_refuses_too_many_queues_even_if_the_environment_asks_for_plans(tmp_path, monkeypatch, capsys):
-    def load_without_engine(settings):
-        load_configuration(settings, declared_topology(settings, with_docker=False))
-        pytest.fail("the stack would be started")
-
+    backend = Mock(
+        read_topology=lambda settings: declared_topology(settings, with_docker=False),
+        resolve_series=lambda settings, _topology: settings,
+        validate_files=lambda _files: pytest.fail("the stack would be started"),
+    )
     monkeypatch.setattr(limit, "MAX_QUEUES", 2)
-    monkeypatch.setattr(up, "load_files", load_without_engine)
+    monkeypatch.setattr(lifecycle, "get_backend", lambda _settings: backend)
     monkeypatch.setenv("RMQ_PLAN", "1")
 
     assert main(["up", write_export(tmp_path, 3)]) == 2

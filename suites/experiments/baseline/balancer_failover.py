@@ -38,6 +38,7 @@ from pytest_rmqha.testing import (
     NOT_TESTED,
     Balancer,
     BudgetSpent,
+    EventKind,
     Fault,
     History,
     InvariantNotUpheld,
@@ -344,6 +345,8 @@ def _await_takeover(stage: Stage, vip: Vip, how: TakeoverCause, failed: Balancer
         successors = [vip.await_successor(failed, within=TAKEN_WITHIN)]
         taken_after = clock.now() - find_last_injection(stage.events).at
     except InvariantNotUpheld:
+        # Without G7's failed check, nothing else shows that the outage is no recovery time.
+        stage.timeline.add(EventKind.NOTE, vip.address, "gave up waiting for a takeover", rules_out_recovery=True)
         struck: set[str] = set()
         for fault in stage.chaos.active:
             struck.update(fault.targets)

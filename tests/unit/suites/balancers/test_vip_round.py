@@ -121,6 +121,15 @@ def test_defect_of_any_standby_fails_on_that_host(start_round, defect, host):
     assert [turn.slow_hosts for turn in vip_round.turns if not turn.has_worked] == [(host,)]
 
 
+@pytest.mark.parametrize(("blind", "expected"), [([], False), (["lb3"], True)])
+def test_takeover_that_never_happens_marks_its_outage_without_any_check(start_round, blind, expected):
+    stage = ThreeBalancers(blind=blind)
+
+    start_round(stage).try_each_balancer()
+
+    assert any(event.data.get("rules_out_recovery") for event in stage.events) is expected
+
+
 def test_standbys_that_cannot_keep_the_vip_serve_once_and_are_listed(start_round):
     vip_round = start_round(ThreeBalancers(preempts=True))
 

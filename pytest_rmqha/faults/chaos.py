@@ -80,6 +80,7 @@ class Chaos:
         self._active: list[Fault] = []
         self._confirmed: list[Fault] = []
         self._refused: list[Fault] = []
+        self._partly_injected: list[Fault] = []
 
     @property
     def has_begun(self) -> bool:
@@ -110,7 +111,7 @@ class Chaos:
 
         Raise FaultNotInjected if it is in effect beforehand or does not take effect in time, and NotHealed if it does
         not clear. If the block raises, a failed heal becomes a note on that error, except that a stack which does not
-        recover takes precedence over a HarnessError.
+        recover takes precedence over a HarnessError. If the injection itself fails, a slow recovery is only a note.
         """
         try:
             self._permit(fault, self.active)
@@ -189,9 +190,11 @@ class Chaos:
     def _forget(self, fault: Fault) -> None:
         self._active = [active for active in self._active if active is not fault]
         self.unhealed = [unhealed for unhealed in self.unhealed if unhealed is not fault]
+        self._partly_injected = [injected for injected in self._partly_injected if injected is not fault]
 
-    @staticmethod
-    def _is_undone(fault: Fault) -> bool:
+    def _is_undone(self, fault: Fault) -> bool:
+        if fault in self._partly_injected:  # its action may still be under way, like the stop of a broker that hangs
+            return False
         try:
             return fault.undone()
         except Exception:  # a failed probe proves nothing and must not hide the original error
@@ -242,6 +245,7 @@ class Chaos:
         try:
             reported_at = fault.inject()
         except BaseException:
+            self._partly_injected.append(fault)
             took = self._clock() - began
             self._record(EventKind.FAULT_INJECTED, fault, at=began, took=took, called=0.0, is_partial=True)
             raise

@@ -15,7 +15,7 @@ from pytest_rmqha.backends.servers import survey
 from pytest_rmqha.backends.servers.safety.own_objects import is_own_user
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
 from pytest_rmqha.backends.servers.ssh import SshConnection
-from pytest_rmqha.base.waiting import await_match, poll_until, seconds
+from pytest_rmqha.base.waiting import await_match, matches_in_time, poll_until, seconds
 from pytest_rmqha.deployment.collected import Collected, require_collected
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
 from pytest_rmqha.model.protocols import UnitState
@@ -28,6 +28,8 @@ set -e; nft list tables >/dev/null
 nft list tables | grep -o 'rmqha_[a-z]*' | sed 's/^/the nftables table /'
 """
 """Prints a line for each undo timer and nftables table of a run. It fails if nft cannot list the tables."""
+STOPPED_WITHIN = seconds(180)
+"""By default, systemd allows 90 s for ``ExecStop`` and 90 s more after SIGTERM, and then kills the program."""
 
 
 def list_traces(servers: Sequence[Server]) -> list[str]:
@@ -46,7 +48,9 @@ def _list_host_traces(server: Server) -> list[str]:
     traces = server.ssh.must(TRACES_SCRIPT).splitlines()
     for program in server.survey.programs:
         status = server.read_unit(program)
-        if status.state != UnitState.RUNNING:
+        if status.is_stopping:
+            traces.append(f"the unfinished stop of {program}")
+        elif status.state != UnitState.RUNNING:
             traces.append(f"the stopped {program}")
         elif status.is_frozen:
             traces.append(f"the frozen {program}")
@@ -104,6 +108,16 @@ def _delete_vhosts_and_users(server: Server, facts: Mapping[str, Any]) -> None:
     for user in facts["users"]:
         if is_own_user(user):
             server.change(shlex.join(["rabbitmqctl", "delete_user", user]), within=60)
+
+
+def await_stops(servers: Sequence[Server]) -> None:
+    """Give the units the time to end a stop that hangs. The audit reports any that does not end."""
+
+    def have_ended() -> bool:
+        statuses = [server.read_unit(program) for server in servers for program in server.survey.programs]
+        return not any(status.is_stopping for status in statuses)
+
+    matches_in_time(have_ended, bool, what="systemd to end a stop that hangs", within=STOPPED_WITHIN, every=2)
 
 
 def audit(servers: Sequence[Server]) -> list[str]:

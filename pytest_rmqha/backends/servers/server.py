@@ -71,6 +71,10 @@ class UnitStatus(NamedTuple):
     def is_down(self) -> bool:
         return self.state in (UnitState.DEAD, UnitState.FAILED, UnitState.AWAITING_RESTART)
 
+    @property
+    def is_stopping(self) -> bool:
+        return self.state.startswith(("stop", "final-"))  # such as stop-sigterm
+
 
 @dataclass(eq=False)
 class Server:

@@ -77,8 +77,8 @@ class ServerServices:
             # A heal skips a unit that is still stopping. systemd runs this start once the stop has ended.
             self.start(service)
             raise ToolFailed(
-                f"{service} was not stopped within {grace:g} s, and is left to its unit, which will start it again. "
-                f"See the broker's log for the cause: {error}"
+                f"{service} was not stopped within {grace:g} s, and is left to its unit, which will start it again "
+                f"({error}). See the broker's log for the cause"
             ) from error
 
     def start(self, service: str) -> None:

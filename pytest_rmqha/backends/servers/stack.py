@@ -292,6 +292,8 @@ class ServerStack(RunningStack):
         with contextlib.suppress(HarnessError):
             self.engine.manager.start_stopped_units()
         with contextlib.suppress(HarnessError):
+            cleaning.await_stops(self.hosts)
+        with contextlib.suppress(HarnessError):
             brokers = self.inspection.policy.brokers
             survey = brokers[0].survey
             cleaning.remove_own_objects(brokers, survey.cluster, survey.broker["members"])

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.errors import InvariantNotUpheld, NotHealed, ToolFailed
+from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, NotHealed, ToolFailed
 from pytest_rmqha.faults import Fault, vip
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.cluster import killed_whole, stopped_whole
@@ -71,6 +71,20 @@ def test_fault_whose_undo_is_not_confirmed_raises_not_healed(undone: bool | None
         pass
 
     assert chaos.active
+
+
+def test_stack_is_not_blamed_while_a_failed_injection_may_still_be_under_way() -> None:
+    def stop() -> None:
+        raise ToolFailed("the broker is still stopping")
+
+    chaos = Chaos(Timeline())
+    fault = dataclasses.replace(Broken().fault(), inject=stop)
+
+    with pytest.raises(FaultNotInjected, match="still stopping"), chaos.inject(fault):
+        pass
+
+    with pytest.raises(NotHealed):
+        chaos.heal_all()
 
 
 def test_error_of_the_scenario_takes_precedence() -> None:

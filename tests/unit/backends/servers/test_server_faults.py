@@ -8,7 +8,7 @@ from datetime import UTC, timedelta
 
 import pytest
 
-from pytest_rmqha.backends.servers import firewall
+from pytest_rmqha.backends.servers import cleaning, firewall
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.server import LIST_TIMERS
 from pytest_rmqha.backends.servers.services import ServerBalancer, ServerNode, ServerServices
@@ -194,3 +194,19 @@ def test_broker_that_does_not_stop_is_left_to_its_unit(server):
 
     assert server.format(actions.KILL, "rabbitmq") not in server.ssh.commands
     assert server.format(actions.START, "rabbitmq") in server.ssh.changes
+
+
+def test_audit_tells_a_stop_that_hangs_from_a_stopped_program(server):
+    server.ssh.answers["systemctl show"] = "stop-sigterm 42 7 S"
+
+    assert cleaning.list_traces([server]) == ["the unfinished stop of rabbitmq on mq1"]
+
+
+def test_clean_up_waits_until_the_unit_has_ended_the_stop(server):
+    states = ["stop 42 7 S", "start 43 7 S"]
+    server.ssh.answers["systemctl show"] = lambda *_command: states.pop(0)
+
+    cleaning.await_stops([server])
+
+    assert not states
+    assert not server.ssh.changes

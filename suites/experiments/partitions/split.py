@@ -14,7 +14,7 @@ from functools import cached_property
 from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.checkers.verdict import RECOVERS
 from pytest_rmqha.faults.node import all_nodes_joined
-from pytest_rmqha.stack.node import read_partition_strategy
+from pytest_rmqha.stack.node import NODE_NAME, STRATEGY, read_partition_strategy
 from pytest_rmqha.testing import (
     Cluster,
     Diagnoser,
@@ -67,7 +67,7 @@ class SplitRepair:
         """Whether the stack is a copy with a broker that will not pause."""
         if not self.stage.is_disposable or not self.stage.series.has_partition_strategies:
             return False
-        return any(read_partition_strategy(node.evaluate) in WITHOUT_PAUSE for node in self.stage.cluster.nodes)
+        return any(_never_pauses(node, self.stage.cluster) for node in self.stage.cluster.nodes)
 
     def add_to(self, cut: Fault) -> Fault:
         """Return the cut with the repair as a part of its heal."""
@@ -103,6 +103,14 @@ class SplitRepair:
         what = "the restarted brokers to rejoin"
         with self.stage.timeline.waiting(what):
             matches_in_time(lambda: all_nodes_joined(cluster), bool, what=what, within=REJOINED_WITHIN, every=0.5)
+
+
+def _never_pauses(node: Node, cluster: Cluster) -> bool:
+    strategy = read_partition_strategy(node.evaluate)
+    if strategy != "pause_if_all_down":
+        return strategy in WITHOUT_PAUSE
+    listed = NODE_NAME.findall(node.evaluate(STRATEGY))
+    return not any(member.name in listed for member in cluster.nodes)
 
 
 def _find_minority(cluster: Cluster) -> list[Node]:

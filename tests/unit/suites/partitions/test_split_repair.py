@@ -19,6 +19,8 @@ from tests.support.doubles.fakes import Answer, FakeClock, World
         ("autoheal", True, True, ["rmq1"]),
         ("autoheal", False, True, []),
         ("pause_minority", True, True, []),
+        ("{pause_if_all_down,[rabbit@host11],ignore}", True, True, ["rmq1"]),
+        ("{pause_if_all_down,[rabbit@host1],ignore}", True, True, []),
         ("ignore", True, False, []),
     ],
 )

@@ -295,10 +295,13 @@ def judge_split_brain_recovery(split: TwoHolders, budget: Budgets, diagnose: Dia
 def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
     """Check that the client's ARP cache points to the remaining holder, which is to blame if it does not."""
     knows_holder = split.neighbour_is_holder
-    blamed_hosts = None if knows_holder else split.after
-    diagnosis = diagnose(Symptom.ONE_HOLDER, host=blamed_hosts)
     if knows_holder is None:  # the client is not on the VIP's network
         return []
+
+    diagnosis = diagnose(Symptom.ONE_HOLDER, host=None if knows_holder else split.after)
+    # The other balancer was not tried in this role, so a mere difference from its files is the last resort.
+    if diagnosis and (by_rule := tuple(location for location in diagnosis.locations if location.rule)):
+        diagnosis = dataclasses.replace(diagnosis, locations=by_rule)
 
     points = "points" if knows_holder else "does not point"
     reason = f"the client's ARP cache {points} to the VIP's holder ({format_names(split.after)})"
@@ -444,7 +447,8 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
     # Its other ports may have other health checks, so their states are only reported.
     more = f"; its other ports: {format_groups(other_ports)}" if any(other_ports.values()) else ""
     stayed_up = any(math.isinf(took) for host, took in down_after.items() if host in serving_balancers)
-    judge(
+    clients_move = check_clients_move(victim, unmoved_clients, serving_balancers, rmq_diagnose, stayed_up=stayed_up)
+    verdicts = (
         check_marked_down(
             "a_frozen_broker_is_marked_down",
             down_after,
@@ -454,12 +458,14 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
             action=action,
             more=more,
         ),
-        check_clients_move(victim, unmoved_clients, serving_balancers, rmq_diagnose, stayed_up=stayed_up),
+        clients_move,
         check_healthy_servers_stay_up(wrongly_down, rmq_diagnose),
     )
     if unmoved_clients:  # their waits ended with the heal, and chance decided which other clients shared them
-        verify(workload.history, *build_safety_checkers(rmq_diagnose))
+        safety = [checker(workload.history) for checker in build_safety_checkers(rmq_diagnose)]
+        judge(*verdicts, *(explain_loss(verdict, unmoved_clients, clients_move) for verdict in safety))
         return
+    judge(*verdicts)
     symptoms = STALL_SYMPTOMS[BROKER_FREEZE]
     served = build_connection_checker(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=symptoms)
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=symptoms), served)
@@ -494,6 +500,16 @@ def check_clients_move(
         timed=True,
         severity=Severity.OUTAGE,
     )
+
+
+def explain_loss(verdict: Verdict, unmoved: set[str], clients_move: Verdict) -> Verdict:
+    """If clients that stayed on the frozen broker have lost messages, blame the lines that kept them there.
+
+    A broker that resumes as a separate partition promotes its own mirror, and confirms what its peers never get.
+    """
+    if any(stream in unmoved for stream, _queue in verdict.lost_streams):
+        return dataclasses.replace(verdict, locations=clients_move.locations)
+    return verdict
 
 
 def check_healthy_servers_stay_up(down: set[str], diagnose: Diagnoser) -> Verdict:

@@ -141,7 +141,8 @@ def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> di
         return {_Identity(kind, detail=problem.message): list(problem.locations)}
     if kind is CauseKind.UNDECIDED:
         fixes = dict.fromkeys(location.fix for location in problem.locations if location.fix)
-        return {_Identity(kind, fix=problem.fix or " ".join(fixes), detail=problem.message): list(problem.locations)}
+        reason = _find_first_error(problem, records.get(problem.nodeid))
+        return {_Identity(kind, fix=problem.fix or " ".join(fixes), detail=reason): list(problem.locations)}
 
     own_item = _Identity(kind, fix=problem.fix, detail="" if problem.fix else _name_experiment(problem, records))
     causes: dict[_Identity, list[Location]] = {}
@@ -155,6 +156,13 @@ def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> di
             identity = own_item
         causes.setdefault(identity, []).append(location)
     return causes or {own_item: []}
+
+
+def _find_first_error(problem: RunProblem, record: ScenarioRecord | None) -> str:
+    """Return the problem's message, or that of the error after which it arose, as a failed heal does."""
+    if record and record.exception and problem.message in record.exception.further_errors:
+        return record.exception.message
+    return problem.message
 
 
 def _choose_fix(identity: _Identity, problems: Sequence[RunProblem]) -> str:

@@ -174,6 +174,8 @@ class Error:
     """Whether there is no verdict because the machine was starved."""
     further_checks: tuple[str, ...] = ()
     """For each of ``further_errors``, the check that the stack has failed, or "" if there is no such check."""
+    further_locations: tuple[tuple[Location, ...], ...] = ()
+    """For each of ``further_errors``, its suspect lines."""
 
     @property
     def summary(self) -> str:

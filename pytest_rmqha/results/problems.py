@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import zip_longest
@@ -70,7 +71,8 @@ def _to_problem(rated: RatedProblem) -> RunProblem:
 def _add_harm(problem: RunProblem, check: Check) -> RunProblem:
     # An application may log a message as sent that no broker has confirmed.
     counts_confirmed = check.counts_lost and check.name != APPLICATION_LOSS
-    is_finished_wait = check.name in WAIT_CHECKS and bool(check.metric)  # a lower bound has no metric
+    is_measured = bool(check.metric) and check.value != math.inf  # a lower bound has no metric
+    is_finished_wait = check.name in WAIT_CHECKS and is_measured
     return replace(
         problem,
         subjects=check.subjects.failed,
@@ -87,8 +89,11 @@ def describe_problem(problem: Check | Error) -> str:
 
 
 def _list_further_errors(record: ScenarioRecord) -> list[RunProblem]:
-    texts = record.exception.further_errors if record.exception else ()
-    return [_to_problem(RatedProblem(record, Error("", text))) for text in texts]
+    if record.exception is None:
+        return []
+    locations = dict(zip(record.exception.further_errors, record.exception.further_locations, strict=False))
+    errors = [Error("", text, locations.get(text, ())) for text in record.exception.further_errors]
+    return [_to_problem(RatedProblem(record, error)) for error in errors]
 
 
 def _list_refusals(manifest: Manifest) -> Iterator[RunProblem]:

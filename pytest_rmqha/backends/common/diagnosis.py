@@ -290,11 +290,10 @@ class _Case:
         return find_suspects(self.symptoms, members, self.stack.series, beside, facts)
 
     def _locate_differences(self, by_rule: Sequence[Location]) -> _DifferingLines:
-        blamed_positions = {location.position for location in by_rule}
         differing = []
         in_suspect_programs = []
         for difference in self._compare_files(by_rule):
-            if difference.location.position in blamed_positions:
+            if any(_covers(blamed, difference.location) for blamed in by_rule):
                 continue
             differing.append(difference.location)
             if _identify_program(difference.target) in self.programs:
@@ -325,6 +324,13 @@ class _Case:
                 for difference in compare(files, host, peers[0]):
                     if _identify_program(difference.target) is _SuspectProgram.KEEPALIVED:
                         yield difference
+
+
+def _covers(blamed: Location, line: Location) -> bool:
+    """Return whether a rule has blamed this line, or a block that lists it, such as ``unicast_peer { 10.0.0.2 }``."""
+    _keyword, _, entries = blamed.text.partition("{")
+    is_listed = blamed.file == line.file and line.text in entries.split()
+    return blamed.position == line.position or is_listed
 
 
 def _replace_files(member: MemberFiles, files: Iterable[ConfigFile]) -> MemberFiles:

@@ -11,7 +11,7 @@ from typing import Literal, SupportsFloat
 import pytest
 
 from pytest_rmqha.backends.adapters.debug_log import warn_on_error
-from pytest_rmqha.base.location import format_locations
+from pytest_rmqha.base.location import Location, format_locations
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.checkers.deferral import UNCHECKED_REST, defer_failures
@@ -143,7 +143,12 @@ def to_error(error: BaseException) -> Error:
         blames_machine=error.blames_machine,
         further_errors=further_errors,
         further_checks=tuple(map(_name_further_check, get_further_errors(error).values())),
+        further_locations=tuple(map(_get_locations, get_further_errors(error).values())),
     )
+
+
+def _get_locations(error: BaseException) -> tuple[Location, ...]:
+    return tuple(error.locations) if isinstance(error, DiagnosedError) else ()
 
 
 def _name_further_check(error: BaseException) -> str:

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, NotHealed, add_further_error
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.document import build_document
 from pytest_rmqha.results.causes import CauseKind, collect_causes
@@ -13,6 +14,7 @@ from pytest_rmqha.results.model import Check, Error, Manifest, Setting
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.manifest import parse_manifest
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
+from pytest_rmqha.session.runtest.recorder import to_error
 from tests.support.summaries import make_failed_record, make_record, summarise
 
 
@@ -164,3 +166,33 @@ def test_final_line_names_what_was_tested(test, settings, subject):
     lines = summarise(test, settings={name: Setting(value) for name, value in settings.items()})
 
     assert f" Tested: {subject}. " in lines[-1]
+
+
+def test_further_error_belongs_to_the_cause_that_its_lines_name():
+    failure = InvariantNotUpheld("the stack did not recover")
+    afterwards = InvariantNotUpheld("the cluster is split")
+    failure.locations = afterwards.locations = (suspect(1, "Pause."),)
+    add_further_error(failure, "Also", afterwards)
+
+    [cause] = list_causes(replace(make_record("P2"), outcome="failed", exception=to_error(failure)))
+
+    assert cause.fix == "Pause."
+    assert len(cause.problems) == 2
+
+
+def test_errors_that_follow_an_undecided_one_share_its_item():
+    error = FaultNotInjected("the broker did not stop")
+    add_further_error(error, "Also", NotHealed("it did not return"))
+
+    [cause] = list_causes(replace(make_record("N2"), outcome="harness", exception=to_error(error)))
+
+    assert [problem.message for problem in cause.problems] == ["the broker did not stop", "Also: it did not return"]
+
+
+def test_wait_without_an_end_has_no_duration():
+    endless = fail("new_connections_are_served_within(15 s)", value=math.inf, unit="s", metric="connecting")
+
+    [cause] = list_causes(make_failed_record("N5", endless))
+
+    assert cause.effects[0].longest_wait is None
+    assert cause.effects[0].unfinished_wait.message == endless.message

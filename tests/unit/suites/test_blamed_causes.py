@@ -8,9 +8,9 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha.base.location import Diagnosis
+from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.verdict import recording
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
 from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
@@ -204,3 +204,27 @@ def test_too_few_brokers_fail_at_the_line_that_the_plan_names(tmp_path, monkeypa
         module.judge_brokers(MagicMock(), Mock())
 
     assert [(line.rule, line.line) for line in verdicts[0].locations] == [("deployment.too-few-brokers", 2)]
+
+
+@pytest.mark.parametrize(("stream", "is_explained"), [("client", True), ("another", False)])
+def test_loss_of_a_client_on_a_frozen_broker_blames_the_lines_that_kept_it_there(stacks, stream, is_explained):
+    suite = importlib.import_module("test_7_balancers")
+    clients_move = keep_clients(stacks["legacy-pair"], stayed_up=True)
+    loss = Verdict(Outcome.BROKEN, "loss", "messages were lost", lost_streams=frozenset({(stream, "ha.load")}))
+
+    explained = suite.explain_loss(loss, {"client"}, clients_move)
+
+    assert explained.locations == (clients_move.locations if is_explained else ())
+
+
+def test_stale_arp_cache_blames_a_difference_between_the_balancers_only_if_no_rule_explains_it():
+    suite = importlib.import_module("test_7_balancers")
+    split = Mock(neighbour_is_holder=False, after=frozenset({"lb1"}))
+    difference = Location("lb1/keepalived.conf", 6, "vrrp_startup_delay 10")
+    no_refresh = Location("lb1/keepalived.conf", rule="keepalived.no-garp-refresh")
+
+    [with_rule] = suite.check_arp_cache(split, Mock(return_value=Diagnosis((difference, no_refresh))))
+    [without_rule] = suite.check_arp_cache(split, Mock(return_value=Diagnosis((difference,))))
+
+    assert with_rule.locations == (no_refresh,)
+    assert without_rule.locations == (difference,)

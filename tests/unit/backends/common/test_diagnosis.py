@@ -187,7 +187,7 @@ def test_returning_balancer_is_not_blamed_for_its_partners_wrong_peer(explain):
     _, places = explain([Replaced(KEEPALIVED, "40.43", "40.53")], ["return"], ["lb1"])
 
     assert places[0].startswith("lb2/keepalived.conf:") and "unicast_peer" in places[0]
-    assert all(place.startswith("lb2/") for place in places)
+    assert len(places) == 1
 
 
 def test_haproxy_that_exited_is_quoted_with_secrets_masked(world, explain):

@@ -159,7 +159,6 @@ ALL: tuple[Mutant, ...] = (
         edits=NO_GARP_REFRESH,
         scenarios=("V6",),
         expected_failure=r"after the split",
-        miss_reason="if the VIP's holder hears its rival before it is heard itself, it announces the VIP anyway",
         series="4.3",
     ),
     MutantOfStack(
@@ -170,7 +169,6 @@ ALL: tuple[Mutant, ...] = (
         base_edits=CLOSE_PRIORITIES,
         scenarios=("V6",),
         expected_failure=r"after the split",
-        miss_reason="it is the race of K30, with better odds",
         series="4.3",
     ),
     MutantOfStack(
@@ -181,7 +179,6 @@ ALL: tuple[Mutant, ...] = (
         base_edits=(*CLOSE_PRIORITIES, LB1_STARTS_LATE),
         scenarios=("V6",),
         expected_failure=r"after the split",
-        miss_reason="it is the race of K30a",
         series="4.3",
     ),
 )

@@ -104,6 +104,10 @@ class PortRefused(ToolFailed):
     """The port refuses connections, because the program behind it is not running."""
 
 
+class StopPending(ToolFailed):
+    """A broker on a server has not stopped in time, and its unit may still be stopping it."""
+
+
 class BudgetSpent(HarnessError):
     """A condition that the harness is responsible for was not met in time."""
 

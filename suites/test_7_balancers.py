@@ -508,7 +508,7 @@ def explain_loss(verdict: Verdict, unmoved: set[str], clients_move: Verdict) -> 
     A broker that resumes as a separate partition promotes its own mirror, and confirms what its peers never get.
     """
     if any(stream in unmoved for stream, _queue in verdict.lost_streams):
-        return dataclasses.replace(verdict, locations=clients_move.locations)
+        return dataclasses.replace(verdict, locations=(*clients_move.locations, *verdict.locations))
     return verdict
 
 

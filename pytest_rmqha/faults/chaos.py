@@ -19,7 +19,14 @@ from functools import partial
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match, format_error
-from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld, NotHealed, add_further_error
+from pytest_rmqha.errors import (
+    FaultNotInjected,
+    HarnessError,
+    InvariantNotUpheld,
+    NotHealed,
+    StopPending,
+    add_further_error,
+)
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.expectations.problems import blaming
@@ -80,7 +87,7 @@ class Chaos:
         self._active: list[Fault] = []
         self._confirmed: list[Fault] = []
         self._refused: list[Fault] = []
-        self._partly_injected: list[Fault] = []
+        self._pending_stops: list[Fault] = []
 
     @property
     def has_begun(self) -> bool:
@@ -111,7 +118,7 @@ class Chaos:
 
         Raise FaultNotInjected if it is in effect beforehand or does not take effect in time, and NotHealed if it does
         not clear. If the block raises, a failed heal becomes a note on that error, except that a stack which does not
-        recover takes precedence over a HarnessError. If the injection itself fails, a slow recovery is only a note.
+        recover takes precedence over a HarnessError.
         """
         try:
             self._permit(fault, self.active)
@@ -190,10 +197,10 @@ class Chaos:
     def _forget(self, fault: Fault) -> None:
         self._active = [active for active in self._active if active is not fault]
         self.unhealed = [unhealed for unhealed in self.unhealed if unhealed is not fault]
-        self._partly_injected = [injected for injected in self._partly_injected if injected is not fault]
+        self._pending_stops = [pending for pending in self._pending_stops if pending is not fault]
 
     def _is_undone(self, fault: Fault) -> bool:
-        if fault in self._partly_injected:  # its action may still be under way, like the stop of a broker that hangs
+        if fault in self._pending_stops:  # the broker still runs, but its boot may not even have begun
             return False
         try:
             return fault.undone()
@@ -244,8 +251,9 @@ class Chaos:
         """Call ``fault.inject``, and record that at the time which it returns, or else at the start of the call."""
         try:
             reported_at = fault.inject()
-        except BaseException:
-            self._partly_injected.append(fault)
+        except BaseException as error:
+            if isinstance(error, StopPending):
+                self._pending_stops.append(fault)
             took = self._clock() - began
             self._record(EventKind.FAULT_INJECTED, fault, at=began, took=took, called=0.0, is_partial=True)
             raise

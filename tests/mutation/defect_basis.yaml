@@ -254,9 +254,9 @@ keepalived.master-cancels-nopreempt:
   mutants: [K08]
 
 keepalived.no-garp-refresh:
-  mutants: [K30a, K30b]
+  mutants: [K30, K30a, K30b]
   source: keepalived.conf(5), vrrp_higher_prio_send_advert
-  note: A race, which K30 passed. That setting is another remedy, and V6 passed with it in one run.
+  note: That setting is another remedy, and V6 passed with it in one run.
 
 keepalived.no-script-user:
   mutants: [K13]

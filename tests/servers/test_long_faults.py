@@ -55,8 +55,11 @@ def test_fault_ends_before_its_timer_although_the_health_checks_are_still_reacti
     with slow_health_checks(servers):
         run = accept("--scenario=G5,N1", at=collect("slow-checks"))
 
-    assert 100 <= max(measure_timers(list_changes(servers))) < 180
-    assert "the health checks were still reacting" in run.stdout
+    durations = measure_timers(list_changes(servers))
+    assert len(durations) == 2
+    assert all(100 <= duration < 180 for duration in durations)
+    assert "N1 passed" in run.stdout
+    assert "G5 undecided: the health checks were still reacting" in run.stdout
     assert "The final audit found no trace of the run" in run.stdout
 
 

@@ -18,7 +18,7 @@ from pytest_rmqha.backends.servers.survey import RABBITMQ
 from pytest_rmqha.backends.servers.units import SystemdManager
 from pytest_rmqha.base.clock import RemoteClock, now
 from pytest_rmqha.base.dialling import PortState
-from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.errors import StopPending, ToolFailed
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.member import CLIENT, ClientHost, refuse_on_servers
@@ -66,7 +66,7 @@ class ServerServices:
         self._exit_codes[service] = KILLED
 
     def stop(self, service: str, grace: float = 30) -> None:
-        """Stop the broker cleanly. Raise ToolFailed if that fails or takes longer than ``grace`` seconds.
+        """Stop the broker cleanly. Raise StopPending if that fails or takes longer than ``grace`` seconds.
 
         The broker is then left to its unit, whose ``TimeoutStopSec`` decides whether it is killed.
         """
@@ -76,7 +76,7 @@ class ServerServices:
         except ToolFailed as error:
             # A heal skips a unit that is still stopping. systemd runs this start once the stop has ended.
             self.start(service)
-            raise ToolFailed(
+            raise StopPending(
                 f"{service} was not stopped within {grace:g} s, and is left to its unit, which will start it again "
                 f"({error}). See the broker's log for the cause"
             ) from error

@@ -292,11 +292,11 @@ class ServerStack(RunningStack):
         with contextlib.suppress(HarnessError):
             self.engine.manager.start_stopped_units()
         with contextlib.suppress(HarnessError):
-            cleaning.await_stops(self.hosts)
-        with contextlib.suppress(HarnessError):
             brokers = self.inspection.policy.brokers
             survey = brokers[0].survey
             cleaning.remove_own_objects(brokers, survey.cluster, survey.broker["members"])
+        with contextlib.suppress(HarnessError):
+            cleaning.await_stops(self.hosts)
         traces = cleaning.audit(self.hosts)
         if not traces:
             cleaning.get_marker(folder).unlink(missing_ok=True)

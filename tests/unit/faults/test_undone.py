@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, NotHealed, ToolFailed
+from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, NotHealed, StopPending, ToolFailed
 from pytest_rmqha.faults import Fault, vip
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.cluster import killed_whole, stopped_whole
@@ -73,9 +73,9 @@ def test_fault_whose_undo_is_not_confirmed_raises_not_healed(undone: bool | None
     assert chaos.active
 
 
-def test_stack_is_not_blamed_while_a_failed_injection_may_still_be_under_way() -> None:
+def test_stack_is_not_blamed_while_a_server_is_still_stopping_its_broker() -> None:
     def stop() -> None:
-        raise ToolFailed("the broker is still stopping")
+        raise StopPending("the broker is still stopping")
 
     chaos = Chaos(Timeline())
     fault = dataclasses.replace(Broken().fault(), inject=stop)
@@ -85,6 +85,16 @@ def test_stack_is_not_blamed_while_a_failed_injection_may_still_be_under_way() -
 
     with pytest.raises(NotHealed):
         chaos.heal_all()
+
+
+def test_failed_recovery_outweighs_any_other_failure_of_the_injection() -> None:
+    def interrupt_boot() -> None:
+        raise ToolFailed("the broker did not reach the next stage of its boot")
+
+    fault = dataclasses.replace(Broken().fault(), inject=interrupt_boot)
+
+    with pytest.raises(InvariantNotUpheld, match="did not recover"), Chaos(Timeline()).inject(fault):
+        pass
 
 
 def test_error_of_the_scenario_takes_precedence() -> None:

@@ -210,11 +210,12 @@ def test_too_few_brokers_fail_at_the_line_that_the_plan_names(tmp_path, monkeypa
 def test_loss_of_a_client_on_a_frozen_broker_blames_the_lines_that_kept_it_there(stacks, stream, is_explained):
     suite = importlib.import_module("test_7_balancers")
     clients_move = keep_clients(stacks["legacy-pair"], stayed_up=True)
-    loss = Verdict(Outcome.BROKEN, "loss", "messages were lost", lost_streams=frozenset({(stream, "ha.load")}))
+    policy = Location("definitions.json", 7)
+    loss = Verdict(Outcome.BROKEN, "loss", "lost", locations=(policy,), lost_streams=frozenset({(stream, "ha.load")}))
 
     explained = suite.explain_loss(loss, {"client"}, clients_move)
 
-    assert explained.locations == (clients_move.locations if is_explained else ())
+    assert explained.locations == ((*clients_move.locations, policy) if is_explained else (policy,))
 
 
 def test_stale_arp_cache_blames_a_difference_between_the_balancers_only_if_no_rule_explains_it():

@@ -16,7 +16,7 @@ from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.backends.servers.units import SystemdManager
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.errors import StopPending, ToolFailed
 from tests.support.doubles.fake_servers import install_program, make_broker
 
 
@@ -189,7 +189,7 @@ def test_broker_that_does_not_stop_is_left_to_its_unit(server):
     services = ServerServices(SystemdManager({"mq1": server}, {"mq1": ("rabbitmq",)}), {}, None)
     server.ssh.answers[server.format(actions.STOP, "rabbitmq")] = ToolFailed("timed out")
 
-    with pytest.raises(ToolFailed, match="left to its unit"):
+    with pytest.raises(StopPending, match="left to its unit"):
         services.stop("mq1")
 
     assert server.format(actions.KILL, "rabbitmq") not in server.ssh.commands

@@ -6,12 +6,13 @@ import re
 from collections import Counter
 from pathlib import Path
 
+from tests.mutation import ordinary
 from tests.support.doc_blocks import BLOCK
 
 ROOT = Path(__file__).resolve().parents[4]
 README = " ".join((ROOT / "README.md").read_text(encoding="utf-8").split())
 LIMITS = " ".join((ROOT / "docs" / "limits.md").read_text(encoding="utf-8").split())
-BENCHMARK = (ROOT / "tests" / "mutation" / "README.md").read_text(encoding="utf-8").partition("\n## Results\n")[2]
+METHOD, BENCHMARK = (ROOT / "tests" / "mutation" / "README.md").read_text(encoding="utf-8").split("\n## Results\n")
 
 PREDICTED = re.compile(r"the promise that fails for (\d+) of the mutants")
 """Matches ``the promise that fails for 31 of the mutants``."""
@@ -32,6 +33,24 @@ def count_column(column: str, *groups: str) -> Counter[str]:
         elif group in groups:
             counts[row[heading.index(column)]] += 1
     return counts
+
+
+def list_rows(heading: str) -> list[str]:
+    """Return the rows of the table in the benchmark's method whose heading begins with this text."""
+    table = METHOD[METHOD.index(heading) :].partition("\n\n")[0]
+    return table.splitlines()[2:]
+
+
+def test_gates_that_got_the_same_result() -> None:
+    sound = list_rows("| RabbitMQ | seed |")
+    safe = [row for row in sound if row.endswith("| SAFE |")]
+    agreeing = ordinary.load_results()
+    differing = list_rows("| differing gate |")
+
+    for stack in ordinary.STACKS:
+        assert not ordinary.list_shortfalls([result for result in agreeing if result.stack == stack])
+    assert f"{len(safe)} of {len(sound)} gates if they were sound" in README
+    assert f"{len(agreeing)} of {len(agreeing) + len(differing)} if they had defects" in README
 
 
 def test_mistakes_that_are_detected_and_predicted() -> None:

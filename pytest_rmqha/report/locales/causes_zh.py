@@ -32,7 +32,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "rabbitmq.unknown-pause-node": ("pause_if_all_down 列出了未知节点", "列出各节点的准确节点名。"),
     "rabbitmq.no-partition-recovery": (
         "网络分区之后集群可能保持分裂",
-        "将 recover 设为 autoheal，或使用 pause_minority。",
+        "使用 pause_minority，或将 recover 设为 autoheal（会丢弃其中一侧的消息）。",
     ),
     "rabbitmq.remote-guest": (
         "默认用户 guest 可从任意位置登录",

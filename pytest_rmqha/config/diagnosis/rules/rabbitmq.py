@@ -385,7 +385,7 @@ rule(
     id="rabbitmq.lossy-partition-strategy",
     part_of="rabbitmq.partition-strategy",
     severity=Severity.LOSS,
-    pattern=r"\s*cluster_partition_handling\s*=\s*(ignore|autoheal)",
+    pattern=r"\s*cluster_partition_handling\s*=\s*(ignore|autoheal|pause_if_all_down)",
     required=_STRATEGY,
     setting="cluster_partition_handling",
     needs="has_partition_strategies",
@@ -512,7 +512,7 @@ rule(
     risk_if=_uses_pause_list,
     depends_on="whether a partition can separate the listed nodes",
     message="brokers that did not pause stay split after a partition",
-    fix="Set recover to autoheal, or use pause_minority.",
+    fix="Use pause_minority, or set recover to autoheal, which discards the messages of one side.",
     edit=edits.pause_minority,
     example=changed_setting(f"{STRATEGY_KEY}.pause_if_all_down.recover", before="ignore", after="autoheal"),
 )

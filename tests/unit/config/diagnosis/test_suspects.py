@@ -107,6 +107,7 @@ CHECK = "vrrp_script chk {\n    interval 1\n}\n"
             "loss",
             "cluster_partition_handling = autoheal (the messages on one side of a partition are discarded)",
         ),
+        ("R04", "loss", "cluster_partition_handling = pause_if_all_down (the messages on one side of a partition"),
         ("O10", "loss", "the broker boots without its peers, so their newer data is lost"),
         ("H04", "stall", "on-marked-down shutdown-sessions is not set"),
         ("K06", "stall", "lb1/keepalived.conf:25: advert_int 10"),

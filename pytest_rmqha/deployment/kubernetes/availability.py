@@ -20,9 +20,9 @@ from pytest_rmqha.config.diagnosis.rules.deployment_pods import (
     STARTS_AGAIN,
     WATERMARK_KEY,
 )
-from pytest_rmqha.config.diagnosis.rules.rabbitmq import parse_size
 from pytest_rmqha.config.rabbitmq.broker_environment import find_node_folder, get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.sizes import parse_size
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Orchestration
 from pytest_rmqha.deployment.kubernetes.commands import list_command_lines

@@ -1,4 +1,4 @@
-"""Diagnosis rules for definitions: policies, queues and users."""
+"""Diagnosis rules for definitions under which a queue does not survive the loss of its broker."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from pytest_rmqha.config.diagnosis.broker_certainty import has_default_login
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import definitions as edits
 from pytest_rmqha.config.diagnosis.edits.definitions import (
@@ -19,7 +18,6 @@ from pytest_rmqha.config.diagnosis.entries import DefinedEntry, find_policy_doub
 from pytest_rmqha.config.diagnosis.examples import (
     LOAD_DEFINITIONS,
     Example,
-    definitions_json,
     policy_json,
     queue_json,
     rabbitmq_conf,
@@ -33,7 +31,6 @@ from pytest_rmqha.config.diagnosis.rule import (
     finder_rule,
     rule,
 )
-from pytest_rmqha.config.diagnosis.stack_context import GUEST
 from pytest_rmqha.config.diagnosis.subjects import name_entry
 from pytest_rmqha.config.diagnosis.values import measure_too_low
 from pytest_rmqha.config.loading.origin import find_boot_definitions
@@ -559,54 +556,6 @@ def find_transient_entries(context: Context) -> Iterator[Place]:
             yield defined.place("durable", detail)
         else:
             yield defined.place("durable", is_certain=False)
-
-
-@finder_rule(
-    id="definitions.guest-user",
-    title="The default user guest is defined",
-    pattern=r'.*"name":\s*"guest"',
-    symptoms=[Symptom.OPEN_ENDPOINTS],
-    severity=Severity.EXPOSURE,
-    risk_if=always,
-    depends_on="whether guest may log in from other hosts, as the official image allows",
-    message="defines the well-known default user",
-    fix="Replace guest with a user of your own.",
-    edit=edits.replace_guest,
-    example=Example(
-        before=definitions_json(users=[{"name": "guest"}]),
-        after=definitions_json(users=[{"name": "app"}]),
-    ),
-)
-def find_guest(context: Context) -> Iterator[Place]:
-    is_local = all(broker.get_value("loopback_users.guest") == "true" for broker in context.stack.brokers)
-    for user in list_defined(context, "users"):
-        if user.entry.get("name") == GUEST:
-            yield user.place("name", is_certain=has_default_login(context) and not is_local)
-
-
-def _has_users_without_permissions(match: Match) -> bool:
-    definitions = match.context.stack.definitions
-    is_loaded_at_boot = bool(find_boot_definitions(match.context.files))
-    return is_loaded_at_boot and bool(definitions.list_entries("users")) and not definitions.list_entries("permissions")
-
-
-@rule(
-    id="definitions.no-permissions",
-    title="No user of the application has permissions",
-    pattern=r'.*"permissions"',
-    required=r'.*"permissions"',
-    setting="permissions",
-    symptoms=[Symptom.LOGINS],
-    severity=Severity.OUTAGE,
-    risk_if=_has_users_without_permissions,
-    depends_on="whether something else grants permissions",
-    message="none of your users has permissions, and a broker that loads definitions creates no default user",
-    fix="Grant your application's user permissions on its vhost.",
-    edit=edits.grant_permissions,
-    example=Example(before=definitions_json(permissions=[]), after=definitions_json(permissions=[{"user": "app"}])),
-)
-def permits_only_guest(_: str, context: Context) -> bool:
-    return all(permission.get("user") == GUEST for permission in context.stack.definitions.list_entries("permissions"))
 
 
 class _JsonMember(NamedTuple):

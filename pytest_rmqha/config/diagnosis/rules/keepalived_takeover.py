@@ -1,4 +1,4 @@
-"""Diagnosis rules for the takeover of the VIP: keepalived's checks, their weights, and its scripts.
+"""Diagnosis rules for the takeover of the VIP: keepalived's checks, their weights, and its timers.
 
 The *partners* of a VRRP instance are its counterparts on the other balancers.
 """
@@ -21,13 +21,11 @@ from pytest_rmqha.config.diagnosis.examples import (
     block,
     check_script,
     keepalived_conf,
-    notify_script,
     on_both_balancers,
 )
 from pytest_rmqha.config.diagnosis.instance_inventory import take_inventory
 from pytest_rmqha.config.diagnosis.rule import (
     CHECK_SCRIPTS,
-    NOTIFY_SCRIPTS,
     WHOLE_FILE,
     Match,
     Place,
@@ -66,19 +64,6 @@ _CONNECTS = (
     r"|\bcreate_connection\(|\.connect(?:_ex)?\("  # Python's sockets
 )
 """Matches commands that open a TCP connection."""
-_FATAL_SIGNAL = (
-    r"(?![^;&|]*"  # not followed, within this command,
-    r"\s-(?:s\s*|-signal[\s=])?"  # by -, -s or --signal
-    r"(?:SIG)?(?:0|HUP|1|USR2|12)\b)"  # and a signal that HAProxy survives
-)
-"""Matches unless the rest of the command names a harmless signal, such as ``-0``, ``-HUP`` or ``-s USR2``."""
-_STOPS_HAPROXY = (
-    rf"\b(?:(?:pkill|killall|kill)\b{_FATAL_SIGNAL}"  # pkill -9
-    r"|(?:systemctl|docker|podman)\s(?:[^;&|]*\s)?(?:stop|kill|mask)\b)"  # or systemctl stop,
-    r"[^;&|]*\bhaproxy(?![\w-])"  # applied to haproxy, but not to haproxy-exporter
-    r"|(?:\bservice\s+|/init\.d/)haproxy\s+stop\b"  # service haproxy stop
-)
-"""Matches ``pkill haproxy``, ``systemctl stop haproxy`` and ``service haproxy stop``."""
 _READS_A_REPLY = re.compile(r"\bread\b|<&\s*\d|\brecv\w*\(")  # read reply, head <&3, sock.recv(8)
 _OR_EXIT = re.compile(r"\|\|\s*exit\b")  # || exit 1
 
@@ -608,34 +593,3 @@ def _lacks_vip(vip: str, context: Context) -> bool:
     if context.vrrp is None or context.vrrp.unparsed:  # an unparsed line may list the VIP
         return False
     return not any(vip in instance.vips for instance in context.instances)
-
-
-rule(
-    id="keepalived.notify-script-stops-haproxy",
-    part_of="keepalived.notify-command-stops-haproxy",
-    file=NOTIFY_SCRIPTS,
-    pattern=f".*(?:{_STOPS_HAPROXY})",
-    symptoms=[Symptom.HAPROXY],
-    severity=Severity.OUTAGE,
-    risk_if=evidence.has_tested_vip,
-    depends_on="whether something starts HAProxy again before a takeover",
-    message="stops HAProxy, and a balancer without HAProxy cannot take the VIP",
-    edit=edits.keep_haproxy_running,
-    example=Example(before=notify_script("pkill haproxy"), after=notify_script("pkill -HUP haproxy")),
-)
-rule(
-    id="keepalived.notify-command-stops-haproxy",
-    title="keepalived stops HAProxy on the standby",
-    pattern=rf"\s*notify(?!_stop)\w*\s.*(?:{_STOPS_HAPROXY})",
-    symptoms=[Symptom.HAPROXY],
-    severity=Severity.OUTAGE,
-    defect_if=evidence.keeps_standby_in_fault,
-    risk_if=evidence.has_tested_vip,
-    depends_on="whether something starts HAProxy again before a takeover",
-    message="stops HAProxy, and a balancer without HAProxy cannot take the VIP",
-    fix="Keep HAProxy running on both balancers.",
-    example=Example(
-        before=keepalived_conf('notify_backup "pkill haproxy"'),
-        after=keepalived_conf('notify_stop "pkill haproxy"'),
-    ),
-)

@@ -16,7 +16,7 @@ from typing import Any
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.deployment.compose.candidate import Candidate, list_candidates, list_inactive, split_image
 from pytest_rmqha.deployment.compose.container_settings import get_nested
-from pytest_rmqha.deployment.compose.files import FILES_READ, INACTIVE, STANDARD_NAMES, read_project
+from pytest_rmqha.deployment.compose.reading.files import FILES_READ, INACTIVE, STANDARD_NAMES, read_project
 from pytest_rmqha.deployment.compose.roles import is_broker
 from pytest_rmqha.deployment.compose.service import KEPT_KEYS, NOTED_KEYS, copy_service
 from pytest_rmqha.deployment.notes import Notes

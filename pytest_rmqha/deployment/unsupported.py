@@ -15,7 +15,7 @@ from pytest_rmqha.deployment.ansible import explain_ansible, find_ansible_files
 from pytest_rmqha.deployment.collecting import advise_collecting
 from pytest_rmqha.deployment.compose.candidate import Candidate
 from pytest_rmqha.deployment.compose.roles import advise_broker_roles, list_possible_brokers
-from pytest_rmqha.deployment.compose.search import list_unrecognised_services
+from pytest_rmqha.deployment.compose.selection.search import list_unrecognised_services
 from pytest_rmqha.deployment.docker_run import explain_docker_scripts, find_docker_scripts
 from pytest_rmqha.deployment.kubernetes.resources import RENDERED_FOLDER
 from pytest_rmqha.deployment.kubernetes.search import RECOGNISED_WORKLOADS, explain_other_cluster, may_hide_brokers

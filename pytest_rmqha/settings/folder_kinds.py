@@ -11,7 +11,7 @@ from pytest_rmqha.base.advice import end_sentence
 from pytest_rmqha.base.escaping import join_lines
 from pytest_rmqha.config.loading.folder import check_folder, find_unused_files
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.deployment.compose.files import read_project
+from pytest_rmqha.deployment.compose.reading.files import read_project
 from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError

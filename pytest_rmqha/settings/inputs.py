@@ -13,7 +13,7 @@ from pytest_rmqha.config.loading.folder import check_folder
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.cluster_state import align_khepri_flag
-from pytest_rmqha.deployment.compose.files import read_project
+from pytest_rmqha.deployment.compose.reading.files import read_project
 from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.deployment.importer import Source
 from pytest_rmqha.deployment.loader import import_source, load_deployment

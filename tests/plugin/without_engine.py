@@ -23,8 +23,8 @@ from pytest_rmqha.backends.containers.adapters import compose
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.startup.definitions import import_file
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding
-from pytest_rmqha.deployment.compose.env_files import load_variables
-from pytest_rmqha.deployment.compose.interpolation import interpolate_tree
+from pytest_rmqha.deployment.compose.reading.env_files import load_variables
+from pytest_rmqha.deployment.compose.reading.interpolation import interpolate_tree
 from pytest_rmqha.errors import StackNotUp
 
 SAYS = "TEST_SAYS"

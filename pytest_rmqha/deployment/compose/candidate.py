@@ -14,10 +14,10 @@ from typing import Any, NamedTuple
 from pytest_rmqha.config.rabbitmq.shell_syntax import strip_script_comments
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
 from pytest_rmqha.deployment.compose.dockerfile import BuildStage
-from pytest_rmqha.deployment.compose.files import INACTIVE, MISSING
 from pytest_rmqha.deployment.compose.mounts import is_within
+from pytest_rmqha.deployment.compose.reading.files import INACTIVE, MISSING
+from pytest_rmqha.deployment.compose.reading.syntax import list_extra_hosts
 from pytest_rmqha.deployment.compose.service import copy_service, read_build, split_command
-from pytest_rmqha.deployment.compose.syntax import list_extra_hosts
 from pytest_rmqha.deployment.listing import is_file
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError

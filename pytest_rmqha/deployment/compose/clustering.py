@@ -24,10 +24,10 @@ from pytest_rmqha.deployment.compose.broker_image import (
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names, join_text
 from pytest_rmqha.deployment.compose.container_settings import BITNAMI
 from pytest_rmqha.deployment.compose.context import ImportContext
-from pytest_rmqha.deployment.compose.files import UNSET
 from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE
 from pytest_rmqha.deployment.compose.overlay import Overlay
 from pytest_rmqha.deployment.compose.peers import is_any_called, is_called, list_peers
+from pytest_rmqha.deployment.compose.reading.files import UNSET
 from pytest_rmqha.deployment.discovery import format_node_list, reject_external_discovery
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError

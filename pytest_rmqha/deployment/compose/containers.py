@@ -16,9 +16,9 @@ from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.compose.candidate import Candidate
 from pytest_rmqha.deployment.compose.container_settings import BITNAMI, SHIPPED_IMAGE_PREFIX, get_nested
 from pytest_rmqha.deployment.compose.context import ImportContext
-from pytest_rmqha.deployment.compose.files import FILES_READ
 from pytest_rmqha.deployment.compose.mounts import COOKIE_FILE, is_within
 from pytest_rmqha.deployment.compose.peers import list_peers
+from pytest_rmqha.deployment.compose.reading.files import FILES_READ
 from pytest_rmqha.deployment.kubernetes.bitnami import DEFAULT_DATA
 from pytest_rmqha.deployment.manual_setup import edits_settings
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.deployment.compose.files import FOLDER
+from pytest_rmqha.deployment.compose.reading.files import FOLDER
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import Overrides
 from pytest_rmqha.deployment.problems import Problems

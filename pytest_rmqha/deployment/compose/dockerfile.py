@@ -16,8 +16,8 @@ from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.masking.words import find_secrets_in_data
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.config.source.deployment import Build, ImageFile
-from pytest_rmqha.deployment.compose.interpolation import VARIABLE_NAME, InterpolationError, interpolate
 from pytest_rmqha.deployment.compose.mounts import Copier
+from pytest_rmqha.deployment.compose.reading.interpolation import VARIABLE_NAME, InterpolationError, interpolate
 from pytest_rmqha.errors import UserInputError
 
 _KNOWN_FOLDERS = ("rabbitmq", "haproxy", "keepalived", "nginx", "conf.d", "bin", "sbin", "etc", "opt", "tmp", "plugins")

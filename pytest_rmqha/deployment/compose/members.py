@@ -21,7 +21,6 @@ from pytest_rmqha.deployment.compose.brokers import enable_management, list_amqp
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.context import ImportContext
 from pytest_rmqha.deployment.compose.dockerfile import list_missing_copies, replace_base
-from pytest_rmqha.deployment.compose.files import UNSET
 from pytest_rmqha.deployment.compose.overlay import RESET, Overlay
 from pytest_rmqha.deployment.compose.own_image import find_installed_version
 from pytest_rmqha.deployment.compose.peers import (
@@ -38,6 +37,7 @@ from pytest_rmqha.deployment.compose.proxies import (
     reject_engine_discovery,
     require_named_broker,
 )
+from pytest_rmqha.deployment.compose.reading.files import UNSET
 from pytest_rmqha.deployment.compose.replicas import reject_replicas
 from pytest_rmqha.deployment.compose.roles import (
     is_keepalived,

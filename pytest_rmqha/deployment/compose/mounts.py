@@ -13,7 +13,7 @@ from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, read_file
 from pytest_rmqha.config.source.deployment import Storage
 from pytest_rmqha.deployment.compose.container_settings import ENGINE_SOCKETS, get_nested
-from pytest_rmqha.deployment.compose.files import FOLDER
+from pytest_rmqha.deployment.compose.reading.files import FOLDER
 from pytest_rmqha.deployment.generated import make_file
 from pytest_rmqha.deployment.listing import is_file, is_report
 from pytest_rmqha.deployment.notes import Notes

@@ -13,7 +13,7 @@ from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Service, UntestedPart
 from pytest_rmqha.deployment.compose.candidate import Candidate, mentions
 from pytest_rmqha.deployment.compose.container_settings import get_nested
-from pytest_rmqha.deployment.compose.files import FILES_READ, FOLDER, INACTIVE, INHERITED, UNSET
+from pytest_rmqha.deployment.compose.reading.files import FILES_READ, FOLDER, INACTIVE, INHERITED, UNSET
 from pytest_rmqha.deployment.compose.roles import is_keepalived
 from pytest_rmqha.deployment.manual_setup import find_setup_files, has_setup_command, is_export
 from pytest_rmqha.deployment.notes import Notes

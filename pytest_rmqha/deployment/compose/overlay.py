@@ -14,8 +14,8 @@ from pytest_rmqha.config.haproxy.parser import read_sections
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.deployment.compose.candidate import Candidate
 from pytest_rmqha.deployment.compose.context import ImportContext
-from pytest_rmqha.deployment.compose.files import FILES_READ
-from pytest_rmqha.deployment.compose.syntax import load_file
+from pytest_rmqha.deployment.compose.reading.files import FILES_READ
+from pytest_rmqha.deployment.compose.reading.syntax import load_file
 from pytest_rmqha.deployment.discovery import strip_domain
 
 RESET = "!reset null"

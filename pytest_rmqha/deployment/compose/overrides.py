@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from pytest_rmqha.deployment.compose.candidate import Candidate
-from pytest_rmqha.deployment.compose.files import INACTIVE
+from pytest_rmqha.deployment.compose.reading.files import INACTIVE
 from pytest_rmqha.deployment.overrides import Overrides, StatedRole
 from pytest_rmqha.errors import UserInputError
 

@@ -17,7 +17,7 @@ from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.deployment.compose.brokers import name_broker_files
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_text
-from pytest_rmqha.deployment.compose.interpolation import InterpolationError, interpolate
+from pytest_rmqha.deployment.compose.reading.interpolation import InterpolationError, interpolate
 from pytest_rmqha.deployment.discovery import (
     HOST_NAME,
     HostReference,

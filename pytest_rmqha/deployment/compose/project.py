@@ -25,7 +25,6 @@ from pytest_rmqha.deployment.compose.brokers import list_amqp_ports
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.clustering import find_join_method
 from pytest_rmqha.deployment.compose.context import ImportContext
-from pytest_rmqha.deployment.compose.files import FOLDER, read_project
 from pytest_rmqha.deployment.compose.members import ImportedBrokers, ImportedProxies, import_brokers, import_proxies
 from pytest_rmqha.deployment.compose.membership import reject_doubtful_brokers
 from pytest_rmqha.deployment.compose.network import (
@@ -46,12 +45,13 @@ from pytest_rmqha.deployment.compose.peers import (
     list_all_peers,
 )
 from pytest_rmqha.deployment.compose.proxies import find_vip
-from pytest_rmqha.deployment.compose.related_files import add_related_files
+from pytest_rmqha.deployment.compose.reading.files import FOLDER, read_project
+from pytest_rmqha.deployment.compose.reading.syntax import NAME_A_DEPLOYMENT
 from pytest_rmqha.deployment.compose.replicas import reject_replicas
 from pytest_rmqha.deployment.compose.roles import advise_broker_roles, find_brokers
-from pytest_rmqha.deployment.compose.search import find_compose_files
+from pytest_rmqha.deployment.compose.selection.related_files import add_related_files
+from pytest_rmqha.deployment.compose.selection.search import find_compose_files
 from pytest_rmqha.deployment.compose.stand_ins import ProjectServices, read_services
-from pytest_rmqha.deployment.compose.syntax import NAME_A_DEPLOYMENT
 from pytest_rmqha.deployment.compose.unknown_hosts import explain_unknown_hosts, export_profiles
 from pytest_rmqha.deployment.discovery import HostReference, strip_domain
 from pytest_rmqha.deployment.importer import Source

@@ -19,7 +19,6 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import ImageFile, Service, UsualSubstitution
 from pytest_rmqha.deployment.compose.container_settings import get_nested
 from pytest_rmqha.deployment.compose.dockerfile import BuildStage, list_image_files, read_dockerfile
-from pytest_rmqha.deployment.compose.files import EXAMPLES, FOLDER, MISSING
 from pytest_rmqha.deployment.compose.mounts import (
     EXECUTABLE_MODE,
     SECRETS_FOLDER,
@@ -28,6 +27,7 @@ from pytest_rmqha.deployment.compose.mounts import (
     copy_mounts,
     is_within,
 )
+from pytest_rmqha.deployment.compose.reading.files import EXAMPLES, FOLDER, MISSING
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
 

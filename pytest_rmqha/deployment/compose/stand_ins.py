@@ -13,8 +13,8 @@ from pathlib import Path
 
 from pytest_rmqha.deployment.compose.candidate import Candidate, list_candidates, list_inactive
 from pytest_rmqha.deployment.compose.context import ImportContext
-from pytest_rmqha.deployment.compose.files import find_example
 from pytest_rmqha.deployment.compose.own_image import find_local_dockerfile
+from pytest_rmqha.deployment.compose.reading.files import find_example
 from pytest_rmqha.deployment.listing import is_file
 
 

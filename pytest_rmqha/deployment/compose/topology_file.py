@@ -16,7 +16,7 @@ from pytest_rmqha.deployment.compose.candidate import Candidate, join_names, lis
 from pytest_rmqha.deployment.compose.container_settings import PLACEHOLDER_ADDRESS, SHIPPED_IMAGE_PREFIX, get_nested
 from pytest_rmqha.deployment.compose.mounts import SECRETS_FOLDER, list_volumes
 from pytest_rmqha.deployment.compose.network import require_unique
-from pytest_rmqha.deployment.compose.syntax import Tree, expand_service
+from pytest_rmqha.deployment.compose.reading.syntax import Tree, expand_service
 from pytest_rmqha.deployment.compose.topology_safety import (
     reject_config_overrides,
     reject_external_data,

@@ -8,7 +8,7 @@ from typing import Any
 import yaml
 
 from pytest_rmqha.config.source.deployment import Service
-from pytest_rmqha.deployment.compose.files import read_project
+from pytest_rmqha.deployment.compose.reading.files import read_project
 from pytest_rmqha.deployment.compose.service import copy_service
 from pytest_rmqha.deployment.notes import Notes
 

@@ -13,8 +13,8 @@ from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.diagnosis.suspects import find_matches
 from pytest_rmqha.config.rabbitmq.definitions import parse_lenient_json
 from pytest_rmqha.config.source.config_file import MemberFiles, read_file
-from pytest_rmqha.deployment.compose.interpolation import InterpolationError, interpolate
-from pytest_rmqha.deployment.compose.syntax import load_file
+from pytest_rmqha.deployment.compose.reading.interpolation import InterpolationError, interpolate
+from pytest_rmqha.deployment.compose.reading.syntax import load_file
 from pytest_rmqha.errors import UserInputError
 from tests.support.inputs.read_folders import read as read_folder
 from tests.support.member_files import make_config_file

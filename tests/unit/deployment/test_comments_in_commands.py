@@ -10,7 +10,7 @@ from pytest_rmqha.backends.servers.named_files import find_script_files
 from pytest_rmqha.config.diagnosis.mirroring import declares_mirroring
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_text
-from pytest_rmqha.deployment.compose.files import FOLDER
+from pytest_rmqha.deployment.compose.reading.files import FOLDER
 from pytest_rmqha.deployment.kubernetes.commands import list_command_lines
 from pytest_rmqha.deployment.kubernetes.values import Value
 from tests.support.inputs.configurations import make_configuration

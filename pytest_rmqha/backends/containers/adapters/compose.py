@@ -25,7 +25,7 @@ from pytest_rmqha.backends.containers.adapters.engine_check import require_clien
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.masking.words import find_secrets_in_data
 from pytest_rmqha.deployment.compose.container_settings import PROJECT
-from pytest_rmqha.deployment.compose.secrets import register_project_secrets
+from pytest_rmqha.deployment.compose.reading.secrets import register_project_secrets
 from pytest_rmqha.errors import StackNotUp, UserInputError
 
 # Time limits of Compose's commands, in seconds.

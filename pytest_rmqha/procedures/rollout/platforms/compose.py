@@ -17,10 +17,10 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import ImageFile
 from pytest_rmqha.deployment.compose.candidate import Candidate, list_candidates
-from pytest_rmqha.deployment.compose.files import STANDARD_NAMES, add_override_file, read_project
 from pytest_rmqha.deployment.compose.mounts import is_within
 from pytest_rmqha.deployment.compose.own_image import find_local_dockerfile
 from pytest_rmqha.deployment.compose.proxies import find_sidecars
+from pytest_rmqha.deployment.compose.reading.files import STANDARD_NAMES, add_override_file, read_project
 from pytest_rmqha.deployment.compose.roles import is_keepalived
 from pytest_rmqha.deployment.listing import list_near_top
 from pytest_rmqha.errors import UserInputError

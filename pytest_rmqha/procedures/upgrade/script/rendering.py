@@ -12,7 +12,7 @@ import textwrap
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from pytest_rmqha.deployment.compose.files import STANDARD_NAMES, add_override_file
+from pytest_rmqha.deployment.compose.reading.files import STANDARD_NAMES, add_override_file
 from pytest_rmqha.model.expectations.series import KHEPRI_FLAG
 from pytest_rmqha.model.releases import KHEPRI, MNESIA, RELEASES
 from pytest_rmqha.procedures.rollout.timers import time_health_checks

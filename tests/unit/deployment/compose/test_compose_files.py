@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.deployment.compose.files import MISSING, UNSET, read_project
+from pytest_rmqha.deployment.compose.reading.files import MISSING, UNSET, read_project
 from pytest_rmqha.errors import UserInputError
 
 

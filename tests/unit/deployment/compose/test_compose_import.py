@@ -12,7 +12,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.config.source.deployment import Deployment, ImageFile
 from pytest_rmqha.deployment.compose.project import import_compose
-from pytest_rmqha.deployment.compose.search import find_compose_files
+from pytest_rmqha.deployment.compose.selection.search import find_compose_files
 from pytest_rmqha.deployment.describe import describe
 from pytest_rmqha.deployment.overrides import Overrides
 from pytest_rmqha.errors import UserInputError

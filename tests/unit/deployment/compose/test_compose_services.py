@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_rmqha.deployment.compose.files import read_project
+from pytest_rmqha.deployment.compose.reading.files import read_project
 from pytest_rmqha.errors import UserInputError
 
 

@@ -9,8 +9,8 @@ import pytest
 
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.deployment.compose.env_files import derive_project_name, load_variables
-from pytest_rmqha.deployment.compose.interpolation import interpolate_tree
+from pytest_rmqha.deployment.compose.reading.env_files import derive_project_name, load_variables
+from pytest_rmqha.deployment.compose.reading.interpolation import interpolate_tree
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.settings import resolve

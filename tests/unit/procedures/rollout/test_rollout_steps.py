@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.deployment.compose.files import read_project
+from pytest_rmqha.deployment.compose.reading.files import read_project
 from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.procedures.rollout.steps import list_obstacles, plan_start, plan_steps

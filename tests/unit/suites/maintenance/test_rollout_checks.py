@@ -14,7 +14,7 @@ from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.deployment.compose.files import read_project
+from pytest_rmqha.deployment.compose.reading.files import read_project
 from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.chaos import Chaos

@@ -15,12 +15,12 @@ from pathlib import Path
 from pytest_rmqha.base.masking.known import exempt_path
 from pytest_rmqha.config.source.deployment import UntestedPart
 from pytest_rmqha.deployment.compose.candidate import Candidate, list_candidates
-from pytest_rmqha.deployment.compose.choices import explain_choices
-from pytest_rmqha.deployment.compose.env_files import load_variables
-from pytest_rmqha.deployment.compose.files import STANDARD_NAMES, add_override_file, read_project
-from pytest_rmqha.deployment.compose.outline import ProjectOutline, read_outline
-from pytest_rmqha.deployment.compose.related_files import add_related_files
-from pytest_rmqha.deployment.compose.syntax import load_file
+from pytest_rmqha.deployment.compose.reading.env_files import load_variables
+from pytest_rmqha.deployment.compose.reading.files import STANDARD_NAMES, add_override_file, read_project
+from pytest_rmqha.deployment.compose.reading.syntax import load_file
+from pytest_rmqha.deployment.compose.selection.choices import explain_choices
+from pytest_rmqha.deployment.compose.selection.outline import ProjectOutline, read_outline
+from pytest_rmqha.deployment.compose.selection.related_files import add_related_files
 from pytest_rmqha.deployment.listing import MAX_ENTRIES, list_near_top, read_head, search_folder
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides

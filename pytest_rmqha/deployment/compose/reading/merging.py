@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.deployment.compose.env_files import (
+from pytest_rmqha.deployment.compose.reading.env_files import (
     read_env_file,
 )
-from pytest_rmqha.deployment.compose.interpolation import VARIABLE_NAME, interpolate_tree
-from pytest_rmqha.deployment.compose.secrets import register_project_secrets
-from pytest_rmqha.deployment.compose.syntax import (
+from pytest_rmqha.deployment.compose.reading.interpolation import VARIABLE_NAME, interpolate_tree
+from pytest_rmqha.deployment.compose.reading.secrets import register_project_secrets
+from pytest_rmqha.deployment.compose.reading.syntax import (
     KeyPath,
     Tree,
     expand_includes,

@@ -16,9 +16,9 @@ from pytest_rmqha.deployment.compose.candidate import (
     Candidate,
     split_image,
 )
-from pytest_rmqha.deployment.compose.files import STANDARD_NAMES
-from pytest_rmqha.deployment.compose.outline import ProjectOutline, read_outline
-from pytest_rmqha.deployment.compose.syntax import load_file
+from pytest_rmqha.deployment.compose.reading.files import STANDARD_NAMES
+from pytest_rmqha.deployment.compose.reading.syntax import load_file
+from pytest_rmqha.deployment.compose.selection.outline import ProjectOutline, read_outline
 from pytest_rmqha.deployment.listing import is_file
 from pytest_rmqha.deployment.overrides import Overrides
 from pytest_rmqha.errors import UserInputError

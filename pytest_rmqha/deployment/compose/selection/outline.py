@@ -17,12 +17,12 @@ from pytest_rmqha.deployment.compose.candidate import (
     list_candidates,
     list_inactive,
 )
-from pytest_rmqha.deployment.compose.files import FILES_READ, STANDARD_NAMES, add_override_file, read_project
 from pytest_rmqha.deployment.compose.peers import (
     find_unknown_hosts,
     is_any_called,
     list_all_peers,
 )
+from pytest_rmqha.deployment.compose.reading.files import FILES_READ, STANDARD_NAMES, add_override_file, read_project
 from pytest_rmqha.deployment.compose.roles import find_brokers, is_proxy
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.overrides import Overrides

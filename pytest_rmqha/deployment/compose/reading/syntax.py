@@ -14,7 +14,7 @@ import yaml
 
 from pytest_rmqha.config.source.config_file import convert_to_utf8
 from pytest_rmqha.config.source.yaml_loader import compose_document
-from pytest_rmqha.deployment.compose.keys import SERVICE_KEYS, TOP_LEVEL_KEYS
+from pytest_rmqha.deployment.compose.reading.keys import SERVICE_KEYS, TOP_LEVEL_KEYS
 from pytest_rmqha.errors import UserInputError
 
 Tree = dict[str, Any]

@@ -15,7 +15,7 @@ from pytest_rmqha.base.advice import (
     verify_command,
 )
 from pytest_rmqha.base.escaping import concatenate, join_lines
-from pytest_rmqha.deployment.compose.outline import ProjectOutline
+from pytest_rmqha.deployment.compose.selection.outline import ProjectOutline
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.masking.words import find_secrets_in_data
-from pytest_rmqha.deployment.compose.env_files import find_env_files
-from pytest_rmqha.deployment.compose.syntax import MAX_BYTES
+from pytest_rmqha.deployment.compose.reading.env_files import find_env_files
+from pytest_rmqha.deployment.compose.reading.syntax import MAX_BYTES
 
 
 def register_project_secrets(file: Path) -> None:

@@ -13,17 +13,17 @@ from pathlib import Path
 
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.masking.words import find_secrets_in_data
-from pytest_rmqha.deployment.compose.env_files import (
+from pytest_rmqha.deployment.compose.reading.env_files import (
     PROJECT_VARIABLE,
     derive_project_name,
     find_env_files,
     load_variables,
     read_env_file,
 )
-from pytest_rmqha.deployment.compose.interpolation import interpolate_tree
-from pytest_rmqha.deployment.compose.merging import FileMerger
-from pytest_rmqha.deployment.compose.secrets import register_project_secrets
-from pytest_rmqha.deployment.compose.syntax import (
+from pytest_rmqha.deployment.compose.reading.interpolation import interpolate_tree
+from pytest_rmqha.deployment.compose.reading.merging import FileMerger
+from pytest_rmqha.deployment.compose.reading.secrets import register_project_secrets
+from pytest_rmqha.deployment.compose.reading.syntax import (
     Tree,
     load_file,
     make_absolute,

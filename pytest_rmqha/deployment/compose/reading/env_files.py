@@ -17,7 +17,7 @@ from pytest_rmqha.base.advice import (
     advise,
     quote_path,
 )
-from pytest_rmqha.deployment.compose.interpolation import InterpolationError, interpolate
+from pytest_rmqha.deployment.compose.reading.interpolation import InterpolationError, interpolate
 from pytest_rmqha.errors import UserInputError
 
 FILES_VARIABLE = "COMPOSE_ENV_FILES"

@@ -1,0 +1,1 @@
+"""Reads Compose files as ``docker compose config`` does, without Docker."""

@@ -319,11 +319,12 @@ def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
 def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_note
 ):
-    """One node gets SIGKILL under load. Every HAProxy must mark it DOWN in time in every backend, and no other node."""
+    """One node gets SIGKILL under load. Every HAProxy must mark its AMQP ports DOWN in time, and no other node."""
     kill = rmq_observe(kill_leader_node)
 
     limit = rmq_budget.of(BROKER_KILL, "noticed")
-    action = "mark the killed broker DOWN in every backend"
+    rmq_note(*describe_late_ports(kill.other_ports_detection, limit))
+    action = "mark the killed broker DOWN in every AMQP backend"
     more = ""
     if kill.slowest_detection != kill.backend_down_after:
         more = f", for a kill just after a health check; this kill: {format_seconds(kill.backend_down_after)}"
@@ -347,6 +348,15 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(
             Note(NOT_TESTED, "the sessions on other brokers during a kill, because all clients were on one broker")
         )
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def describe_late_ports(seconds_by_host: Mapping[str, float], limit: Budget) -> list[Note]:
+    """Return a known risk if the backends of other ports are slow to drop a killed broker."""
+    late = {host: took for host, took in seconds_by_host.items() if took >= limit.seconds}
+    if not late:
+        return []
+    text = f"in a backend that is not for AMQP, HAProxy needs {limit} or more to mark a killed broker DOWN"
+    return [Note(KNOWN_RISK, f"{text} ({format_seconds(late)})")]
 
 
 def check_other_sessions_stay(disconnected: Sequence[str], diagnose: Diagnoser) -> Verdict:

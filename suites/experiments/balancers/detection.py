@@ -11,12 +11,15 @@ from dataclasses import replace
 
 from experiments.balancers.reaction import read_timers
 from experiments.events import find_last_injection, list_down_events
+from experiments.probes.amqp_ports import list_listeners
 from pytest_rmqha.config.haproxy.check_timers import CheckTimers
 from pytest_rmqha.testing import (
+    Balancer,
     Budget,
     Connect,
     Diagnoser,
     History,
+    Node,
     Stage,
     Symptom,
     Verdict,
@@ -27,6 +30,16 @@ from pytest_rmqha.testing import (
 
 TOLERANCE = 0.1  # seconds by which the clocks of the run and of HAProxy may differ
 DYING = 1.0  # seconds after a kill in which a connection may fail although the broker had accepted it
+
+
+def list_non_amqp_servers(stage: Stage, balancer: Balancer, broker: Node) -> frozenset[str]:
+    """Return the broker's servers for other ports, such as management's, whose health checks delay no AMQP client.
+
+    If no server is on an AMQP port, any of them may carry AMQP, so none is returned.
+    """
+    ports = {broker.services.amqp.port, *(listener.port for listener in list_listeners(stage.stack))}
+    amqp_servers = {server for port in ports for server in balancer.servers_of(broker, port)}
+    return balancer.servers_of(broker) - amqp_servers if amqp_servers else frozenset()
 
 
 def find_slowest_detections(
@@ -50,8 +63,11 @@ def _has_taken_every_check(measured: float, timers: CheckTimers) -> bool:
 def find_misrouted(stage: Stage, history: History) -> tuple[Connect, ...]:
     """Return the connection attempts that failed while the dead broker was still UP."""
     dead_at = find_last_injection(stage.events).at + DYING
+    failed = [attempt for attempt in history.connects if not attempt.ok and attempt.at >= dead_at]
+    if not failed:
+        return ()
     down_at = _find_down_time(stage)
-    return tuple(attempt for attempt in history.connects if not attempt.ok and dead_at <= attempt.at < down_at)
+    return tuple(attempt for attempt in failed if attempt.at < down_at)
 
 
 def omit_misrouted(stage: Stage, history: History) -> History:
@@ -76,21 +92,34 @@ def omit_misrouted(stage: Stage, history: History) -> History:
 
 
 def _find_down_time(stage: Stage) -> float:
-    """Return when the slowest balancer first marked a server DOWN, or the time of the fault if none did."""
+    """Return when the slowest balancer first marked an AMQP server DOWN, or the time of the fault if none did."""
     injected_at = find_last_injection(stage.events).at
+    irrelevant = _name_non_amqp_servers(stage)
     by_balancer: dict[str, float] = {}
     for event in list_down_events(stage.events):
-        if event.at > injected_at:
+        if event.at > injected_at and event.subject not in irrelevant:
             balancer, _, _server = event.subject.partition("/")
             by_balancer.setdefault(balancer, event.at)
     return max(by_balancer.values(), default=injected_at)
 
 
 def _find_longest_detection(stage: Stage) -> float:
+    irrelevant = _name_non_amqp_servers(stage)
     times: list[float] = []
     for balancer in stage.balancers:
-        times += [timers.slowest_detection for timers in read_timers(stage, balancer).values()]
+        for server, timers in read_timers(stage, balancer).items():
+            if f"{balancer}/{server}" not in irrelevant:
+                times.append(timers.slowest_detection)
     return max(times, default=0.0)
+
+
+def _name_non_amqp_servers(stage: Stage) -> set[str]:
+    """Return those of all brokers, as "balancer/backend/server"."""
+    names: set[str] = set()
+    for balancer in stage.balancers:
+        for broker in stage.cluster.nodes:
+            names.update(f"{balancer}/{server}" for server in list_non_amqp_servers(stage, balancer, broker))
+    return names
 
 
 def check_misrouted(

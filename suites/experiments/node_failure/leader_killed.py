@@ -11,7 +11,12 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from experiments.balancers.detection import find_misrouted, find_slowest_detections, omit_misrouted
+from experiments.balancers.detection import (
+    find_misrouted,
+    find_slowest_detections,
+    list_non_amqp_servers,
+    omit_misrouted,
+)
 from experiments.balancers.reaction import await_lasting_service
 from experiments.clients import default_publisher
 from experiments.events import find_last_event, list_down_events, list_events
@@ -71,6 +76,8 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
     queues = _declare_queues(stage, victim=victim, keeper=keeper)
     workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere, rate=RATE)
     servers = _find_servers(stage, victim)
+    other_servers = {str(balancer): list_non_amqp_servers(stage, balancer, victim) for balancer in stage.balancers}
+    amqp_servers = {balancer: names - other_servers[balancer] for balancer, names in servers.items()}
     in_sync = cluster.replicas(queues.replicated).in_sync
     two_replicas_before = cluster.replicas(queues.two_replicas) if queues.two_replicas else None
     workload.prepare()
@@ -83,7 +90,9 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
         _start_flood(workload, queues.flooded, victim)
 
         # The victim is killed, the function is called, and the victim is started again.
-        outage = yield lambda: _observe_outage(stage, workload, queues, victim, servers, in_sync, clients_on_victim)
+        outage = yield lambda: _observe_outage(
+            stage, workload, queues, victim, amqp_servers, in_sync, clients_on_victim
+        )
 
         is_default_served = default_publisher.is_served(workload)
         default_publisher.end(workload)
@@ -105,6 +114,7 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
         unreplicated_counts=unreplicated_counts,
         history=omit_misrouted(stage, standard_history),
         misrouted=find_misrouted(stage, standard_history),
+        other_ports_detection=find_slowest_detections(stage, other_servers, _measure_delays(stage, other_servers)),
         others_stayed_up=only_victim_was_down(stage, servers),
         clients_elsewhere=len(other_clients),
         disconnected_elsewhere=_find_disconnected(stage, other_clients),
@@ -200,6 +210,7 @@ class LeaderKilled(LeaderDown):
     unreplicated_counts: dict[str, int]
     history: History
     misrouted: tuple[Connect, ...]
+    other_ports_detection: dict[str, float]  # as slowest_detection, for the servers that do not carry AMQP
     others_stayed_up: bool
     clients_elsewhere: int
     disconnected_elsewhere: tuple[str, ...]
@@ -320,25 +331,25 @@ def _find_disconnected(stage: Stage, clients: set[str]) -> tuple[str, ...]:
 
 def await_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dict[str, float]:
     """Return the seconds from the kill until each balancer had all its ``servers`` DOWN, or infinity on a timeout."""
-    injected_at = find_injection_time(stage.events)
-
-    def measure_delays() -> dict[str, float]:
-        by_server: dict[str, float] = {}
-        for event in list_down_events(stage.events):
-            if event.at > injected_at:
-                by_server.setdefault(event.subject, event.at - injected_at)
-
-        by_balancer = {}
-        for balancer, names in servers.items():
-            by_balancer[balancer] = max(by_server.get(f"{balancer}/{name}", math.inf) for name in names)
-        return by_balancer
-
     return poll_until(
-        measure_delays,
+        lambda: _measure_delays(stage, servers),
         lambda delays: math.inf not in delays.values(),
         what="the killed broker to be marked DOWN on every balancer",
         within=with_grace(DOWN_WITHIN),
     )
+
+
+def _measure_delays(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dict[str, float]:
+    injected_at = find_injection_time(stage.events)
+    by_server: dict[str, float] = {}
+    for event in list_down_events(stage.events):
+        if event.at > injected_at:
+            by_server.setdefault(event.subject, event.at - injected_at)
+
+    by_balancer = {}
+    for balancer, names in servers.items():
+        by_balancer[balancer] = max((by_server.get(f"{balancer}/{name}", math.inf) for name in names), default=0.0)
+    return by_balancer
 
 
 def _find_servers(stage: Stage, victim: Node) -> dict[str, frozenset[str]]:

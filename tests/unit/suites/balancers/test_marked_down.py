@@ -98,3 +98,13 @@ def test_only_the_victims_own_servers_may_be_down(experiment: Any) -> None:
 
     assert experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n3"),)), victim_servers)
     assert not experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n1"),)), victim_servers)
+
+
+def test_slow_check_of_another_port_is_a_known_risk(experiment: Any) -> None:
+    suite = experiment("test_7_balancers")
+
+    (note,) = suite.describe_late_ports({"lb1": 24.0, "lb2": 2.0}, waiting.seconds(15))
+
+    assert note.kind == suite.KNOWN_RISK
+    assert note.text.endswith("(lb1: 24.0 s)")
+    assert suite.describe_late_ports({"lb2": 2.0}, waiting.seconds(15)) == []

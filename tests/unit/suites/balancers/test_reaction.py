@@ -2,6 +2,7 @@
 
 import importlib
 import math
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
@@ -13,6 +14,7 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.workload.history import Connect, History
+from tests.support.doubles.fake_statistics import PageWithAddresses
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.rewritten import file
 
@@ -39,12 +41,17 @@ def stage(clock):
     stack = MagicMock(config_files={"lb1": [file("haproxy.cfg", HAPROXY), file("keepalived.conf", KEEPALIVED)]})
     injection = world.timeline.add(EventKind.FAULT_INJECTED, "kill", at=KILLED_AT)
     return SimpleNamespace(
-        balancers=world.balancers[:1], stack=stack, timeline=world.timeline, events=[injection], is_disposable=True
+        cluster=SimpleNamespace(nodes=world.nodes),
+        balancers=world.balancers[:1],
+        stack=stack,
+        timeline=world.timeline,
+        events=[injection],
+        is_disposable=True,
     )
 
 
-def mark_down(stage, after):
-    stage.events.append(stage.timeline.add(EventKind.BACKEND, "lb1/amqp/rmq1", at=KILLED_AT + after, state="DOWN"))
+def mark_down(stage, after, server="lb1/amqp/rmq1"):
+    stage.events.append(stage.timeline.add(EventKind.BACKEND, server, at=KILLED_AT + after, state="DOWN"))
 
 
 def probe(*, fails_until):
@@ -117,6 +124,45 @@ def test_misrouted_connections_fail_one_check_whenever_the_kill_comes(experiment
 def test_failures_that_the_timers_do_not_explain_stay_in_the_history(experiments, stage, down_after):
     if down_after:
         mark_down(stage, down_after)
+    history = probe(fails_until=30)
+
+    assert experiments("balancers.detection").omit_misrouted(stage, history) == history
+
+
+def list_ports_on_page(stage, **ports):
+    address = stage.cluster.nodes[0].address
+    servers = {f"{backend}/rmq1": ("UP", f"{address}:{port}") for backend, port in ports.items()}
+    stage.balancers = [replace(stage.balancers[0], page=PageWithAddresses(servers))]
+
+
+@pytest.mark.parametrize(
+    ("ports", "expected"), [({"amqp": 5672, "tls": 5671, "web": 15672}, {"web/rmq1"}), ({"unknown": 7000}, set())]
+)
+def test_only_servers_that_cannot_carry_amqp_are_left_out(experiments, stage, ports, expected):
+    stage.stack.topology.brokers = [SimpleNamespace(service="rmq1", environment={})]
+    stage.stack.config_files["rmq1"] = [file("rabbitmq.conf", "listeners.ssl.default = 5671\n")]
+    list_ports_on_page(stage, **ports)
+
+    servers = experiments("balancers.detection").list_non_amqp_servers(
+        stage, stage.balancers[0], stage.cluster.nodes[0]
+    )
+
+    assert servers == expected
+
+
+def test_quick_check_of_the_management_port_hides_no_misrouted_connection(experiments, stage):
+    list_ports_on_page(stage, amqp=5672, web=15672)
+    mark_down(stage, 1.5, "lb1/web/rmq1")
+    mark_down(stage, 12)
+
+    assert len(experiments("balancers.detection").find_misrouted(stage, probe(fails_until=12))) == 3
+
+
+def test_slow_check_of_the_management_port_excuses_no_failed_connection(experiments, stage):
+    management = "listen web\n  bind *:15672\n  server rmq1 198.18.0.1:15672 check inter 20s fall 3\n"
+    stage.stack.config_files["lb1"] = [file("haproxy.cfg", HAPROXY + management)]
+    list_ports_on_page(stage, amqp=5672, web=15672)
+    mark_down(stage, 30)
     history = probe(fails_until=30)
 
     assert experiments("balancers.detection").omit_misrouted(stage, history) == history

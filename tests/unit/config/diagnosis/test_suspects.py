@@ -42,6 +42,7 @@ CHECK = "vrrp_script chk {\n    interval 1\n}\n"
         ("K09", "take-over", "lb2/keepalived.conf: track_script is not set (the VIP does not move when HAProxy fails)"),
         ("K10", "take-over", "weight -20"),
         ("K13", "take-over", "script_user or user is not set"),
+        ("K15", "take-over", "check_haproxy.sh:3: exec killall -0 keepalived (looks for another process"),
         ("K15a", "take-over", "check_haproxy.sh:3: exec killall -0 haproxy"),
         ("K08", "return", "lb1/keepalived.conf:20: state MASTER (cancels nopreempt)"),
         (
@@ -828,3 +829,28 @@ def test_file_is_not_parsed_again_for_each_line(tmp_path: Path, monkeypatch: pyt
         return read
 
     assert 0 < cost(40) <= 2.1 * cost(20)
+
+
+def test_short_idle_timeout_does_not_make_the_heartbeat_suspect(tmp_path: Path) -> None:
+    suspected = find_suspects(["idle client"], load_members(BY_ID["H05"].write(tmp_path / "config")))
+
+    assert {location.rule for location in suspected} == {"haproxy.short-idle-timeout"}
+
+
+@pytest.mark.parametrize(
+    ("commands", "is_suspect"),
+    [
+        (["/usr/bin/killall -0 nginx"], True),
+        (["/usr/bin/killall -0 haproxy"], False),
+        (["/bin/pidof sshd", "/bin/pidof haproxy"], False),
+        (["/bin/pidof sshd", "/bin/nc -z localhost 5672"], False),
+    ],
+)
+def test_check_explains_a_dead_haproxy_only_if_no_check_looks_at_it(commands: list[str], is_suspect: bool) -> None:
+    checks = "".join(f'vrrp_script chk{n} {{\n script "{command}"\n}}\n' for n, command in enumerate(commands))
+    names = "".join(f"  chk{n}\n" for n in range(len(commands)))
+    conf = file("keepalived.conf", f"{checks}vrrp_instance mq {{\n track_script {{\n{names} }}\n}}\n")
+
+    rules = [location.rule for location in find_suspects(["dead proxy"], [[conf]])]
+
+    assert rules == (["keepalived.checks-another-process"] if is_suspect else [])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -14,6 +15,7 @@ from pytest_rmqha.config.haproxy.parser import (
     find_amqp_sections,
     read_sections,
 )
+from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, normalise_address, read_vrrp
 from pytest_rmqha.config.lint.peers import find_node_name
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -139,6 +141,15 @@ class StackContext:
         names = {files.host for files in self._broker_files if files.host}
         addresses = {files.address for files in self._broker_files if files.address}
         return frozenset(names | addresses)
+
+    @cached_property
+    def idle_timeout(self) -> float:
+        """The shortest time after which an HAProxy disconnects an idle client, in seconds; infinite if none does."""
+        timeouts = []
+        for files in self.members:
+            for config in join_haproxy_configs(files):
+                timeouts += find_idle_timeouts(config, self.amqp_ports, get_member(files).environment)
+        return min((timeout.seconds for timeout in timeouts), default=math.inf)
 
     @cached_property
     def vip_amqp_port(self) -> int | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from pytest_rmqha.config.haproxy.parser import (
@@ -38,8 +38,9 @@ class CheckTimers:
 
 
 def read_check_timers(sections: Iterable[Section]) -> dict[str, CheckTimers]:
-    """Return the timers of each "backend/server" that has a health check."""
+    """Return the timers of each "backend/server" that has a health check, or that tracks another's."""
     timers = {}
+    tracked_servers = {}
     for section in sections:
         stated_timeout = section.find_last("timeout", "check")
         timeout = parse_duration(get_word(stated_timeout.words, 2)) if stated_timeout else None
@@ -60,4 +61,16 @@ def read_check_timers(sections: Iterable[Section]) -> dict[str, CheckTimers]:
             )
             for name in section.qualify_names(server):
                 timers[name] = server_timers
-    return timers
+                if tracked := server.value_of("track"):
+                    backend = name.partition("/")[0]
+                    tracked_servers[name] = tracked if "/" in tracked else f"{backend}/{tracked}"
+    return {name: timers.get(_follow_tracking(name, tracked_servers), own) for name, own in timers.items()}
+
+
+def _follow_tracking(server: str, tracked_servers: Mapping[str, str]) -> str:
+    """Return the server whose check decides the state of this one. HAProxy refuses a loop, but a plan may read one."""
+    visited = set()
+    while server in tracked_servers and server not in visited:
+        visited.add(server)
+        server = tracked_servers[server]
+    return server

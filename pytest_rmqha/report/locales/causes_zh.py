@@ -46,7 +46,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "流客户端被引向其自身所在的机器",
         "通告一个客户端能用来访问该节点的名称或地址。",
     ),
-    "rabbitmq.heartbeat-misfit": ("心跳间隔过短", "将 heartbeat 设为 5 至 20 秒。"),
+    "rabbitmq.heartbeat-misfit": ("心跳间隔过短，或相对于 HAProxy 的空闲超时过长", "将 heartbeat 设为 5 至 20 秒。"),
     "rabbitmq.expects-proxy-protocol": (
         "节点要求 PROXY 协议，但 HAProxy 并未发送",
         "为 HAProxy 的 AMQP 后端服务器添加 send-proxy，或删除此行。",

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from experiments.balancers import balancer_logs as logs
 from experiments.balancers.failover import takeover_time
+from experiments.balancers.reaction import await_reaction
 from experiments.events import find_last_injection
 from experiments.probes.logins import Login, probe_login
 from pytest_rmqha.base import dialling
@@ -256,7 +257,13 @@ def _await_pages(stage: Stage, balancers: Sequence[Balancer]) -> PageComparison:
         return PageComparison(pages, serving)
 
     what = "the statistics pages to show the state of each broker"
-    return poll_until(read_states, PageComparison.agrees, what=what, within=REPORTED_WITHIN)
+    began = clock.now()
+    comparison = poll_until(read_states, PageComparison.agrees, what=what, within=REPORTED_WITHIN)
+    is_every_haproxy_running = len(balancers) == len(stage.balancers)
+    if not comparison.agrees() and is_every_haproxy_running:
+        await_reaction(stage, began)  # the speed of the health checks is for V11 to judge
+        return read_states()
+    return comparison
 
 
 def expected_page(serving: dict[str, bool]) -> dict[str, frozenset[str]]:

@@ -78,21 +78,27 @@ def find_disabled_heartbeat(context: Context) -> Iterator[Place]:
 
 @rule(
     id="rabbitmq.heartbeat-misfit",
-    title="The heartbeat is too short",
+    title="The heartbeat is too short, or too long for HAProxy's idle timeout",
     pattern=_HEARTBEAT,
+    required=_HEARTBEAT,
+    setting="heartbeat",
+    default="heartbeat = 60",
     rank=1,
     symptoms=[Symptom.IDLE_CLIENT],
     severity=Severity.OUTAGE,
     risk_if=lambda match: 0 < get_number(match, "heartbeat") < MIN_HEARTBEAT,
     depends_on="how long busy clients pause",
-    message="a heartbeat below 5 s disconnects clients that are only busy",
+    message="the heartbeat must be at least 5 s, and at most half of HAProxy's idle timeout",
     fix="Set heartbeat to between 5 and 20 seconds.",
     edit=edits.set_heartbeat,
     example=changed_setting("heartbeat", before=1, after=20),
 )
-def disconnects_busy_clients(line: str, _: Context) -> bool:
+def disconnects_idle_clients(line: str, context: Context) -> bool:
     interval = parse_number(line)
-    return interval is None or interval < MIN_HEARTBEAT
+    if interval is None:
+        return True
+    haproxy_times_out_first = context.stack.idle_timeout < 2 * interval
+    return interval < MIN_HEARTBEAT or haproxy_times_out_first
 
 
 @rule(

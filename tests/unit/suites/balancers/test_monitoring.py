@@ -191,7 +191,8 @@ def test_late_page_is_recorded_and_not_raised(
     monkeypatch.setattr(views, "_serves", lambda node: node.service != "rmq2")
     began = fake_clock.at
 
-    pages, serving = views._await_pages(SimpleNamespace(cluster=world.cluster), world.balancers)
+    monkeypatch.setattr(views, "await_reaction", lambda *_: True)
+    pages, serving = views._await_pages(world, world.balancers)
 
     assert serving == {"rmq1": True, "rmq2": False, "rmq3": True}
     assert pages["lb1"]["rmq2"] == {"UP"}

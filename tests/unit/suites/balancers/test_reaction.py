@@ -166,3 +166,28 @@ def test_slow_check_of_the_management_port_excuses_no_failed_connection(experime
     history = probe(fails_until=30)
 
     assert experiments("balancers.detection").omit_misrouted(stage, history) == history
+
+
+@pytest.mark.parametrize(("tracked", "expected"), [("web/rmq1", 15), ("relay", 15), ("rmq1", 11)])
+def test_server_that_tracks_another_is_judged_by_its_timers(experiments, stage, tracked, expected):
+    text = (
+        f"backend amqp\n  server rmq1 198.18.0.1:5672 track {tracked}\n  server relay 198.18.0.1:5671 track web/rmq1\n"
+        "backend web\n  server rmq1 198.18.0.1:15672 check inter 5s fall 3\n"
+    )
+    stage.stack.config_files["lb1"] = [file("haproxy.cfg", text)]
+
+    slowest = experiments("balancers.detection").find_slowest_detections(stage, {"lb1": {"amqp/rmq1"}}, {"lb1": 11})
+
+    assert slowest == {"lb1": expected}
+
+
+@pytest.mark.parametrize(("down_after", "agrees"), [(24, True), (math.inf, False)])
+def test_statistics_page_is_compared_once_a_slow_check_has_reacted(
+    experiments, stage, clock, monkeypatch, down_after, agrees
+):
+    monitoring = experiments("balancers.monitoring")
+    monkeypatch.setattr(monitoring, "_serves", lambda _node: False)
+    stage.balancers[0].page.changing = lambda: frozenset(["web/rmq1"] if clock.now() < KILLED_AT + 24 else [])
+    balancer = MagicMock(sees=lambda _node: {"DOWN"} if clock.now() >= KILLED_AT + down_after else {"UP", "DOWN"})
+
+    assert monitoring._await_pages(stage, [balancer]).agrees() == agrees

@@ -35,7 +35,13 @@ from pytest_rmqha.config.diagnosis.rule import (
     rule,
 )
 from pytest_rmqha.config.diagnosis.searched_lines import find_address_block
-from pytest_rmqha.config.diagnosis.tracked_checks import SENDS_A_REQUEST, decides_on_haproxy, list_checks
+from pytest_rmqha.config.diagnosis.tracked_checks import (
+    SENDS_A_REQUEST,
+    ScriptCheck,
+    decides_on_haproxy,
+    list_checks,
+    list_statements,
+)
 from pytest_rmqha.config.diagnosis.values import measure_keepalived_checks, measure_too_high, measure_too_low
 from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT, VrrpInstance
 from pytest_rmqha.config.lint.vrrp import KEEPALIVED_MANUAL
@@ -56,8 +62,11 @@ _FINDS_A_PROCESS = (
     r"|\[\s+-[edfsS]\s"  # [ -S /run/haproxy.sock ]
 )
 """Matches commands that look for a process, socket or file, all of which a frozen program still has."""
-_NAMES_ANOTHER_PROCESS = r"(?!.*(?:haproxy|\$)).*\b(?:killall|pkill|pidof|pgrep)\s"
-"""Matches ``pidof nginx``, but neither ``pidof haproxy`` nor ``pidof $PROGRAM``."""
+_NAMES_ANOTHER_PROCESS = (
+    r"(?!.*(?i:haproxy|hapee))"  # neither edition of HAProxy is mentioned
+    r".*\b(?:killall|pkill|pidof|pgrep)\s+(?:-[0qx]\s+)*[a-z][\w-]*(?:[\s\"';]|$)"  # killall -0 nginx
+)
+"""Matches only a plain name, because a pattern, a variable or a PID file may stand for HAProxy."""
 _CONNECTS = (
     r"/dev/tcp/"  # </dev/tcp/localhost/5672
     r"|\b(?:nc|ncat|netcat)\s(?:.*\s)?-\w*z"  # nc -z localhost 5672
@@ -384,15 +393,23 @@ def find_missing_script_user(context: Context) -> Iterator[Place]:
     pattern=_NAMES_ANOTHER_PROCESS,
     symptoms=[Symptom.TAKE_OVER, Symptom.DEAD_PROXY],
     severity=Severity.OUTAGE,
-    message="looks for another process, so it passes even if HAProxy has exited",
+    message="checks another process, so it passes even if HAProxy has exited",
+    edit=edits.ask_haproxy,
     example=Example(before=check_script("killall -0 nginx"), after=check_script(CHECK_COMMAND)),
 )
 def finds_only_other_processes(line: str, context: Context) -> bool:
-    """Return whether the line is one of a tracked check, and no such check looks at HAProxy."""
-    tracked_lines = [text for check in list_checks(context) if check.tracked_by for text in check.lines]
-    probes = [text for text in tracked_lines if re.search(f"{_FINDS_A_PROCESS}|{_CONNECTS}", text)]
-    ignores_haproxy = all(re.match(_NAMES_ANOTHER_PROCESS, text) for text in probes)
-    return line in probes and ignores_haproxy and only_finds_a_process(line, context)
+    """Return whether the line is one of a tracked check, and nothing that is tracked may look at HAProxy."""
+    if any("track_process" in statement.inner_blocks for statement in list_statements(context)):
+        return False
+    tracked = [check for check in list_checks(context) if check.tracked_by]
+    return any(line in check.lines for check in tracked) and all(map(_ignores_haproxy, tracked))
+
+
+def _ignores_haproxy(check: ScriptCheck) -> bool:
+    any_probe = f"{_FINDS_A_PROCESS}|{_CONNECTS}|{SENDS_A_REQUEST.pattern}"
+    probes = [text for text in check.lines if re.search(any_probe, text)]
+    has_one_command_each = all(len(re.findall(any_probe, text)) == 1 for text in probes)
+    return bool(probes) and has_one_command_each and all(re.match(_NAMES_ANOTHER_PROCESS, text) for text in probes)
 
 
 @rule(

@@ -80,9 +80,6 @@ def find_disabled_heartbeat(context: Context) -> Iterator[Place]:
     id="rabbitmq.heartbeat-misfit",
     title="The heartbeat is too short, or too long for HAProxy's idle timeout",
     pattern=_HEARTBEAT,
-    required=_HEARTBEAT,
-    setting="heartbeat",
-    default="heartbeat = 60",
     rank=1,
     symptoms=[Symptom.IDLE_CLIENT],
     severity=Severity.OUTAGE,
@@ -97,8 +94,9 @@ def disconnects_idle_clients(line: str, context: Context) -> bool:
     interval = parse_number(line)
     if interval is None:
         return True
-    haproxy_times_out_first = context.stack.idle_timeout < 2 * interval
-    return interval < MIN_HEARTBEAT or haproxy_times_out_first
+    # Up to the default heartbeat, it is HAProxy's timeout that needs a change.
+    is_too_long = interval > HEARTBEAT and context.stack.idle_timeout < 2 * interval
+    return interval < MIN_HEARTBEAT or is_too_long
 
 
 @rule(

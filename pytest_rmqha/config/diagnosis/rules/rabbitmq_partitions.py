@@ -127,6 +127,7 @@ rule(
     required=_STRATEGY,
     setting="cluster_partition_handling",
     needs="has_partition_strategies",
+    rank=1,
     symptoms=[Symptom.LOSS],
     message="the messages on one side of a partition are discarded",
     edit=edits.pause_minority,

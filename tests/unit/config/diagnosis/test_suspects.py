@@ -42,7 +42,7 @@ CHECK = "vrrp_script chk {\n    interval 1\n}\n"
         ("K09", "take-over", "lb2/keepalived.conf: track_script is not set (the VIP does not move when HAProxy fails)"),
         ("K10", "take-over", "weight -20"),
         ("K13", "take-over", "script_user or user is not set"),
-        ("K15", "take-over", "check_haproxy.sh:3: exec killall -0 keepalived (looks for another process"),
+        ("K15", "take-over", "check_haproxy.sh:3: exec killall -0 keepalived (checks another process"),
         ("K15a", "take-over", "check_haproxy.sh:3: exec killall -0 haproxy"),
         ("K08", "return", "lb1/keepalived.conf:20: state MASTER (cancels nopreempt)"),
         (
@@ -831,10 +831,17 @@ def test_file_is_not_parsed_again_for_each_line(tmp_path: Path, monkeypatch: pyt
     assert 0 < cost(40) <= 2.1 * cost(20)
 
 
-def test_short_idle_timeout_does_not_make_the_heartbeat_suspect(tmp_path: Path) -> None:
-    suspected = find_suspects(["idle client"], load_members(BY_ID["H05"].write(tmp_path / "config")))
+@pytest.mark.parametrize(("heartbeat", "is_suspect"), [(20, False), (60, False), (580, True)])
+def test_short_idle_timeout_makes_only_a_long_heartbeat_suspect(
+    heartbeat: int, is_suspect: bool, tmp_path: Path
+) -> None:
+    folder = BY_ID["H05"].write(tmp_path / "config")
+    (folder / "rabbitmq.conf").write_text(f"heartbeat = {heartbeat}\n")
 
-    assert {location.rule for location in suspected} == {"haproxy.short-idle-timeout"}
+    rules = {location.rule for location in find_suspects(["idle client"], load_members(folder))}
+
+    assert "haproxy.short-idle-timeout" in rules
+    assert ("rabbitmq.heartbeat-misfit" in rules) == is_suspect
 
 
 @pytest.mark.parametrize(
@@ -842,6 +849,11 @@ def test_short_idle_timeout_does_not_make_the_heartbeat_suspect(tmp_path: Path) 
     [
         (["/usr/bin/killall -0 nginx"], True),
         (["/usr/bin/killall -0 haproxy"], False),
+        (["/usr/bin/pgrep -f [h]aproxy"], False),
+        (["/usr/bin/pgrep -F /run/lb.pid"], False),
+        (["/bin/pidof hapee-lb"], False),
+        (["/bin/sh -c 'pidof sshd && curl localhost/stats'"], False),
+        (["/bin/pidof sshd", "/usr/local/bin/unread_script"], False),
         (["/bin/pidof sshd", "/bin/pidof haproxy"], False),
         (["/bin/pidof sshd", "/bin/nc -z localhost 5672"], False),
     ],

@@ -232,7 +232,7 @@ class _Case:
     def find_locations(self) -> tuple[Location, ...]:
         """Return the suspect lines. What sets a suspect apart from its partner comes first."""
         blamed = self._apply_rules()
-        differing = self._locate_differences(blamed.lines)
+        differing = self._locate_differences(blamed)
         most_likely_first = [
             *self._locate_failing_checks(),
             *blamed.only_on_suspects,
@@ -289,11 +289,14 @@ class _Case:
         facts = TopologyFacts.of_topology(self.stack.topology)
         return find_suspects(self.symptoms, members, self.stack.series, beside, facts)
 
-    def _locate_differences(self, by_rule: Sequence[Location]) -> _DifferingLines:
+    def _locate_differences(self, blamed: _BlamedLines) -> _DifferingLines:
+        """Return the lines that differ from a partner's, except in a file whose own defect a rule has found."""
+        explained_files = {location.file for location in blamed.only_on_suspects}
+        blamed_positions = {location.position for location in blamed.lines}
         differing = []
         in_suspect_programs = []
-        for difference in self._compare_files(by_rule):
-            if any(_covers(blamed, difference.location) for blamed in by_rule):
+        for difference in self._compare_files(blamed.lines):
+            if difference.location.file in explained_files or difference.location.position in blamed_positions:
                 continue
             differing.append(difference.location)
             if _identify_program(difference.target) in self.programs:
@@ -324,13 +327,6 @@ class _Case:
                 for difference in compare(files, host, peers[0]):
                     if _identify_program(difference.target) is _SuspectProgram.KEEPALIVED:
                         yield difference
-
-
-def _covers(blamed: Location, line: Location) -> bool:
-    """Return whether a rule has blamed this line, or a block that lists it, such as ``unicast_peer { 10.0.0.2 }``."""
-    _keyword, _, entries = blamed.text.partition("{")
-    is_listed = blamed.file == line.file and line.text in entries.split()
-    return blamed.position == line.position or is_listed
 
 
 def _replace_files(member: MemberFiles, files: Iterable[ConfigFile]) -> MemberFiles:

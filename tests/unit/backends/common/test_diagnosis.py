@@ -190,6 +190,24 @@ def test_returning_balancer_is_not_blamed_for_its_partners_wrong_peer(explain):
     assert len(places) == 1
 
 
+def test_difference_is_no_second_cause_beside_a_defect_of_that_file_alone(explain):
+    edits = [Replaced(KEEPALIVED, "40.46", "40.47"), Replaced(KEEPALIVED, "    nopreempt\n", "")]
+
+    _, places = explain(edits, ["take-over"], ["lb2"])
+
+    assert len(places) == 1
+    assert "no other balancer has this address" in places[0]
+
+
+def test_defect_of_both_balancers_hides_no_difference(explain):
+    edits = [Replaced(f"{host}/keepalived.conf", "advert_int 1", "advert_int 5") for host in ("lb1", "lb2")]
+
+    _, places = explain([*edits, Replaced(KEEPALIVED, "check_haproxy.sh", "check.sh")], ["take-over"], ["lb2"])
+
+    assert any("advert_int 5" in place for place in places)
+    assert any("(lb1 has script" in place for place in places)
+
+
 def test_haproxy_that_exited_is_quoted_with_secrets_masked(world, explain):
     world.pages["lb2"].servers = None
     world.holders.clear()

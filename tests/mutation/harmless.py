@@ -7,7 +7,7 @@ from tests.mutation.edits import Replaced
 from tests.mutation.mutant import Harmless
 from tests.mutation.mutants import MUTANTS
 from tests.mutation.mutants_brokers import CONF, DEFINITIONS, HEARTBEAT, USER, VHOST
-from tests.mutation.mutants_haproxy import AMQP_SERVERS, CFG
+from tests.mutation.mutants_haproxy import AMQP_SERVERS, CFG, DEFAULT_SERVER
 from tests.mutation.mutants_keepalived import LB1_CONF, LB2_CONF
 from tests.mutation.mutants_series_4 import TIMING
 from tests.mutation.public_stacks import PUBLIC_STACKS
@@ -16,7 +16,7 @@ from tests.mutation.public_stacks import PUBLIC_STACKS
 STATIC = ("G3", "G6", "G9", "G10")
 BROKERS = (*STATIC, "G4", "G5")
 BALANCERS = (*STATIC, "G7", "G8", "V4")
-MANAGEMENT_CHECK = "tcp-check connect port 15672\n    default-server"
+MANAGEMENT_CHECK = f"tcp-check connect port 15672\n{DEFAULT_SERVER}"
 SERVER_1, SERVER_2, SERVER_3 = AMQP_SERVERS.splitlines(keepends=True)
 
 
@@ -97,7 +97,7 @@ HARMLESS: tuple[Harmless, ...] = (
     Harmless(
         id="slow-management-check",
         description="`inter 8s fall 3` for the management port only",
-        edits=(Replaced(CFG, f"{MANAGEMENT_CHECK} {TIMING}", f"{MANAGEMENT_CHECK} inter 8s fall 3"),),
+        edits=(Replaced(CFG, MANAGEMENT_CHECK, MANAGEMENT_CHECK.replace(TIMING, "inter 8s fall 3")),),
         scenarios=(*STATIC, "N5", "V11"),
         series="4.3",
     ),

@@ -504,6 +504,8 @@ class FaultOutage:
     """The seconds of the fault for which a client that was not served again had waited, or 0. Older runs lack it."""
     needed_repair: bool = False
     """Whether clients did not recover until the fault was repaired, so that ``seconds`` is no recovery time."""
+    refused_until_repair: Number = 0.0
+    """The seconds of the fault for which a client that was not served again had tried to connect, or 0."""
 
     @property
     def longest(self) -> Phase:

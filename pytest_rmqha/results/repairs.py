@@ -16,7 +16,16 @@ from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.results.metrics.gaps import SHORTEST_WAIT_FOR_REPAIR
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import PhaseKind
-from pytest_rmqha.results.model import FAILED, NO_RECOVERY, STALL_CHECKS, Check, FaultOutage, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import (
+    FAILED,
+    NO_RECOVERY,
+    STALL_CHECKS,
+    WAIT_CHECKS,
+    Check,
+    FaultOutage,
+    Manifest,
+    ScenarioRecord,
+)
 from pytest_rmqha.results.worst_outages import is_cluster_restart
 from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.workload.history import History
@@ -28,7 +37,7 @@ SAME_STALL = 1.0
 def add_waits(
     faults: Sequence[FaultOutage], histories: Sequence[History], events: Sequence[Event]
 ) -> list[FaultOutage]:
-    """Return the faults of an experiment, each with the longest wait until its repair in any of the workloads."""
+    """Return the faults of an experiment, each with the longest waits until its repair in any of the workloads."""
     updated = [replace(fault, waited_until_repair=0.0) for fault in faults]
     for history in histories:
         is_hopeless = _is_recovery_ruled_out(history, events)
@@ -36,6 +45,9 @@ def add_waits(
             waited = round(outage.waited_until_repair, 3)
             if waited > _read_wait(updated[index]):
                 updated[index] = replace(updated[index], waited_until_repair=waited, needed_repair=is_hopeless)
+            refused = round(outage.refused_until_repair, 3)
+            if refused > updated[index].refused_until_repair:
+                updated[index] = replace(updated[index], refused_until_repair=refused)
     return updated
 
 
@@ -104,14 +116,21 @@ def _mark_check(check: Check, unrecovered: Sequence[FaultOutage]) -> Check:
 
 def _quotes_outage(check: Check, fault: FaultOutage) -> bool:
     """Return whether the value of the check is a client's wait for the repair of this fault."""
-    is_wait = check.name in STALL_CHECKS or (check.metric == "connecting" and check.outcome == FAILED)
-    if not is_wait or check.value is None:
+    if check.value is None:
         return False
-    return _read_wait(fault) - SAME_STALL <= check.value <= fault.seconds + SAME_STALL
+    # A wait that had not ended when the workload did has no metric.
+    is_about_connecting = check.metric == "connecting" or check.name in WAIT_CHECKS - STALL_CHECKS
+    is_failure_to_connect = is_about_connecting and check.outcome == FAILED
+    if is_failure_to_connect and fault.refused_until_repair:
+        return check.value >= fault.refused_until_repair - SAME_STALL
+
+    waited = _read_wait(fault)
+    is_wait = check.name in STALL_CHECKS or is_failure_to_connect
+    return is_wait and waited > 0 and waited - SAME_STALL <= check.value <= fault.seconds + SAME_STALL
 
 
 def _needed_repair(fault: FaultOutage, promises: Sequence[ScenarioRecord]) -> bool:
-    waited = _read_wait(fault)
+    waited = max(_read_wait(fault), fault.refused_until_repair)
     if waited < SHORTEST_WAIT_FOR_REPAIR or is_cluster_restart(promises):
         return False
 

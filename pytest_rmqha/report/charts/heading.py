@@ -9,7 +9,12 @@ from pytest_rmqha.report.charts import svg
 from pytest_rmqha.results.metrics.figures import Figures
 from pytest_rmqha.results.metrics.gaps import format_stall
 from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, RANKS, LatencyWindow, Percentiles, milliseconds
-from pytest_rmqha.results.metrics.phases import OutageMilestones, describe_wait_until_repair, worst
+from pytest_rmqha.results.metrics.phases import (
+    OutageMilestones,
+    describe_refusal_until_repair,
+    describe_wait_until_repair,
+    worst,
+)
 from pytest_rmqha.workload.history import TrafficKind
 
 # All sizes are in pixels.
@@ -128,6 +133,11 @@ def format_phases(outages: Sequence[OutageMilestones]) -> list[str]:
     if outage.waited_until_repair:
         parts.insert(0, describe_wait_until_repair(outage))
     return _add_label(f"longest outage {outage.seconds:.2f} s", parts)
+
+
+def format_refusals(outages: Sequence[OutageMilestones]) -> list[str]:
+    """Return the line about clients that could not connect until a repair, which is empty if there were none."""
+    return [describe_refusal_until_repair(outage) for outage in outages if outage.refused_until_repair]
 
 
 def format_latencies(kind: TrafficKind, windows: Mapping[LatencyWindow, Percentiles]) -> list[str]:

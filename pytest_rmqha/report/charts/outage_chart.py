@@ -74,11 +74,11 @@ def build_outage_chart(doc: Document) -> OutageChart:
     bars = []
     unmeasured = []
     for experiment, outage in outages:
-        if outage.seconds:
+        if outage.seconds or outage.needed_repair:
             bar = Bar(
                 outage=outage,
                 scenarios=_format_scenarios(doc, experiment),
-                segments=list(_divide_into_phases(outage, longest)),
+                segments=list(_divide_into_phases(outage, longest)) if outage.seconds else [],
                 plot=doc.find_plot(experiment),
             )
             bars.append(bar)

@@ -63,6 +63,7 @@ def plot(history: History, events: Sequence[Event], *, title: str, anchor: datet
     lines = [
         heading.format_figures(totals, has_load=bool(history.streams), started=anchor, seconds=axis.end - axis.start),
         heading.format_phases(totals.outages),
+        heading.format_refusals(totals.outages),
     ]
     for kind in TrafficKind:
         lines.append(heading.format_latencies(kind, latencies(history, events, kind)))

@@ -9,7 +9,11 @@ from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.gaps import closed_gaps, format_stall, is_open
 from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, latencies, milliseconds
-from pytest_rmqha.results.metrics.phases import OutageMilestones, describe_wait_until_repair
+from pytest_rmqha.results.metrics.phases import (
+    OutageMilestones,
+    describe_refusal_until_repair,
+    describe_wait_until_repair,
+)
 from pytest_rmqha.workload.fault_intervals import began_at
 from pytest_rmqha.workload.history import History, Stream, TrafficGap, TrafficKind
 
@@ -77,6 +81,8 @@ def _format_fault(outage: OutageMilestones, origin: float) -> list[str]:
             lines.append(f"  {phase.seconds:7.2f}  {phase.kind}{marker}")
     if outage.waited_until_repair:
         lines.append(f"  {describe_wait_until_repair(outage)}")
+    if outage.refused_until_repair:
+        lines.append(f"  {describe_refusal_until_repair(outage)}")
     return lines
 
 

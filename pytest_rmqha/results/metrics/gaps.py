@@ -6,9 +6,9 @@ import math
 from dataclasses import replace
 
 from pytest_rmqha.checkers.availability import IN_FLIGHT_SECONDS, gaps_under_load
-from pytest_rmqha.checkers.outages import is_ended_by_stop
+from pytest_rmqha.checkers.outages import get_end_time, is_ended_by_stop
 from pytest_rmqha.workload.fault_intervals import FaultInterval
-from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
+from pytest_rmqha.workload.history import Connect, History, TrafficGap, TrafficKind
 
 BUCKET = 0.2
 """The load client counts messages in buckets of this many seconds."""
@@ -111,6 +111,30 @@ def measure_wait_until_repair(history: History, fault: FaultInterval) -> float:
         if is_unserved and gap.role not in PINNED_CLIENTS:
             waited = min(gap.end, fault.healed) - max(gap.start, fault.injected)
             longest = max(longest, waited)
+    return longest if longest >= SHORTEST_WAIT_FOR_REPAIR else 0.0
+
+
+def measure_refusal_until_repair(history: History, fault: FaultInterval) -> float:
+    """Return the longest time of the fault for which a client failed to connect, and never did before the repair, or 0.
+
+    Open sessions may be served meanwhile, so this need not be a stall. It has the exceptions of a wait.
+    """
+    if fault.stops_cluster or not math.isfinite(fault.healed):
+        return 0.0
+
+    failures_since_success: dict[str, list[Connect]] = {}  # by client
+    for attempt in sorted(history.connects, key=lambda attempt: attempt.at):
+        if attempt.role in PINNED_CLIENTS or not fault.injected <= attempt.at < fault.healed:
+            continue
+        if not attempt.ok:
+            failures_since_success.setdefault(attempt.role, []).append(attempt)
+        elif get_end_time(attempt) < fault.healed:
+            failures_since_success.pop(attempt.role, None)
+
+    longest = 0.0
+    for failures in failures_since_success.values():
+        refused_until = min(get_end_time(failures[-1]), fault.healed)
+        longest = max(longest, refused_until - failures[0].at)
     return longest if longest >= SHORTEST_WAIT_FOR_REPAIR else 0.0
 
 

@@ -25,7 +25,13 @@ from pytest_rmqha.results.metrics.events import (
     is_reconnect,
     is_vip_taken,
 )
-from pytest_rmqha.results.metrics.gaps import closed_gaps, is_last_wait, is_open, measure_wait_until_repair
+from pytest_rmqha.results.metrics.gaps import (
+    closed_gaps,
+    is_last_wait,
+    is_open,
+    measure_refusal_until_repair,
+    measure_wait_until_repair,
+)
 from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones, RestartTimes, StallInterval
 from pytest_rmqha.workload.fault_intervals import FaultInterval, began_at, find_fault_intervals
 from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
@@ -188,6 +194,7 @@ class _MilestoneFinder:
             restart=_find_restart(fault, milestones) if fault.stops_cluster else None,
             is_combined=fault.is_combined,
             waited_until_repair=measure_wait_until_repair(self._history, fault),
+            refused_until_repair=measure_refusal_until_repair(self._history, fault),
         )
 
     def _measure_stall(self) -> StallInterval | None:

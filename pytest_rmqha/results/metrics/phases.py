@@ -133,6 +133,8 @@ class OutageMilestones:
     is_combined: bool = False
     waited_until_repair: float = 0.0
     """The seconds of the fault for which a client that was not served again had waited, or 0."""
+    refused_until_repair: float = 0.0
+    """The same for a client that could not connect."""
 
     @property
     def phases(self) -> tuple[OutagePhase, ...]:
@@ -190,6 +192,10 @@ def worst(outages: Sequence[OutageMilestones]) -> OutageMilestones | None:
 def describe_wait_until_repair(outage: OutageMilestones) -> str:
     """Return what was observed, for the plot and the ledger. They are written before any check has judged it."""
     return f"a client waited {outage.waited_until_repair:.1f} s and was not served before the repair"
+
+
+def describe_refusal_until_repair(outage: OutageMilestones) -> str:
+    return f"a client tried to connect for {outage.refused_until_repair:.1f} s and was not served before the repair"
 
 
 def describe_longest_phase(outages: Sequence[OutageMilestones]) -> str:

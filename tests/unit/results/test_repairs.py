@@ -12,6 +12,7 @@ import pytest
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.execution.measurement import to_fault_outages
 from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.report.charts.outage_chart import build_outage_chart
 from pytest_rmqha.report.charts.plot import plot
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html import page
@@ -26,7 +27,7 @@ from pytest_rmqha.results.repairs import add_waits, mark_faults
 from pytest_rmqha.results.runs.manifest import parse_manifest, serialise
 from pytest_rmqha.session.output.allure_view import render_scenario
 from pytest_rmqha.session.runtest.recorder import properties
-from pytest_rmqha.workload.history import History, Interval, TrafficGap
+from pytest_rmqha.workload.history import Connect, History, Interval, TrafficGap
 from tests.support.summaries import make_failed_record, make_record, summarise
 
 NO_RECOVERY = "no recovery until the fault was repaired"
@@ -174,3 +175,53 @@ def test_comparison_reports_it_although_the_seconds_are_equal(tmp_path: Path) ->
 
     assert f"11.8 s, now {NO_RECOVERY}" in "\n".join(format_comparison(compare(before, now)))
     assert NO_RECOVERY in "\n".join(format_matrix(matrix([now])))
+
+
+def make_refusals(start: int, end: int, *, role: str = "prober", served_at: float = 30.0) -> History:
+    """Return a history without a stall, in which a client fails to connect once a second."""
+    failures = [Connect(role, at, 1.0, ok=False) for at in range(start, end)]
+    return History((), connects=(*failures, Connect(role, served_at, 0.1, ok=True)), window=(1.0, 90.0))
+
+
+@pytest.mark.parametrize(
+    ("history", "expected"),
+    [
+        pytest.param(make_refusals(12, 29), 10, id="served after the repair"),
+        pytest.param(make_refusals(12, 18), 6, id="refused until it was stopped"),
+        pytest.param(make_refusals(12, 21, served_at=21.5), 0, id="served before the repair"),
+        pytest.param(make_refusals(12, 29, served_at=19.5), 0, id="served in between"),
+        pytest.param(make_refusals(22, 29), 0, id="caused by the repair"),
+        pytest.param(make_refusals(12, 29, role="pinned"), 0, id="pinned"),
+    ],
+)
+def test_refusal_until_the_repair_is_measured(history: History, expected: float) -> None:
+    faults = to_fault_outages(outages(history, make_events()))
+
+    (fault,) = add_waits(faults, [history, make_history(30, 80)], make_events())
+
+    assert (fault.refused_until_repair, fault.waited_until_repair) == (expected, 0)
+
+
+def test_stopped_cluster_is_not_expected_to_accept_clients() -> None:
+    assert outages(make_refusals(12, 29), make_events(stops_cluster=True))[0].refused_until_repair == 0
+
+
+def test_plot_and_ledger_say_that_a_client_could_not_connect() -> None:
+    history = make_refusals(12, 29)
+
+    assert "tried to connect for 10.0 s" in plot(history, make_events(), title="x", anchor=datetime.now(UTC))
+    assert "tried to connect for 10.0 s" in format_ledger(history, make_events())
+
+
+@pytest.mark.parametrize("stalled", [0.0, 0.6])
+def test_refused_clients_are_an_outage_although_open_sessions_are_served(tmp_path: Path, stalled: float) -> None:
+    connecting = Check("quiet_clients_are_served_within(15 s)", "failed", "connecting took 41.6 s", 41.6, "s", 15)
+    publishing = replace(STALL, outcome="passed", value=stalled)
+    record = make_failed_record("N2", connecting, publishing, play="freeze", outage=stalled)
+
+    run = make_run(record, FaultOutage("broker stopped", stalled, waited_until_repair=0, refused_until_repair=20))
+
+    assert [check.needed_repair for check in run.scenarios[1].checks] == [True, False]
+    assert f"single failure: {NO_RECOVERY}" in summarise(*run.scenarios, width=80)[-1]
+    chart = build_outage_chart(page.write(run, tmp_path, lang="en"))
+    assert "broker stopped" in [bar.outage.fault for bar in chart.bars]

@@ -61,6 +61,11 @@ def add_notes(item: pytest.Item, *notes: Note) -> None:
     item.stash.setdefault(_NOTES, []).extend(notes)
 
 
+def list_own_risks(item: pytest.Item) -> list[Note]:
+    """Return the known risks that this test has met, without those of the whole run."""
+    return [note for note in item.stash.get(_NOTES, []) if note.kind == KNOWN_RISK]
+
+
 def add_run_notes(config: pytest.Config, *notes: Note) -> None:
     """Add notes to every test that ends from now on, for a fixture or a test that has no record of its own."""
     config.stash.setdefault(_STACK_NOTES, []).extend(notes)

@@ -17,6 +17,20 @@ def test_it(request):
     add_notes(request.node, *(Note(NOT_TESTED, "a stream", (f"queue <b>{n}",)) for n in range(12)))
     holds()
 """
+PLAIN_TEST = """
+from pytest_rmqha.model.notes import KNOWN_RISK, Note
+from pytest_rmqha.session.runtest.notes import add_notes
+
+def test_plain(request):
+    add_notes(request.node, Note(KNOWN_RISK, "had to be killed", ("rmq3",)))
+"""
+
+
+def test_known_risk_of_a_test_without_a_scenario_id_is_printed_once(session):
+    result = session(PLAIN_TEST)
+
+    result.assert_outcomes(passed=1)
+    assert result.stdout.str().count("::test_plain: known risk: rmq3: had to be killed") == 1
 
 
 def test_summary_abridges_a_note_and_the_document_has_all_of_it(session, pytester):

@@ -434,7 +434,10 @@ def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagno
             queues.check_live_messages(kill),
         )
         verify(kill.history, *build_checkers_except_loss(rmq_budget, choose_diagnoser(kill, queues, rmq_diagnose)))
-    reason = "the health checks were still reacting when the broker had to return. Shorten their intervals"
+    reason = (
+        "the health checks were still reacting when the broker had to return. "
+        "Shorten their intervals in every backend of the brokers, including that of the management port"
+    )
     require_testable(all(kill.has_settled for kill in kills.rounds), reason)
 
 

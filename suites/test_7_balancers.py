@@ -22,6 +22,7 @@ from experiments.balancers.failover import (
     takeover_time,
     watch_holders_during_outage,
 )
+from experiments.balancers.reaction import watch_survivors
 from experiments.balancers.vip_members import list_untried_standbys
 from experiments.balancers.vip_moves import (
     VipFailover,
@@ -30,8 +31,8 @@ from experiments.balancers.vip_moves import (
     measure_failover,
     omit_fail_back,
 )
-from experiments.events import find_last_event, list_down_events
-from experiments.node_failure.leader_killed import kill_leader_node
+from experiments.events import find_last_event
+from experiments.node_failure.leader_killed import LeaderKilled, kill_leader_node
 from experiments.partitions.isolated_backend import choose_victim
 from experiments.waits import await_stable
 
@@ -319,25 +320,14 @@ def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
 def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_note
 ):
-    """One node gets SIGKILL under load. Every HAProxy must mark its AMQP ports DOWN in time, and no other node."""
+    """One node gets SIGKILL under load. Every HAProxy must mark it DOWN in time, in each backend that carries
+    messages. No other node may be marked DOWN."""
     kill = rmq_observe(kill_leader_node)
 
     limit = rmq_budget.of(BROKER_KILL, "noticed")
     rmq_note(*describe_late_ports(kill.other_ports_detection, limit))
-    action = "mark the killed broker DOWN in every AMQP backend"
-    more = ""
-    if kill.slowest_detection != kill.backend_down_after:
-        more = f", for a kill just after a health check; this kill: {format_seconds(kill.backend_down_after)}"
     judge(
-        check_marked_down(
-            "a_killed_broker_is_marked_down",
-            kill.slowest_detection,
-            limit,
-            rmq_diagnose,
-            symptom=Symptom.DEAD_BROKER,
-            action=action,
-            more=more,
-        ),
+        check_killed_broker_is_down(kill, limit, rmq_diagnose),
         check_healthy_brokers_stay_up(kill.others_stayed_up, rmq_diagnose),
     )
     if kill.clients_elsewhere:
@@ -350,12 +340,31 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
+def check_killed_broker_is_down(kill: LeaderKilled, limit: Budget, diagnose: Diagnoser) -> Verdict:
+    """Check the backends for AMQP, MQTT, STOMP and streams. Only the lines of those that were late are suspect."""
+    slowest = {host: max(took, kill.plugin_ports_detection[host]) for host, took in kill.slowest_detection.items()}
+    symptoms = []
+    more = ""
+    if kill.slowest_detection != kill.backend_down_after:
+        more = f", for a kill just after a health check; AMQP in this kill: {format_seconds(kill.backend_down_after)}"
+    if max(kill.slowest_detection.values()) >= limit.seconds:
+        symptoms.append(Symptom.DEAD_BROKER)
+    if max(kill.plugin_ports_detection.values()) >= limit.seconds:
+        symptoms.append(Symptom.DEAD_PLUGIN_PORT)
+        more += "; a backend for MQTT, STOMP or streams was late"
+
+    action = "mark the killed broker DOWN in every backend that carries messages"
+    return check_marked_down(
+        "a_killed_broker_is_marked_down", slowest, limit, diagnose, symptoms=symptoms, action=action, more=more
+    )
+
+
 def describe_late_ports(seconds_by_host: Mapping[str, float], limit: Budget) -> list[Note]:
     """Return a known risk if the backends of other ports are slow to drop a killed broker."""
     late = {host: took for host, took in seconds_by_host.items() if took >= limit.seconds}
     if not late:
         return []
-    text = f"in a backend that is not for AMQP, HAProxy needs {limit} or more to mark a killed broker DOWN"
+    text = f"in a backend that carries no messages, HAProxy needs {limit} or more to mark a killed broker DOWN"
     return [Note(KNOWN_RISK, f"{text} ({format_seconds(late)})")]
 
 
@@ -373,7 +382,7 @@ def check_marked_down(
     limit: Budget,
     diagnose: Diagnoser,
     *,
-    symptom: Symptom,
+    symptoms: Sequence[Symptom],
     action: str,
     more: str = "",
 ) -> Verdict:
@@ -385,7 +394,7 @@ def check_marked_down(
         limit,
         subject="HAProxy",
         action=action,
-        diagnosis=diagnose(symptom, host=late_hosts),
+        diagnosis=combine_diagnoses([diagnose(symptom, host=late_hosts) for symptom in symptoms]),
         detail=format_seconds(seconds_by_host) + more,
     ).about(late_hosts, seconds_by_host)
 
@@ -448,7 +457,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
             down_after = await_down(victim_servers, frozen_at)
             other_ports = read_states_of_other_ports(victim, victim_servers)
             unmoved_clients = set(clients) - await_reconnected(rmq_stage, clients, frozen_at)
-            wrongly_down = healthy_servers & {event.subject for event in list_down_events(rmq_stage.events)}
+            survivors = watch_survivors(rmq_stage, healthy_servers, frozen_at)
 
     rmq_note(*list_untried_standbys(rmq_stage, "the sessions of a frozen broker"))
     require(clients, "no client was connected to the frozen broker")
@@ -464,12 +473,12 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
             down_after,
             limit,
             rmq_diagnose,
-            symptom=Symptom.FROZEN_BROKER,
+            symptoms=[Symptom.FROZEN_BROKER],
             action=action,
             more=more,
         ),
         clients_move,
-        check_healthy_servers_stay_up(wrongly_down, rmq_diagnose),
+        check_healthy_servers_stay_up(survivors.down, rmq_diagnose),
     )
     if unmoved_clients:  # their waits ended with the heal, and chance decided which other clients shared them
         safety = [checker(workload.history) for checker in build_safety_checkers(rmq_diagnose)]
@@ -479,6 +488,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
     symptoms = STALL_SYMPTOMS[BROKER_FREEZE]
     served = build_connection_checker(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=symptoms)
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=symptoms), served)
+    require(survivors.has_settled, "the health checks of the other brokers had no result when the freeze had to end")
 
 
 def read_states_of_other_ports(broker: Node, amqp: Mapping[Balancer, frozenset[str]]) -> dict[str, frozenset[str]]:

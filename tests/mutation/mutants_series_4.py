@@ -20,6 +20,14 @@ AMQP_CHECK = """\
     tcp-check send-binary 414d515000000901
     tcp-check expect binary 01
 """
+MQTT_SECTION = """\
+listen mqtt
+    bind 0.0.0.0:1883
+    default-server inter 2s fall 3 on-marked-down shutdown-sessions
+    server rmq1 198.18.40.40:1883 check
+    server rmq2 198.18.40.41:1883 check
+    server rmq3 198.18.40.42:1883 check
+"""
 GARP_REFRESH = "    garp_master_refresh 5\n    garp_master_refresh_repeat 1\n"
 TIMING = "inter 1s fall 2"
 KEEPALIVED_FILES = (LB1_CONF, LB2_CONF)
@@ -111,6 +119,19 @@ ALL: tuple[Mutant, ...] = (
         edits=(Replaced(CFG, "timeout check 2s", "timeout check 10s"),),
         scenarios=("V12",),
         expected_failure=NOT_MARKED_DOWN,
+        series="4.3",
+    ),
+    MutantOfStack(
+        id="H03e",
+        description="`inter 8s fall 3` for the MQTT port only",
+        exposed_by="KILL",
+        edits=(Replaced(CFG, "inter 2s fall 3", "inter 8s fall 3"),),
+        base_edits=(
+            Replaced("enabled_plugins", "rabbitmq_management", "rabbitmq_management,rabbitmq_mqtt"),
+            Replaced(CFG, "frontend management\n", f"{MQTT_SECTION}\nfrontend management\n"),
+        ),
+        scenarios=("V11",),
+        expected_failure=r"a_killed_broker_is_marked_down",
         series="4.3",
     ),
     Mutant(

@@ -27,6 +27,7 @@ from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_se
 from pytest_rmqha.config.rabbitmq.declared_queues import DeclaredQueue, resolve_queues, resolve_routers
 from pytest_rmqha.config.rabbitmq.definitions import Definitions, is_mirroring_policy, read_definitions
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
+from pytest_rmqha.config.rabbitmq.plugin_listeners import list_messaging_ports
 from pytest_rmqha.config.source.config_file import (
     ConfigFile,
     MemberFiles,
@@ -134,6 +135,11 @@ class StackContext:
     def non_amqp_ports(self) -> frozenset[int]:
         """The ports on which the brokers serve other protocols."""
         return plugin_ports(self.members).union(self.management_ports)
+
+    @cached_property
+    def messaging_ports(self) -> frozenset[int]:
+        """The ports of MQTT, STOMP and streams."""
+        return frozenset(list_messaging_ports(self._broker_files)).difference(self.amqp_ports)
 
     @cached_property
     def broker_hosts(self) -> frozenset[str]:

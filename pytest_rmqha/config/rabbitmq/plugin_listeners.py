@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.listeners import read_listeners
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.model.client_protocols import ClientProtocol, ListenerKind
+from pytest_rmqha.model.client_protocols import KINDS_BY_USUAL_PORT, ClientProtocol, ListenerKind
 
 _LISTENER_KEY = re.compile(
     r"(?:rabbitmq_)?(?P<plugin>mqtt|stomp|stream|web_mqtt|web_stomp)\."
@@ -30,6 +30,14 @@ def read_plugin_listeners(files: Sequence[ConfigFile]) -> dict[int, ListenerKind
         if match and port.isdecimal():
             kinds[int(port)] = ListenerKind(ClientProtocol[match["plugin"].upper()], match["transport"] == "ssl")
     return kinds
+
+
+def list_messaging_ports(brokers: Iterable[Sequence[ConfigFile]]) -> set[int]:
+    """Return the ports of MQTT, STOMP and streams: the usual ones, and those in the files of these brokers."""
+    kinds = dict(KINDS_BY_USUAL_PORT)
+    for files in brokers:
+        kinds.update(read_plugin_listeners(files))
+    return {port for port, kind in kinds.items() if kind.protocol is not ClientProtocol.MANAGEMENT}
 
 
 def find_plugin_setting(settings: BrokerSettings, protocol: ClientProtocol, name: str) -> BrokerSetting | None:

@@ -48,6 +48,7 @@ class Symptom(StrEnum):
 
     # Each of these is one mechanism of a symptom above, for a check that knows its fault.
     DEAD_BROKER = "dead broker"  # HAProxy is late to notice a broker whose ports are closed
+    DEAD_PLUGIN_PORT = "dead plugin port"  # the same in a backend for MQTT, STOMP or streams
     FROZEN_BROKER = "frozen broker"  # HAProxy is late to notice a broker that accepts connections, but hangs
     WRONGLY_DOWN = "wrongly down"  # HAProxy marks a healthy broker DOWN
     KEPT_SESSIONS = "kept sessions"  # clients stay connected to a broker that is DOWN

@@ -13,6 +13,7 @@ from experiments.balancers.reaction import read_timers
 from experiments.events import find_last_injection, list_down_events
 from experiments.probes.amqp_ports import list_listeners
 from pytest_rmqha.config.haproxy.check_timers import CheckTimers
+from pytest_rmqha.config.rabbitmq.plugin_listeners import list_messaging_ports
 from pytest_rmqha.testing import (
     Balancer,
     Budget,
@@ -40,6 +41,17 @@ def list_non_amqp_servers(stage: Stage, balancer: Balancer, broker: Node) -> fro
     ports = {broker.services.amqp.port, *(listener.port for listener in list_listeners(stage.stack))}
     amqp_servers = {server for port in ports for server in balancer.servers_of(broker, port)}
     return balancer.servers_of(broker) - amqp_servers if amqp_servers else frozenset()
+
+
+def list_messaging_servers(stage: Stage, balancer: Balancer, broker: Node) -> frozenset[str]:
+    """Return the broker's servers for MQTT, STOMP and streams."""
+    other_servers = list_non_amqp_servers(stage, balancer, broker)
+    if not other_servers:
+        return frozenset()
+    servers: set[str] = set()
+    for port in list_messaging_ports([stage.stack.config_files[broker.service]]):
+        servers |= balancer.servers_of(broker, port)
+    return other_servers & servers
 
 
 def find_slowest_detections(

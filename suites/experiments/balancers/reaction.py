@@ -6,7 +6,9 @@ out too. So they are also judged after that.
 
 from __future__ import annotations
 
-from experiments.events import find_last_injection, list_events
+from dataclasses import dataclass
+
+from experiments.events import find_last_injection, list_down_events, list_events
 from experiments.waits import makes_progress
 from pytest_rmqha.config.haproxy.check_timers import CheckTimers, read_check_timers
 from pytest_rmqha.config.haproxy.parser import read_balancer_sections
@@ -27,6 +29,7 @@ REACTED_WITHIN = seconds(180)
 LONGEST_FAULT_ON_SERVERS = seconds(100)
 """This leaves the time to watch the clients before the server's timer undoes the fault, after 180 s."""
 SERVED_WITHIN = seconds(15)
+SURVIVORS_CHECKED_WITHIN = seconds(15)
 LATECOMER = "latecomer"  # the client that connects after the reaction
 
 
@@ -58,6 +61,42 @@ def await_reaction(stage: Stage, since: float) -> bool:
         within = LONGEST_FAULT_ON_SERVERS.minus(clock.now() - find_last_injection(stage.events).at)
     with stage.timeline.waiting(what):
         return matches_in_time(has_finished, bool, what=what, within=within, ignore=(HarnessError,))
+
+
+@dataclass(frozen=True)
+class Survivors:
+    """What the health checks made of the brokers that a fault has spared."""
+
+    down: set[str]  # as "balancer/backend/server"
+    has_settled: bool
+
+
+def watch_survivors(stage: Stage, servers: set[str], since: float) -> Survivors:
+    """Wait until each of these "balancer/backend/server" has been checked, and none is on its way down.
+
+    This is for a fault that must stay short. On a sound stack, that has happened by the time the victim is DOWN.
+    """
+    checked_at = since
+    for balancer in stage.balancers:
+        for server, timers in read_timers(stage, balancer).items():
+            if f"{balancer}/{server}" in servers:
+                checked_at = max(checked_at, since + timers.cycle)
+    down: set[str] = set()
+
+    def has_finished() -> bool:
+        asked_at = clock.now()
+        changing: set[str] = set()
+        for balancer in stage.balancers:
+            changing.update(f"{balancer}/{server}" for server in balancer.list_changing())
+            # The timeline may not have the latest change yet.
+            down.update(f"{balancer}/{server}" for server, state in balancer.backends().items() if state == "DOWN")
+        return asked_at >= checked_at and servers.isdisjoint(changing - down)
+
+    what = "the health checks of the other brokers"
+    within = SURVIVORS_CHECKED_WITHIN
+    has_settled = matches_in_time(has_finished, bool, what=what, within=within, ignore=(HarnessError,))
+    down.update(event.subject for event in list_down_events(stage.events))
+    return Survivors(down & servers, has_settled)
 
 
 def await_lasting_service(stage: Stage, workload: Workload, since: float) -> None:

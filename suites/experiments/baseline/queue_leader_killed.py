@@ -306,7 +306,7 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
             led_after |= _await_leaders(stage, list(unreplicated), victim, unreplicated, within=left)
 
         load.stop()
-        served = [target for target in lasting if service.has_confirms and led_after[target.queue] is not None]
+        served = [target for target in lasting if service.can_take_backlog and led_after[target.queue] is not None]
         load.leave_backlog(served)
         return_at = clock.now() + ABSENCE
 
@@ -344,6 +344,11 @@ class _Service:
     has_confirms: bool
     crowd: int
     has_settled: bool
+
+    @property
+    def can_take_backlog(self) -> bool:
+        """A backlog needs new connections, which HAProxy can refuse while it keeps the open sessions."""
+        return self.has_confirms and self.crowd > 0
 
 
 def _observe_service(stage: Stage, load: QueueLoad, live: Sequence[Target]) -> _Service:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from experiments.balancers.detection import (
     find_misrouted,
     find_slowest_detections,
+    list_messaging_servers,
     list_non_amqp_servers,
     omit_misrouted,
 )
@@ -76,8 +77,10 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
     queues = _declare_queues(stage, victim=victim, keeper=keeper)
     workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere, rate=RATE)
     servers = _find_servers(stage, victim)
-    other_servers = {str(balancer): list_non_amqp_servers(stage, balancer, victim) for balancer in stage.balancers}
-    amqp_servers = {balancer: names - other_servers[balancer] for balancer, names in servers.items()}
+    non_amqp = {str(balancer): list_non_amqp_servers(stage, balancer, victim) for balancer in stage.balancers}
+    amqp_servers = {balancer: names - non_amqp[balancer] for balancer, names in servers.items()}
+    plugin_servers = {str(balancer): list_messaging_servers(stage, balancer, victim) for balancer in stage.balancers}
+    other_servers = {balancer: names - plugin_servers[balancer] for balancer, names in non_amqp.items()}
     in_sync = cluster.replicas(queues.replicated).in_sync
     two_replicas_before = cluster.replicas(queues.two_replicas) if queues.two_replicas else None
     workload.prepare()
@@ -114,6 +117,7 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
         unreplicated_counts=unreplicated_counts,
         history=omit_misrouted(stage, standard_history),
         misrouted=find_misrouted(stage, standard_history),
+        plugin_ports_detection=find_slowest_detections(stage, plugin_servers, _measure_delays(stage, plugin_servers)),
         other_ports_detection=find_slowest_detections(stage, other_servers, _measure_delays(stage, other_servers)),
         others_stayed_up=only_victim_was_down(stage, servers),
         clients_elsewhere=len(other_clients),
@@ -210,7 +214,8 @@ class LeaderKilled(LeaderDown):
     unreplicated_counts: dict[str, int]
     history: History
     misrouted: tuple[Connect, ...]
-    other_ports_detection: dict[str, float]  # as slowest_detection, for the servers that do not carry AMQP
+    plugin_ports_detection: dict[str, float]  # as slowest_detection, for MQTT, STOMP and streams
+    other_ports_detection: dict[str, float]  # the same for the servers that carry no messages
     others_stayed_up: bool
     clients_elsewhere: int
     disconnected_elsewhere: tuple[str, ...]

@@ -6,6 +6,7 @@ A predicate usually reports a duration that cannot be parsed, such as a variable
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis import certainty, elections
 from pytest_rmqha.config.diagnosis import haproxy_evidence as evidence
@@ -17,20 +18,25 @@ from pytest_rmqha.config.diagnosis.examples import (
     Example,
     haproxy_cfg,
     rabbitmq_conf,
+    text_file,
 )
 from pytest_rmqha.config.diagnosis.rule import (
     PORTS,
+    Place,
     Prediction,
+    finder_rule,
     rule,
 )
 from pytest_rmqha.config.diagnosis.rules.haproxy_lines import SERVER, is_remote, parse_timeout
 from pytest_rmqha.config.diagnosis.values import measure_haproxy_checks
+from pytest_rmqha.config.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.config.haproxy.parser import (
     DEFAULT_FALL,
     DEFAULT_INTER,
     DEFAULT_RISE,
     BackendServer,
     Section,
+    join_words,
     parse_duration,
     split_words,
 )
@@ -297,6 +303,36 @@ def falls_slowly(line: str, _: Context) -> bool:
         return True
     fall_time = inter + fastinter * (int(fall) - 1)  # fastinter applies after the first failure
     return fall_time > DEFAULT_INTER * DEFAULT_FALL
+
+
+@finder_rule(
+    id="haproxy.slow-plugin-check",
+    part_of="haproxy.slow-check",
+    pattern=_CHECK_TIMING,
+    all_sections=True,
+    symptoms=[Symptom.DEAD_PLUGIN_PORT],
+    severity=Severity.OUTAGE,
+    message="MQTT, STOMP or stream clients are sent to a dead broker until fall checks have failed",
+    edit=edits.check_more_often,
+    example=Example(
+        before=text_file("haproxy.cfg", "listen mqtt", "  bind :1883", "  server rmq1 rmq1:1883 check inter 30s"),
+        after=text_file("haproxy.cfg", "listen mqtt", "  bind :1883", "  server rmq1 rmq1:1883 check inter 2s"),
+    ),
+)
+def find_slow_plugin_checks(context: Context) -> Iterator[Place]:
+    sections = [section for section in context.sections if _serves_messaging_plugin(section, context)]
+    if context.haproxy is None or not sections:
+        return
+    for number, words in select_effective_lines(sections, context.sections):
+        line = join_words(words)
+        if re.match(_CHECK_TIMING, line) and falls_slowly(line, context):
+            yield Place(file=context.haproxy, number=number, text=line)
+
+
+def _serves_messaging_plugin(section: Section, context: Context) -> bool:
+    port_suffixes = tuple(f":{port}" for port in context.stack.messaging_ports)
+    servers = [server for server in section.servers if server.address.endswith(port_suffixes)]
+    return any(not context.unrelated_servers.issuperset(section.qualify_names(server)) for server in servers)
 
 
 @rule(

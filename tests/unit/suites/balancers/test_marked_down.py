@@ -13,6 +13,7 @@ import pytest
 
 from pytest_rmqha.base import waiting
 from pytest_rmqha.base.timeline import Event
+from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
 from tests.support.doubles.fake_statistics import PageWithAddresses
 from tests.support.doubles.fakes import FakeClock, World
@@ -108,3 +109,20 @@ def test_slow_check_of_another_port_is_a_known_risk(experiment: Any) -> None:
     assert note.kind == suite.KNOWN_RISK
     assert note.text.endswith("(lb1: 24.0 s)")
     assert suite.describe_late_ports({"lb2": 2.0}, waiting.seconds(15)) == []
+
+
+@pytest.mark.parametrize(
+    ("amqp", "mqtt", "expected"), [(2.0, 2.0, []), (24.0, 2.0, ["dead broker"]), (2.0, 24.0, ["dead plugin port"])]
+)
+def test_slow_check_of_a_messaging_port_fails_and_is_blamed(experiment: Any, amqp, mqtt, expected) -> None:
+    kill = SimpleNamespace(
+        slowest_detection={"lb1": amqp}, backend_down_after={"lb1": amqp}, plugin_ports_detection={"lb1": mqtt}
+    )
+    symptoms = []
+
+    verdict = experiment("test_7_balancers").check_killed_broker_is_down(
+        kill, waiting.seconds(15), lambda symptom, host: symptoms.append(symptom)
+    )
+
+    assert verdict.outcome is (Outcome.BROKEN if expected else Outcome.HELD)
+    assert symptoms == expected

@@ -191,3 +191,44 @@ def test_statistics_page_is_compared_once_a_slow_check_has_reacted(
     balancer = MagicMock(sees=lambda _node: {"DOWN"} if clock.now() >= KILLED_AT + down_after else {"UP", "DOWN"})
 
     assert monitoring._await_pages(stage, [balancer]).agrees() == agrees
+
+
+def test_plugin_servers_are_found_on_usual_and_configured_ports(experiments, stage):
+    stage.stack.config_files["rmq1"] = [file("rabbitmq.conf", "stomp.listeners.tcp.1 = 7000\n")]
+    list_ports_on_page(stage, amqp=5672, web=15672, metrics=15692, mqtt=1883, stomp=7000)
+    detection = experiments("balancers.detection")
+
+    servers = detection.list_messaging_servers(stage, stage.balancers[0], stage.cluster.nodes[0])
+
+    assert servers == {"mqtt/rmq1", "stomp/rmq1"}
+
+
+@pytest.mark.parametrize(
+    ("changes_for", "final_state", "down", "has_settled"),
+    [(10, "DOWN", {"lb1/amqp/rmq1"}, True), (10, "UP", set(), True), (math.inf, "UP", set(), False)],
+)
+def test_survivor_on_its_way_down_is_awaited(experiments, stage, clock, changes_for, final_state, down, has_settled):
+    def is_changing():
+        return clock.now() < KILLED_AT + changes_for
+
+    page = stage.balancers[0].page
+    page.changing = lambda: frozenset(["amqp/rmq1"] if is_changing() else [])
+    page.states = lambda: {"amqp/rmq1": "UP" if is_changing() else final_state, "amqp/victim": "DOWN"}
+
+    survivors = experiments("balancers.reaction").watch_survivors(stage, {"lb1/amqp/rmq1"}, KILLED_AT)
+
+    assert (survivors.down, survivors.has_settled) == (down, has_settled)
+
+
+@pytest.mark.parametrize(("frozen_for", "expected"), [(0, 7), (8, 0)])
+def test_freeze_is_prolonged_only_until_survivors_are_checked(experiments, stage, clock, frozen_for, expected):
+    experiments("balancers.reaction").watch_survivors(stage, {"lb1/amqp/rmq1"}, KILLED_AT - frozen_for)
+
+    assert clock.now() - KILLED_AT == pytest.approx(expected, abs=0.5)
+
+
+@pytest.mark.parametrize(("crowd", "expected"), [(0, False), (1, True)])
+def test_backlog_waits_for_the_heal_if_only_open_sessions_are_served(experiments, crowd, expected):
+    service = experiments("baseline.queue_leader_killed")._Service(has_confirms=True, crowd=crowd, has_settled=True)
+
+    assert service.can_take_backlog is expected

@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 
 import pytest
+from experiments.balancers.detection import list_non_amqp_servers
 from experiments.balancers.failover import (
     HaproxyKill,
     TwoHolders,
@@ -467,7 +468,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
     more = f"; its other ports: {format_groups(other_ports)}" if any(other_ports.values()) else ""
     stayed_up = any(math.isinf(took) for host, took in down_after.items() if host in serving_balancers)
     clients_move = check_clients_move(victim, unmoved_clients, serving_balancers, rmq_diagnose, stayed_up=stayed_up)
-    verdicts = (
+    verdicts = [
         check_marked_down(
             "a_frozen_broker_is_marked_down",
             down_after,
@@ -478,8 +479,9 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
             more=more,
         ),
         clients_move,
-        check_healthy_servers_stay_up(survivors.down, rmq_diagnose),
-    )
+    ]
+    if survivors.down or survivors.has_settled:
+        verdicts.append(check_healthy_servers_stay_up(survivors.down, rmq_diagnose))
     if unmoved_clients:  # their waits ended with the heal, and chance decided which other clients shared them
         safety = [checker(workload.history) for checker in build_safety_checkers(rmq_diagnose)]
         judge(*verdicts, *(explain_loss(verdict, unmoved_clients, clients_move) for verdict in safety))
@@ -559,7 +561,7 @@ def list_other_servers(stage: Stage, victim: Node) -> set[str]:
     servers = set()
     for balancer in stage.balancers:
         for node in stage.cluster.others(victim):
-            for server in balancer.servers_of(node, node.services.amqp.port):
+            for server in balancer.servers_of(node) - list_non_amqp_servers(stage, balancer, node):
                 servers.add(f"{balancer}/{server}")
     return servers
 

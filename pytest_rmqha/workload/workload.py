@@ -335,12 +335,12 @@ class Workload:
         else:
             self._batch.continuous_streams.difference_update(who.values())
 
-    def declare(self, queues: Sequence[Mapping[str, Any]], *, within: float = 20) -> None:
-        """Declare queues (name, durable, arguments, passive) through the VIP.
+    def declare(self, queues: Sequence[Mapping[str, Any]], *, within: float = 20, host: str | None = None) -> None:
+        """Declare queues (name, durable, arguments, passive) through the VIP, or directly at the broker ``host``.
 
         Raise ToolFailed if the broker refuses.
         """
-        self.wire.ask("declare", queues=queues, within=within)
+        self.wire.ask("declare", queues=queues, within=within, host=host)
 
     def get(self, queue: str, *, limit: int) -> int:
         """Fetch and acknowledge up to ``limit`` messages, and return their number."""

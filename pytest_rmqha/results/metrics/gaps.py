@@ -133,6 +133,8 @@ def measure_refusal_until_repair(history: History, fault: FaultInterval) -> floa
 
     longest = 0.0
     for failures in failures_since_success.values():
+        if len(failures) == 1:  # chance can send one attempt to a broker that hangs
+            continue
         refused_until = min(get_end_time(failures[-1]), fault.healed)
         longest = max(longest, refused_until - failures[0].at)
     return longest if longest >= SHORTEST_WAIT_FOR_REPAIR else 0.0

@@ -75,12 +75,13 @@ def watch_survivors(stage: Stage, servers: set[str], since: float) -> Survivors:
     """Wait until each of these "balancer/backend/server" has been checked, and none is on its way down.
 
     This is for a fault that must stay short. On a sound stack, that has happened by the time the victim is DOWN.
+    An agent check is not awaited, because its interval can be much longer.
     """
     checked_at = since
     for balancer in stage.balancers:
         for server, timers in read_timers(stage, balancer).items():
             if f"{balancer}/{server}" in servers:
-                checked_at = max(checked_at, since + timers.cycle)
+                checked_at = max(checked_at, since + timers.interval + timers.timeout)
     down: set[str] = set()
 
     def has_finished() -> bool:

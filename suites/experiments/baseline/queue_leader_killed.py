@@ -306,8 +306,8 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
             led_after |= _await_leaders(stage, list(unreplicated), victim, unreplicated, within=left)
 
         load.stop()
-        served = [target for target in lasting if service.can_take_backlog and led_after[target.queue] is not None]
-        load.leave_backlog(served)
+        led = [target for target in lasting if led_after[target.queue] is not None]
+        served = _leave_backlog(stage, load, led, victim, service)
         return_at = clock.now() + ABSENCE
 
     behind = _await_replicas(stage, replicas_before)
@@ -345,11 +345,6 @@ class _Service:
     crowd: int
     has_settled: bool
 
-    @property
-    def can_take_backlog(self) -> bool:
-        """A backlog needs new connections, which HAProxy can refuse while it keeps the open sessions."""
-        return self.has_confirms and self.crowd > 0
-
 
 def _observe_service(stage: Stage, load: QueueLoad, live: Sequence[Target]) -> _Service:
     """Watch the clients of the ``live`` queues, which have new leaders, before and after the health checks react."""
@@ -366,6 +361,21 @@ def _observe_service(stage: Stage, load: QueueLoad, live: Sequence[Target]) -> _
         # Only wait for the consumers. Their delay is judged from the history.
         load.is_served(live, DELIVERED_WITHIN, deliveries=True)
     return _Service(has_confirms=has_confirms, crowd=crowd, has_settled=has_settled)
+
+
+def _leave_backlog(
+    stage: Stage, load: QueueLoad, led: Sequence[Target], victim: Node, service: _Service
+) -> Sequence[Target]:
+    """Leave the backlog to which the victim returns in the queues that are ``led``. Return those that have got one."""
+    if led and service.crowd == 0:
+        # G5 reports the entry point. The queues still need a backlog, because an empty mirror counts as synchronised.
+        survivor = stage.cluster.any_answering(excluded=(victim,))
+        load.leave_backlog(led, host=survivor.address)
+        return led
+    if service.has_confirms:
+        load.leave_backlog(led)
+        return led
+    return ()
 
 
 def _choose_live_targets(stage: Stage, victim: Node, candidates: Sequence[Target]) -> list[Target]:

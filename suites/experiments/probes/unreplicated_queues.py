@@ -165,13 +165,14 @@ def try_declarations(stage: Stage, workload: Workload, queue: str, home: Node) -
 
     If the release series may not answer, use the API, which times out. The load client would block.
     """
+    survivor = stage.cluster.any_answering(excluded=(home,))  # a health check may have closed the entry point
     if stage.series.answers_for_dead_homes:
         return DeclarationResponses(
-            passive=try_declare(workload, queue, passive=True),
-            active=try_declare(workload, queue),
+            passive=try_declare(workload, queue, passive=True, host=survivor.address),
+            active=try_declare(workload, queue, host=survivor.address),
         )
 
-    api = stage.cluster.any_answering(excluded=(home,)).api
+    api = survivor.api
     vhost = stage.cluster.vhost
     # From 4.0 on, a redeclaration must repeat every original argument, including the leader locator.
     body = {"durable": True, "auto_delete": False, "arguments": {stage.series.home_argument: "client-local"}}
@@ -204,13 +205,15 @@ def is_out_of_reach(answer: str, *, may_be_silent: bool) -> bool:
     return may_be_silent and has_timed_out
 
 
-def try_declare(workload: Workload, queue: str, *, durable: bool = True, passive: bool = False) -> str:
-    """Declare a queue through the entry point, and return ``ACCEPTED`` or the refusal. Retry lost connections."""
+def try_declare(
+    workload: Workload, queue: str, *, durable: bool = True, passive: bool = False, host: str | None = None
+) -> str:
+    """Declare a queue at ``host`` or the entry point, and return ``ACCEPTED`` or the refusal. Retry lost connections."""
 
     def ask() -> str:
         wanted = {"name": queue, "durable": durable, "arguments": {}, "passive": passive}
         try:
-            workload.declare([wanted], within=20)
+            workload.declare([wanted], within=20, host=host)
         except ToolFailed as error:
             return str(error)
         return ACCEPTED

@@ -175,26 +175,29 @@ class QueueLoad:
         self._stop_clients(_omit_streams(self._live), LIVE_HOLDER)
         self.workload.stop(role="*")
 
-    def leave_backlog(self, targets: Sequence[Target]) -> None:
-        """Fill the queues while a consumer acknowledges nothing, then disconnect it, as a failover would."""
+    def leave_backlog(self, targets: Sequence[Target], host: str | None = None) -> None:
+        """Fill the queues while a consumer acknowledges nothing, then disconnect it, as a failover would.
+
+        The clients connect to the broker at ``host``, or else to the entry point.
+        """
         redelivering = _omit_streams(targets)
-        self._start_holders(redelivering, BACKLOG_HOLDER)
+        self._start_holders(redelivering, BACKLOG_HOLDER, host=host)
         for target in targets:
-            self._publish(target, BACKLOG, limit=target.backlog, window=50)
+            self._publish(target, BACKLOG, limit=target.backlog, window=50, host=host)
         self._await_backlog(targets)
         self._stop_clients(redelivering, BACKLOG_HOLDER)
 
         # One failover can return a message twice. Do so on purpose, or a delivery limit of 1 would fail by chance.
-        self._requeue_again([target for target in targets if target.queue.limit("delivery-limit") == 1])
+        self._requeue_again([target for target in targets if target.queue.limit("delivery-limit") == 1], host)
 
     def resume_consumers(self, targets: Sequence[Target]) -> None:
         """Start to drain these queues ahead of ``collect``."""
         for target in _omit_streams(targets):
             self._consume(target.queue, self._name_client(target, EARLY_READER), timed=False)
 
-    def _requeue_again(self, targets: Sequence[Target]) -> None:
+    def _requeue_again(self, targets: Sequence[Target], host: str | None) -> None:
         """Take the first messages of each queue, and disconnect without acknowledging them."""
-        self._start_holders(targets, BACKLOG_HOLDER)
+        self._start_holders(targets, BACKLOG_HOLDER, host=host)
         with contextlib.suppress(NoVerdict):  # the backlog may have expired already
             self._await_roles(targets, BACKLOG_HOLDER, state="held", what="a second delivery")
         self._stop_clients(targets, BACKLOG_HOLDER)

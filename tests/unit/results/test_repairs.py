@@ -190,6 +190,7 @@ def make_refusals(start: int, end: int, *, role: str = "prober", served_at: floa
         pytest.param(make_refusals(12, 18), 6, id="refused until it was stopped"),
         pytest.param(make_refusals(12, 21, served_at=21.5), 0, id="served before the repair"),
         pytest.param(make_refusals(12, 29, served_at=19.5), 0, id="served in between"),
+        pytest.param(History((), connects=(Connect("prober", 16, 5.5, ok=False),)), 0, id="one attempt hangs"),
         pytest.param(make_refusals(22, 29), 0, id="caused by the repair"),
         pytest.param(make_refusals(12, 29, role="pinned"), 0, id="pinned"),
     ],

@@ -227,8 +227,28 @@ def test_freeze_is_prolonged_only_until_survivors_are_checked(experiments, stage
     assert clock.now() - KILLED_AT == pytest.approx(expected, abs=0.5)
 
 
-@pytest.mark.parametrize(("crowd", "expected"), [(0, False), (1, True)])
-def test_backlog_waits_for_the_heal_if_only_open_sessions_are_served(experiments, crowd, expected):
-    service = experiments("baseline.queue_leader_killed")._Service(has_confirms=True, crowd=crowd, has_settled=True)
+@pytest.mark.parametrize(
+    ("has_confirms", "crowd", "hosts"),
+    [(True, 24, [None]), (True, 0, ["198.18.0.2"]), (False, 0, ["198.18.0.2"]), (False, 24, [])],
+)
+def test_backlog_bypasses_an_entry_point_that_refuses_clients(experiments, has_confirms, crowd, hosts):
+    module = experiments("baseline.queue_leader_killed")
+    stage = MagicMock()
+    stage.cluster.any_answering().address = "198.18.0.2"
+    load = MagicMock()
+    service = module._Service(has_confirms=has_confirms, crowd=crowd, has_settled=True)
 
-    assert service.can_take_backlog is expected
+    filled = module._leave_backlog(stage, load, ["orders"], "rmq1", service)
+
+    assert [call.kwargs.get("host") for call in load.leave_backlog.call_args_list] == hosts
+    assert bool(filled) == bool(hosts)
+
+
+def test_unreplicated_queue_is_declared_at_a_surviving_broker(experiments):
+    stage = MagicMock()
+    stage.cluster.any_answering().address = "198.18.0.2"
+    workload = MagicMock()
+
+    experiments("probes.unreplicated_queues").try_declarations(stage, workload, "plain", "rmq1")
+
+    assert [call.kwargs["host"] for call in workload.declare.call_args_list] == ["198.18.0.2", "198.18.0.2"]

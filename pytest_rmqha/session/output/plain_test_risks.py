@@ -37,4 +37,4 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     if lines:
         terminalreporter.section("RabbitMQ HA known risks")
     for line in lines:
-        terminalreporter.write_line(line)
+        terminalreporter.line(line)

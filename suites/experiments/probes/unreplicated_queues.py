@@ -208,7 +208,7 @@ def is_out_of_reach(answer: str, *, may_be_silent: bool) -> bool:
 def try_declare(
     workload: Workload, queue: str, *, durable: bool = True, passive: bool = False, host: str | None = None
 ) -> str:
-    """Declare a queue at ``host`` or the entry point, and return ``ACCEPTED`` or the refusal. Retry lost connections."""
+    """Declare a queue at ``host`` or the entry point. Return ``ACCEPTED`` or the refusal. Retry lost connections."""
 
     def ask() -> str:
         wanted = {"name": queue, "durable": durable, "arguments": {}, "passive": passive}

@@ -39,6 +39,11 @@ VARIANTS = {
         removed=["exec curl -fsS -o /dev/null --max-time 1 http://127.0.0.1:8405/alive"],
         added=["exec killall -0 haproxy"],
     ),
+    "kept-sessions": Difference(
+        "notify.sh",
+        removed=['if [ "$3" != MASTER ]; then', "ss --kill --tcp src 198.18.40.46 >/dev/null 2>&1", "fi"],
+        added=[],
+    ),
     "short-wait": Difference(
         "rmq1/advanced.config",
         removed=["{rabbit, [{collect_statistics_interval, 2000}, {classic_queue_shutdown_timeout, 5000}]}]."],

@@ -13,10 +13,11 @@ from pytest_rmqha.testing import Budgets, Diagnoser, Series, Stage
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Turn on the safety checks for any test with a shipped id, including one that a user has added here."""
+    """Turn on the safety checks and the ordinary clients for any test with a shipped id, even a user's own."""
     ids = [name for mark in item.iter_markers("rmq_scenario") for name in mark.args]
     if any(scenario.id in ids for scenario in SHIPPED):
         item.add_marker(pytest.mark.rmq_safety_checks)
+        item.add_marker(pytest.mark.rmq_ordinary_clients)
 
 
 @pytest.fixture(autouse=True)

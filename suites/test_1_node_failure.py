@@ -29,6 +29,7 @@ from experiments.waits import await_counter, read_counter
 from pytest_rmqha.testing import (
     BROKER_FREEZE,
     BROKER_KILL,
+    ClientEventKind,
     Count,
     Event,
     EventKind,
@@ -564,7 +565,7 @@ def test_cancel_on_ha_failover_notifies_consumer_which_resubscribes(rmq_stage, r
 
 def await_first_deliveries(stage: Stage, consumers: set[str]) -> None:
     def list_served() -> set[str]:
-        return {event.subject for event in stage.events if event.text == "first_delivery"}
+        return {event.subject for event in stage.events if event.text == ClientEventKind.FIRST_DELIVERY}
 
     await_match(list_served, consumers.issubset, what="a message for each of the two consumers", within=seconds(15))
 
@@ -573,11 +574,12 @@ def check_cancellations(
     events: Sequence[Event], killed_at: float, *, opted_in: str, opted_out: str
 ) -> tuple[Verdict, ...]:
     """Check that only the consumer that opted in was cancelled, and that it was served again afterwards."""
-    cancelled_roles = [event.subject for event in list_client_events(events, "cancelled", since=killed_at)]
+    cancellations = list_client_events(events, ClientEventKind.CANCELLED, since=killed_at)
+    cancelled_roles = [event.subject for event in cancellations]
     cancelled = {role: cancelled_roles.count(role) for role in (opted_in, opted_out)}
     reason = f"only a consumer that asks for it must be cancelled; cancellations: {format_names(cancelled)}"
 
-    is_served = opted_in in find_clients(events, "first_delivery", since=killed_at)
+    is_served = opted_in in find_clients(events, ClientEventKind.FIRST_DELIVERY, since=killed_at)
     outcome = "served" if is_served else "not served"
     served_reason = f"the consumer was {outcome} after it subscribed again"
     return (

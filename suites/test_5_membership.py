@@ -20,6 +20,7 @@ from pytest_rmqha.testing import (
     LOAD_USER,
     REJOIN,
     BrokerApi,
+    ClientEventKind,
     Cluster,
     Event,
     EventKind,
@@ -596,7 +597,7 @@ def consume_parked(workload: Workload) -> int:
 def await_disconnection(stage: Stage, stream: str) -> bool:
     deleted_at = find_last_injection(stage.events).at
     return await_match(
-        lambda: stream in find_clients(stage.events, "disconnected", since=deleted_at),
+        lambda: stream in find_clients(stage.events, ClientEventKind.DISCONNECTED, since=deleted_at),
         bool,
         what=f"{stream} to be disconnected when its vhost is deleted",
         within=seconds(15),
@@ -606,7 +607,7 @@ def await_disconnection(stage: Stage, stream: str) -> bool:
 def find_disconnected(events: Sequence[Event]) -> tuple[str, ...]:
     """Return this vhost's clients that were disconnected since the first fault."""
     injected_at = min(event.at for event in events if event.kind == EventKind.FAULT_INJECTED)
-    disconnected = find_clients(events, "disconnected", since=injected_at)
+    disconnected = find_clients(events, ClientEventKind.DISCONNECTED, since=injected_at)
     return tuple(sorted(disconnected - {PARKED_STREAM, DOOMED_PUBLISHER, PARKED_CONSUMER}))
 
 

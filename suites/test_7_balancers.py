@@ -50,6 +50,7 @@ from pytest_rmqha.testing import (
     Balancer,
     Budget,
     Budgets,
+    ClientEventKind,
     Count,
     Diagnoser,
     Diagnosis,
@@ -596,7 +597,7 @@ def await_reconnected(stage: Stage, clients: tuple[str, ...], since: float) -> s
     """Return the clients that have reconnected by ``MOVED_WITHIN`` from now."""
 
     def list_reconnected() -> set[str]:
-        return find_clients(stage.events, "connected", since=since) & set(clients)
+        return find_clients(stage.events, ClientEventKind.CONNECTED, since=since) & set(clients)
 
     what = f"clients of the frozen broker ({', '.join(clients)}) to reconnect"
     return poll_until(

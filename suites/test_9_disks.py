@@ -8,6 +8,7 @@ from pytest_rmqha.testing import (
     BROKER_KILL,
     KNOWN_RISK,
     REJOIN,
+    ClientEventKind,
     Node,
     Note,
     NoVerdict,
@@ -180,4 +181,4 @@ def await_disk_alarm(node: Node) -> None:
 
 
 def was_blocked(stage: Stage) -> bool:
-    return bool(find_clients(stage.events, "blocked"))
+    return bool(find_clients(stage.events, ClientEventKind.BLOCKED))

@@ -10,6 +10,7 @@ from experiments.waits import await_counter, await_stable, count_confirms
 from pytest_rmqha.testing import (
     BROKER_KILL,
     MEMORY_ALARM,
+    ClientEventKind,
     Diagnosis,
     EventKind,
     InvariantNotUpheld,
@@ -77,14 +78,14 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budge
 
         with rmq_stage.chaos.inject(memory_alarm(rmq_stage.cluster, alarmed)):
             raised_at = find_event(rmq_stage.events, EventKind.FAULT_INJECTED).at
-            await_all_notified(rmq_stage, "blocked", publishers, raised_at)
+            await_all_notified(rmq_stage, ClientEventKind.BLOCKED, publishers, raised_at)
             confirms_at_block = await_last_confirm(workload)
             await_reaction(health_checks)
             consumed = consume_backlog(workload)
             confirmed = count_confirms(workload) - confirms_at_block
 
         cleared_at = find_event(rmq_stage.events, EventKind.FAULT_HEALED).at
-        unblocked_at = await_all_notified(rmq_stage, "unblocked", publishers, cleared_at)
+        unblocked_at = await_all_notified(rmq_stage, ClientEventKind.UNBLOCKED, publishers, cleared_at)
         workload.await_progress(within=seconds(15), streams=sorted(publishers), deliveries=False)
 
     brokers = {connect.peer for connect in workload.history.connects if connect.ok and connect.role in direct_streams}
@@ -197,7 +198,7 @@ def find_unblocked(stage: Stage, workload: Workload, name: str) -> tuple[str, ..
         return [stream for stream in brokers if not streams[stream]["attempted"]]
 
     def list_unblocked() -> tuple[str, ...]:
-        blocked = find_clients(stage.events, "blocked")
+        blocked = find_clients(stage.events, ClientEventKind.BLOCKED)
         return tuple(str(node) for stream, node in brokers.items() if stream not in blocked)
 
     what = "every broker to block a new publisher"

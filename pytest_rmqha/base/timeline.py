@@ -53,6 +53,8 @@ class EventKind(StrEnum):
 
 STATE_KINDS = (EventKind.VIP, EventKind.BACKEND)
 """The kinds of event that watchers record only when a state changes."""
+UNANSWERED = "unanswered"
+"""The state that a watcher records while the member that it watches does not answer."""
 BRING_UP = "bring-up:"
 STEADY_STATE = "steady state"
 PHASE_PREFIXES = (BRING_UP, STEADY_STATE)

@@ -25,6 +25,8 @@ PROBE_INTERVAL = 1.0
 """Seconds between two probe connections, with a margin. A shorter fault can fall between them."""
 IN_FLIGHT_SECONDS = 1.0
 """Seconds by which the last delivery may precede the last confirm. Without a fault, each took at most 0.2 s."""
+NOTABLE_DELAY = 1.0
+"""Seconds from which the delay of a single message is reported."""
 
 
 @dataclass(frozen=True)
@@ -157,6 +159,10 @@ def _check_stalls(history: History, traffic: _TrafficTerms, name: str, budget: B
     if gaps and is_ended_by_stop(history, max(gaps, key=lambda gap: gap.seconds)):
         longest += ", and had not ended when the publisher was stopped"
     reason = f"the longest wait for a {traffic.noun} was {longest}; {messages} {traffic.verb} in {end - start:.1f} s"
+    if traffic is _DELIVERY and history.longest_delay >= NOTABLE_DELAY:
+        reason += f"; the oldest message arrived after {history.longest_delay:.1f} s"
+    if traffic is _PUBLISHING and (returned := sum(stream.returned.count() for stream in history.streams)):
+        reason += f"; {returned} returned as unroutable, which counts as waiting"
     verdict = _check_outages(history, outages, budget, name=name, reason=reason, measure=traffic.measure)
     if verdict.outcome is Outcome.HELD and len(history.gaps) >= MOST_GAPS:
         reason = f"not measured: only the first {MOST_GAPS} stalls were recorded; increase the workload's rate"

@@ -12,13 +12,17 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict, format_ranges
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.model.severity import Severity
-from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.workload.history import History, Redeliveries, Stream
 
 LOSS = "nothing_confirmed_is_lost"
 APPLICATION_LOSS = "application_loses_nothing"
 RECOVERY_POINT = "recovery_point"
 PHANTOM = "nothing_comes_from_nowhere"
 REPEAT = "redeliveries_are_flagged"
+AFTERMATH = 30.0
+"""Seconds after a disturbance in which queues may still move, as when a mirror synchronises or ``autoheal`` acts."""
+NOTICED_WITHIN = 2.0
+"""Seconds by which a redelivery may precede the record of its cause."""
 
 
 def nothing_confirmed_is_lost(history: History) -> Verdict:
@@ -85,7 +89,10 @@ def name_queues(streams: Iterable[Stream]) -> list[str]:
 
 
 def nothing_comes_from_nowhere(history: History) -> Verdict:
-    """Check that every delivered message was published by the workload. Undecided if nothing was delivered."""
+    """Check that every delivered message was published by the workload, with that body and to that queue.
+
+    The result is undecided if nothing was delivered.
+    """
     unpublished = {stream.name: stream.delivered - Bitmap.first(stream.attempted) for stream in history.streams}
     phantoms = history.unexpected.count + sum(bitmap.count() for bitmap in unpublished.values())
     delivered = sum(stream.delivered.count() - unpublished[stream.name].count() for stream in history.streams)
@@ -109,14 +116,51 @@ def nothing_comes_from_nowhere(history: History) -> Verdict:
             severity=Severity.INCONSISTENCY,
         )
 
+    if any(stream.altered.count or stream.misrouted.count for stream in history.streams):
+        return _report_wrong_deliveries(history)
     if not delivered:
         return Verdict(Outcome.UNDECIDED, PHANTOM, "not measured: no message was delivered")
     reason = f"every delivered message was published by the workload ({delivered} delivered)"
     return Verdict(Outcome.HELD, PHANTOM, reason, measured=0, budget=0, unit="messages")
 
 
+def _report_wrong_deliveries(history: History) -> Verdict:
+    """Return the failure for messages whose body was changed, or that came from the wrong queue."""
+    evidence = []
+    for stream in history.streams:
+        publisher = f"{stream.name} (queue {stream.queue})"
+        if stream.altered.count:
+            numbers = format_ranges(sorted(set(stream.altered.examples)))
+            evidence.append(f"{publisher}: {stream.altered.count} changed, including {numbers}")
+        if stream.misrouted.count:
+            examples = format_list(stream.misrouted.examples)
+            evidence.append(f"{publisher}: {stream.misrouted.count} from the wrong queue, including {examples}")
+
+    altered = sum(stream.altered.count for stream in history.streams)
+    misrouted = sum(stream.misrouted.count for stream in history.streams)
+    problems = []
+    if altered:
+        problems.append(f"{format_count(altered, 'message')} with another body than was published")
+    if misrouted:
+        problems.append(f"{format_count(misrouted, 'message')} from another queue than the one published to")
+    return Verdict(
+        Outcome.BROKEN,
+        PHANTOM,
+        f"consumers received {', and '.join(problems)}",
+        evidence=tuple(evidence),
+        measured=altered + misrouted,
+        budget=0,
+        unit="messages",
+        severity=Severity.INCONSISTENCY,
+    )
+
+
 def redeliveries_are_flagged(history: History) -> Verdict:
-    """Check that every repeated delivery has the ``redelivered`` flag. Undecided if nothing was delivered."""
+    """Check that every repeated delivery has the ``redelivered`` flag, and a cause. Undecided without deliveries.
+
+    An acknowledged message may come back only if a fault, or the end of a subscription, can have lost the
+    acknowledgement.
+    """
     delivered = sum(stream.delivered.count() for stream in history.streams)
     if not delivered:
         return Verdict(Outcome.UNDECIDED, REPEAT, "not measured: no message was delivered")
@@ -130,10 +174,27 @@ def redeliveries_are_flagged(history: History) -> Verdict:
         reason = f"the broker delivered {duplicates} without the redelivered flag, in {queues}"
         return Verdict(Outcome.BROKEN, REPEAT, reason, evidence=evidence, measured=unflagged, budget=0, unit="messages")
 
+    unexplained = sum(group.count for group in history.redeliveries if not _is_explained(group, history))
+    if unexplained:
+        reason = (
+            f"the broker delivered acknowledged messages again {format_count(unexplained, 'time')}, "
+            "although no fault had struck and no subscription had ended since they were published"
+        )
+        return Verdict(Outcome.BROKEN, REPEAT, reason, measured=unexplained, budget=0, unit="messages")
+
     repeated = sum(stream.repeated.count() for stream in history.streams)
     summary = "every duplicate had the redelivered flag" if repeated else "no message arrived more than once"
     reason = f"{summary} ({delivered} delivered, {repeated} duplicated)"
     return Verdict(Outcome.HELD, REPEAT, reason, measured=0, budget=0, unit="messages")
+
+
+def _is_explained(group: Redeliveries, history: History) -> bool:
+    """Return whether something that can lose an acknowledgement happened while these messages were under way."""
+    latest_cause = group.redelivered + NOTICED_WITHIN
+    if any(group.published - NOTICED_WITHIN <= at <= latest_cause for at in history.session_ends):
+        return True
+    disturbances = (*history.faults, *history.disturbances)
+    return any(cause.start <= latest_cause and group.published <= cause.end + AFTERMATH for cause in disturbances)
 
 
 def _describe_unflagged(stream: Stream) -> str:

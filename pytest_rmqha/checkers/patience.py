@@ -11,10 +11,10 @@ import math
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.base.timeline import UNANSWERED, Event, EventKind
 from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.checkers.vip import UNANSWERED
+from pytest_rmqha.client.events import ClientEventKind
 from pytest_rmqha.model.severity import Severity
 
 IDLE_CHECK = "idle_client_survives"
@@ -91,11 +91,11 @@ def _find_lasting_outages(events: Sequence[Event]) -> Iterator[ExcusedPeriod]:
         if event.kind != EventKind.CLIENT:
             continue
 
-        if event.text == "disconnected":
+        if event.text == ClientEventKind.DISCONNECTED:
             cut_at.setdefault(event.subject, event.at)
-        elif event.text == "connected" and not event.data.get("again"):  # a new client of that name has not waited
-            cut_at.pop(event.subject, None)
-        elif event.text == "first_confirm" and event.subject in cut_at:
+        elif event.text == ClientEventKind.CONNECTED and not event.data.get("again"):
+            cut_at.pop(event.subject, None)  # a new client of that name has not waited
+        elif event.text == ClientEventKind.FIRST_CONFIRM and event.subject in cut_at:
             was_cut_by_fault = cut_at.pop(event.subject) <= gone_at + MARGIN_AFTER_FAULT
             outage = event.at - gone_at
             if was_cut_by_fault and outage > MARGIN_AFTER_FAULT:

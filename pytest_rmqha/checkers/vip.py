@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, groupby
 
-from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.base.timeline import UNANSWERED, Event, EventKind
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.model.notes import format_count
@@ -23,7 +23,6 @@ from pytest_rmqha.model.severity import Severity
 
 ONE_HOLDER = "one_holder_outside_transitions"
 MOVED = "holder_moved"
-UNANSWERED = "unanswered"
 TRANSITION = seconds(5)
 """How long two balancers may hold the VIP while it changes hands."""
 Window = tuple[float, float]

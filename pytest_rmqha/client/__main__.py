@@ -9,6 +9,7 @@ import threading
 import time
 from typing import Any
 
+from .events import ClientEventKind
 from .session import Session
 from .wire import event, requests, send
 
@@ -41,7 +42,7 @@ def _report_progress(sessions: dict[str, Session]) -> None:
         if totals:
             confirmed = sum(count for count, _ in totals)
             delivered = sum(count for _, count in totals)
-            event("load", "load", confirmed=confirmed, delivered=delivered)
+            event(ClientEventKind.LOAD, "load", confirmed=confirmed, delivered=delivered)
 
 
 def _read_clocks() -> tuple[float, float, float]:

@@ -79,21 +79,25 @@ class ConnectionTarget:
     def peer(self) -> str:
         return f"{self.host}:{self.port}"
 
-    def parameters(self, role: str, handshake: float = HANDSHAKE) -> pika.ConnectionParameters:
+    def build_default_parameters(self, name: str) -> pika.ConnectionParameters:
+        """Return the parameters of an ordinary client: the broker's heartbeat, no keepalive, and pika's timeouts."""
         return pika.ConnectionParameters(
             host=self.host,
             port=self.port,
             virtual_host=self.vhost,
-            heartbeat=self.heartbeat,
             ssl_options=pika.SSLOptions(create_unverified_context()) if self.tls else None,
             credentials=pika.PlainCredentials(self.user, self.password),
-            connection_attempts=1,
-            socket_timeout=CONNECT,
-            stack_timeout=handshake,
-            blocked_connection_timeout=None,
-            client_properties={"connection_name": role},
-            tcp_options={"TCP_KEEPIDLE": 20, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3},
+            client_properties={"connection_name": name},
         )
+
+    def parameters(self, role: str, handshake: float = HANDSHAKE) -> pika.ConnectionParameters:
+        """Return the parameters of a tuned client."""
+        parameters = self.build_default_parameters(role)
+        parameters.heartbeat = self.heartbeat
+        parameters.socket_timeout = CONNECT
+        parameters.stack_timeout = handshake
+        parameters.tcp_options = {"TCP_KEEPIDLE": 20, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
+        return parameters
 
 
 class Client(threading.Thread):

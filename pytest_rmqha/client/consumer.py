@@ -12,6 +12,7 @@ import pika
 
 from . import message, sabotage
 from .connection import Client, ConnectionTarget, back_off, close_quietly, format_error, open_blocking
+from .events import ClientEventKind
 from .ledger import Ledger
 from .meter import Meter
 from .watchdog import Watchdog
@@ -214,7 +215,7 @@ class Consumer(Client):
                 while self._should_run() and not self._subscription.was_cancelled:
                     self._poll(connection, channel)
                     if self._is_starved():
-                        event("delivery_timeout", self.name)
+                        event(ClientEventKind.DELIVERY_TIMEOUT, self.name)
                         self._end_session()
                         return None
                 self._end_session()
@@ -223,7 +224,7 @@ class Consumer(Client):
         except Exception as error:
             self._end_session()
             if not self.stopping.is_set():
-                event("disconnected", self.name, reason=format_error(error))
+                event(ClientEventKind.DISCONNECTED, self.name, reason=format_error(error))
             return error
         return None
 
@@ -247,7 +248,7 @@ class Consumer(Client):
         )
 
         self.connected = True
-        event("connected", self.name, again=self._was_connected)
+        event(ClientEventKind.CONNECTED, self.name, again=self._was_connected)
         self._was_connected = True
         self._subscription.first_delivery_due = True
         return channel
@@ -276,7 +277,7 @@ class Consumer(Client):
 
     def _on_cancel(self, _frame: Any) -> None:
         """Resubscribe after the broker cancelled the subscription, because the queue moved or was deleted."""
-        event("cancelled", self.name)
+        event(ClientEventKind.CANCELLED, self.name)
         self._subscription.was_cancelled = True
 
     def _on_message(self, channel: Any, method: Any, properties: Any, body: bytes) -> None:
@@ -292,16 +293,26 @@ class Consumer(Client):
             channel.basic_ack(method.delivery_tag)
             return
 
+        if method.routing_key != self.queue:
+            self._check_source(method, properties.headers or {}, body)
         self._record_and_time(body, method.redelivered)
         if self._subscription.first_delivery_due:
             self._subscription.first_delivery_due = False
-            event("first_delivery", self.name)
+            event(ClientEventKind.FIRST_DELIVERY, self.name)
 
         if self.hold:
             self.held += 1
             self._subscription.last_held_tag = method.delivery_tag
         elif self.options.ack:
             self._subscription.tag_to_ack = method.delivery_tag
+
+    def _check_source(self, method: Any, headers: dict[str, Any], body: bytes) -> None:
+        """Tell the ledger about a message that the default exchange cannot have routed to this queue."""
+        may_have_been_forwarded = method.exchange or "x-death" in headers or "CC" in headers
+        if not may_have_been_forwarded:
+            stream, number, _, _ = message.parse(body)
+            with self.lock:
+                self.ledger.record_source(stream, number, self.queue)
 
     def _set_aside(self, body: bytes, properties: Any) -> bool:
         """Deal with a message that does not count as a delivery. Return False if it is an ordinary one."""

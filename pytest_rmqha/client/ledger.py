@@ -10,13 +10,19 @@ A *session* is one subscription of a consumer. A *sweep* fetches what is still i
 from __future__ import annotations
 
 import base64
+import math
+import time
 import zlib
 from bisect import bisect_right
+from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Any
 
+from . import message
+
 MOST_EXAMPLES = 20
 EXAMPLE_LENGTH = 80  # bytes of an unexpected message
+MOST_PERIODS = 20_000  # of redeliveries
 MIN_GROWTH = 64  # bytes by which a bitmap grows
 
 MessageId = tuple[str, int]  # the stream and the number
@@ -153,7 +159,10 @@ class StreamLedger:
         self.late = Bitmap()  # found by a sweep
         self.owed = Bitmap()
         self.unflagged = SampledCount()  # duplicates without the redelivered flag
+        self.altered = SampledCount()  # delivered with another body than was published
+        self.misrouted = SampledCount()  # delivered from a queue that they were not published to
         self.out_of_order = SampledCount()
+        self.compared = 0  # the deliveries whose order was checked
         self.counts = {"confirmed": 0, "nacked": 0, "returned": 0, "delivered": 0}  # cheaper than counting bits
         self._highest_new: dict[tuple[str, int], int] = {}  # the highest number, by consumer and publishing channel
         self._channel_starts: list[int] = []  # the first number that each channel published
@@ -211,6 +220,7 @@ class StreamLedger:
 
         That is all that AMQP 0-9-1 (4.7) guarantees: messages sent after a reconnection may overtake earlier ones.
         """
+        self.compared += 1
         publishing_channel = bisect_right(self._channel_starts, number)
         route = (consumer, publishing_channel)
         if number >= self._highest_new.get(route, number):
@@ -235,7 +245,10 @@ class StreamLedger:
             "attempted": self.attempted,
             **maps,
             "unflagged": self.unflagged.dump(),
+            "altered": self.altered.dump(),
+            "misrouted": self.misrouted.dump(),
             "out_of_order": self.out_of_order.dump(),
+            "compared": self.compared,
         }
 
 
@@ -261,6 +274,9 @@ class Ledger:
         """The stream queues in which a consumer has reached this workload's messages, by vhost and name."""
         self._holders: dict[MessageId, str] = {}  # the session that holds each unacknowledged message
         self._only_held: set[MessageId] = set()  # the messages that only holding consumers have received
+        self._redeliveries: Counter[tuple[int, int]] = Counter()
+        """The acknowledged messages that came back, by the seconds in which they were published and redelivered."""
+        self._session_ends: set[int] = set()  # the seconds in which a session ended
 
     def stream(self, name: str, queue: str) -> StreamLedger:
         """Return the ledger of this stream, and create it if it is new."""
@@ -305,9 +321,10 @@ class Ledger:
 
     def end_session(self, session: str) -> None:
         """Record that the session has ended, so that the broker owes the messages that it held."""
+        self._session_ends.add(math.floor(time.monotonic()))
         self.owe(session)
-        for message in self._list_held_by(session):
-            del self._holders[message]
+        for message_id in self._list_held_by(session):
+            del self._holders[message_id]
 
     def _list_held_by(self, session: str) -> list[MessageId]:
         return [
@@ -324,7 +341,7 @@ class Ledger:
     ) -> bool:
         """Record a delivery, and return whether it is the first of a published message.
 
-        ``text`` is kept as an example if this workload never published the message.
+        ``text`` is its body, if that is known. It is kept as an example if this workload never published the message.
         """
         if load != self.load and load in self.earlier:
             self.left_over += 1
@@ -335,13 +352,36 @@ class Ledger:
         if not self._has_published(stream, number, load):
             self._record_unexpected(text)
             return False
-        return self.streams[stream].deliver(number, redelivered, consumer)
+        self._check_body(stream, number, text)
+        is_first = self.streams[stream].deliver(number, redelivered, consumer)
+        if redelivered and not is_first:
+            self._record_redelivery(stream, number, text)
+        return is_first
+
+    def _check_body(self, stream: str, number: int, text: bytes) -> None:
+        if text and not message.is_intact(text):
+            self.streams[stream].altered.add(number)
+
+    def _record_redelivery(self, stream: str, number: int, text: bytes) -> None:
+        """Record when a message came back, unless it was never acknowledged or was published twice."""
+        if (stream, number) in self._only_held or self.streams[stream].republished.test(number):
+            return
+        published_at = message.parse(text).at / 1e6
+        period = (math.floor(published_at), math.ceil(time.monotonic()))
+        if period in self._redeliveries or len(self._redeliveries) < MOST_PERIODS:
+            self._redeliveries[period] += 1
+
+    def record_source(self, stream: str, number: int, queue: str) -> None:
+        """Record the queue that has delivered a message which was published straight to its stream's queue."""
+        if stream in self.streams and queue != self.streams[stream].queue:
+            self.streams[stream].misrouted.add(f"{number} from queue {queue}")
 
     def record_swept(self, stream: str, number: int, text: bytes, load: str = "") -> None:
         """Record a message that was found in a queue, instead of being delivered to its consumer."""
         if load != self.load and load in self.earlier:
             self.left_over += 1
         elif self._has_published(stream, number, load):
+            self._check_body(stream, number, text)
             self.streams[stream].late.set(number)
         else:
             self._record_unexpected(text)
@@ -356,4 +396,6 @@ class Ledger:
             "streams": [stream.dump() for stream in self.streams.values()],
             "unexpected": self.unexpected.dump(),
             "left_over": self.left_over,
+            "redeliveries": [[start, end, count] for (start, end), count in self._redeliveries.copy().items()],
+            "session_ends": sorted(self._session_ends.copy()),
         }

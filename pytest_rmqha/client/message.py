@@ -1,4 +1,4 @@
-"""The body of a test message: ``stream:number:microseconds:load:`` and padding.
+"""The body of a test message: ``stream:number:microseconds:load:``, padding, and a checksum of both.
 
 Colons in the stream's name are escaped as ``%3A``, so that a queue called ``orders:eu`` is not mistaken for another
 stream.
@@ -6,6 +6,7 @@ stream.
 
 from __future__ import annotations
 
+import zlib
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -23,6 +24,7 @@ class ParsedMessage(NamedTuple):
 
 
 FOREIGN = ParsedMessage("", -1)
+CHECKSUM_SIZE = 8  # hexadecimal digits of CRC-32
 
 
 def build_header(stream: str) -> bytes:
@@ -33,7 +35,17 @@ def build_header(stream: str) -> bytes:
 def body(header: bytes, number: int, at: float, size: int, load: bytes = b"") -> bytes:
     """Return a body padded to at least ``size`` bytes. ``at`` is in monotonic seconds."""
     fields = b"%s%d:%d:%s:" % (header, number, int(at * 1e6), load)
-    return fields.ljust(size, b".")
+    content = fields.ljust(size - CHECKSUM_SIZE, b".")
+    return content + _compute_checksum(content)
+
+
+def is_intact(body: bytes) -> bool:
+    """Return whether a body still matches its checksum. One that was cut short or extended does not."""
+    return body[-CHECKSUM_SIZE:] == _compute_checksum(body[:-CHECKSUM_SIZE])
+
+
+def _compute_checksum(content: bytes) -> bytes:
+    return b"%08x" % zlib.crc32(content)
 
 
 def parse(body: bytes) -> ParsedMessage:

@@ -19,6 +19,7 @@ from .latencies import Latencies
 __all__ = ["Latencies", "Meter"]
 
 GAP = 0.25  # seconds without progress that count as a gap
+STABLE = 5.0  # seconds without a returned message, after which a publisher counts as served again
 BUCKET = 0.2  # seconds over which a rate is counted
 MOST_CONNECTS = 5000  # recorded attempts per client
 MOST_CONNECTS_IN_TOTAL = 50_000
@@ -51,6 +52,16 @@ class _TimerWait(NamedTuple):
     until: float
 
 
+class _Returns(NamedTuple):
+    """A publisher's messages have been returned as unroutable ``since`` that time, and last at ``latest``."""
+
+    since: float
+    latest: float
+    returned: int
+    confirms_before: int
+    """The publisher's confirms until ``since``."""
+
+
 class Meter:
     """A thread-safe recorder. ``kind`` is ``publish`` or ``deliver``; a role is a publisher's stream or a consumer."""
 
@@ -60,6 +71,10 @@ class Meter:
         self._spans: list[_ClientSpan] = []
         self._open_spans: dict[tuple[str, str], _ClientSpan] = {}
         self._timers: dict[str, _TimerWait] = {}  # by role
+        self._returns: dict[str, _Returns] = {}  # by role
+        self._progress_counts: Counter[tuple[str, str]] = Counter()  # by role and kind
+        self.longest_delay = 0.0
+        """The longest time for which a message was under way while its consumer ran, in seconds."""
         self.gaps: list[tuple[str, str, float, float]] = []  # the fields of workload.history.TrafficGap
         self.rates: dict[str, Counter[int]] = {"publish": Counter(), "deliver": Counter()}
         self.latencies = {"publish": Latencies(), "deliver": Latencies()}
@@ -84,14 +99,46 @@ class Meter:
         """Record ``count`` confirms or deliveries. ``waits`` are their latencies in seconds, measured from sending."""
         now = time.monotonic()
         with self._lock:
+            key = (role, kind)
             for seconds in waits:
                 self.latencies[kind].add(now, seconds)
-            key = (role, kind)
+                if kind == "deliver" and seconds > self.longest_delay and key in self._open_spans:
+                    # A backlog that was left before its consumer started is not late.
+                    delay = min(seconds, now - self._open_spans[key].start)
+                    self.longest_delay = max(self.longest_delay, delay)
             last = self._last_progress.get(key, now)
             if now - last >= GAP and len(self.gaps) < MOST_GAPS:
                 self.gaps.append((role, kind, last, now))
             self._last_progress[key] = now
+            self._progress_counts[key] += count
             self.rates[kind][int(now / BUCKET)] += count
+
+    def record_return(self, role: str) -> None:
+        """Record that a message was returned as unroutable.
+
+        Confirms between such messages do not end the gap, as long as they are the fewer.
+        """
+        now = time.monotonic()
+        key = (role, "publish")
+        with self._lock:
+            if key not in self._last_progress:
+                return
+            confirms = self._progress_counts[key]
+            earlier = self._returns.get(role)
+            if earlier and now - earlier.latest < STABLE and confirms - earlier.confirms_before <= earlier.returned:
+                self._reopen_gap(role, earlier.since)
+                self._returns[role] = earlier._replace(latest=now, returned=earlier.returned + 1)
+            else:
+                since = self._last_progress[key]
+                self._returns[role] = _Returns(since=since, latest=now, returned=1, confirms_before=confirms)
+
+    def _reopen_gap(self, role: str, since: float) -> None:
+        """Discount a publisher's progress after ``since``."""
+        key = (role, "publish")
+        if self._last_progress[key] == since:
+            return
+        self._last_progress[key] = since
+        self.gaps = [gap for gap in self.gaps if gap[:2] != key or gap[2] < since]
 
     def end(self, role: str, kind: str, at: float | None = None) -> None:
         """Stop measuring a role, closing any open gap ``at`` the given time (default: now).
@@ -103,6 +150,7 @@ class Meter:
             span = self._open_spans.pop((role, kind), None)
             if span is not None:
                 span.end = at
+            self._returns.pop(role, None)
             last = self._last_progress.pop((role, kind), None)
             if last is None:
                 return
@@ -183,4 +231,5 @@ class Meter:
                 "rates": {kind: _dump_rates(counts) for kind, counts in self.rates.items()},
                 "latencies": {kind: latencies.dump() for kind, latencies in self.latencies.items()},
                 "window": [start, end],
+                "longest_delay": self.longest_delay,
             }

@@ -19,6 +19,7 @@ import pika
 
 from . import message, sabotage
 from .connection import MAX_ERROR_LENGTH, Client, ConnectionTarget, back_off, format_error
+from .events import ClientEventKind
 from .ledger import StreamLedger
 from .meter import Meter
 from .watchdog import Watchdog
@@ -230,7 +231,12 @@ class Publisher(Client):
     def _on_close(self, attempt: _PublisherAttempt, connection: Any, reason: Any) -> None:
         self._stop_watchdog(reason)
         if attempt.became_ready and not self.stopping.is_set():
-            event("disconnected", self.name, reason=str(reason)[:MAX_ERROR_LENGTH], unanswered=self.unanswered)
+            event(
+                ClientEventKind.DISCONNECTED,
+                self.name,
+                reason=str(reason)[:MAX_ERROR_LENGTH],
+                unanswered=self.unanswered,
+            )
         connection.ioloop.stop()
 
     def _record_failure(self, attempt: _PublisherAttempt, error: BaseException) -> None:
@@ -256,7 +262,7 @@ class Publisher(Client):
         self._gave_up = False
         self._nacked_since = None
         self.ledger.new_channel()
-        event("connected", self.name, again=self._was_connected)
+        event(ClientEventKind.CONNECTED, self.name, again=self._was_connected)
         self.connected = True
         self._was_connected = True
         self._first_confirm_due = True
@@ -300,18 +306,18 @@ class Publisher(Client):
     def _give_up(self) -> None:
         """Reconnect, leaving unanswered messages unknown."""
         self._gave_up = True
-        event("confirm_timeout", self.name, unanswered=len(self._outstanding))
+        event(ClientEventKind.CONFIRM_TIMEOUT, self.name, unanswered=len(self._outstanding))
         if self._watchdog is not None:
             self._watchdog.give_up()
         self._close_inside(self._connection)
 
     def _on_blocked(self, _connection: Any, _frame: Any) -> None:
         self._blocked = True
-        event("blocked", self.name)
+        event(ClientEventKind.BLOCKED, self.name)
 
     def _on_unblocked(self, _connection: Any, _frame: Any) -> None:
         self._blocked = False
-        event("unblocked", self.name)
+        event(ClientEventKind.UNBLOCKED, self.name)
 
     def _count_sendable(self) -> int:
         """Return how many messages the window and the rate allow now."""
@@ -384,7 +390,7 @@ class Publisher(Client):
         sabotage.after_confirms(self.ledger.counts["confirmed"])
         if self._first_confirm_due:
             self._first_confirm_due = False
-            event("first_confirm", self.name)
+            event(ClientEventKind.FIRST_CONFIRM, self.name)
 
     def _list_tags_up_to(self, last: int) -> Sequence[int]:
         """Return the outstanding delivery tags up to ``last``, in the order sent."""
@@ -392,3 +398,4 @@ class Publisher(Client):
 
     def _on_return(self, _channel: Any, _method: Any, _properties: Any, body: bytes) -> None:
         self.ledger.record_return(message.parse(body).number)
+        self.meter.record_return(self._role)

@@ -7,6 +7,7 @@ import threading
 import time
 
 from .connection import Client, ConnectionTarget, back_off, close_quietly, format_error, open_blocking
+from .events import ClientEventKind
 from .meter import Meter
 from .watchdog import Watchdog
 from .wire import event
@@ -45,13 +46,13 @@ class Idle(Client):
         self._failures = 0
         self.connected = True
         try:
-            event("connected", self.name, again=self._was_connected)
+            event(ClientEventKind.CONNECTED, self.name, again=self._was_connected)
             self._was_connected = True
             while self._should_run():
                 connection.process_data_events(time_limit=IDLE_POLL_INTERVAL)
             connection.close()
         except Exception as error:
-            event("disconnected", self.name, reason=format_error(error))
+            event(ClientEventKind.DISCONNECTED, self.name, reason=format_error(error))
             self._failures += 1
         watchdog.stop()
         self.connected = False

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from .events import ClientEventKind
 from .ledger import Bitmap, Ledger, StreamLedger
 from .wire import event
 
@@ -29,7 +30,7 @@ KNOWN = (
 )
 PLACE = Path("/run/rmqha/sabotage")
 ON: set[str] = set()  # the defects that are enabled for the current workload
-STRUCK = "planted defect struck"
+STRUCK = ClientEventKind.DEFECT_STRUCK
 AT = 300
 """The number of the delivery or confirm at which a mid-run defect triggers."""
 STALL_AFTER = 50

@@ -15,6 +15,7 @@ from .connection import LONGEST, Client, ConnectionTarget, close_quietly, open_b
 from .consumer import Consumer
 from .crowd import Crowd
 from .meter import Meter
+from .ordinary import OrdinaryPair
 from .publisher import Publisher, PublisherOptions
 from .quiet import Idle, Prober
 
@@ -35,6 +36,7 @@ REQUIRED_FIELDS = {
     "crowd": ("role", "count"),
     "census": ("role",),
     "get": ("queue",),
+    "ordinary": ("queue", "publishing", "delivery"),
 }
 
 Request = dict[str, Any]
@@ -67,6 +69,7 @@ class Session:
         self._workload_tokens.append(token)
         self.publishers: dict[str, Publisher] = {}
         self.roles: dict[str, Client] = {}  # all other clients
+        self.ordinary: OrdinaryPair | None = None
 
     def do(self, verb: str, request: Request) -> Response:
         """Carry out one request, and return the fields of its answer."""
@@ -82,6 +85,9 @@ class Session:
             "probe": self._start_prober,
             "crowd": self._start_crowd,
             "census": self._describe_crowd,
+            "ordinary": self._start_ordinary_clients,
+            "ordinary_status": self._describe_ordinary_clients,
+            "ordinary_end": self._end_ordinary_clients,
             "sizes": self._report_sizes,
             "stop": self._stop,
             "progress": lambda _request: self._report_progress(),
@@ -192,6 +198,31 @@ class Session:
             raise InvalidRequest(f"no crowd {request['role']!r}; known roles: {_format_names(self.roles)}")
         names = crowd.names.copy()  # the crowd's thread keeps changing them
         return {"names": list(names.values()), "last_error": crowd.error}
+
+    def _start_ordinary_clients(self, request: Request) -> None:
+        self.ordinary = OrdinaryPair(self._choose_target(request), request)
+        for client in self.ordinary.clients:
+            self._start_role(client)
+
+    def _describe_ordinary_clients(self, request: Request) -> Response:
+        """Return their state, and how many confirmed messages with a number ``missing_below`` have not arrived.
+
+        With ``probe_after``, they probe after that many seconds without progress from now on.
+        """
+        pair = self._get_ordinary_clients()
+        if "probe_after" in request:
+            pair.set_probe_delay(float(request["probe_after"]))
+        return pair.describe(missing_below=int(request.get("missing_below", 0)))
+
+    def _end_ordinary_clients(self, _request: Request) -> Response:
+        pair = self._get_ordinary_clients()
+        self._stop_clients(publishers=[], roles=pair.clients, within=1)
+        return {"dump": pair.dump()}
+
+    def _get_ordinary_clients(self) -> OrdinaryPair:
+        if self.ordinary is None:
+            raise InvalidRequest("no ordinary clients have started; send 'ordinary' first")
+        return self.ordinary
 
     def _report_sizes(self, _request: Request) -> Response:
         """Return the smallest size among each consumer's latest message, in bytes."""

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from pika.exceptions import AMQPHeartbeatTimeout
 
+from .events import ClientEventKind
 from .meter import Meter
 from .wire import event
 
@@ -77,7 +78,7 @@ class Watchdog(threading.Thread):
             state = read_tcp_state(self._socket)
             self._heard_at = now - state.seconds_since_data
             if state.unanswered >= MIN_UNANSWERED and state.seconds_since_ack >= DEAD_PATH:
-                event("path_timeout", self._role)
+                event(ClientEventKind.PATH_TIMEOUT, self._role)
                 self._abort(silent_since=now - state.seconds_since_ack)
                 return
             if now >= self._deadline:

@@ -9,6 +9,8 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
+from .events import ClientEventKind
+
 MAX_QUOTED = 80  # characters of an invalid request
 
 _lock = threading.Lock()
@@ -22,7 +24,7 @@ def send(message: dict[str, Any]) -> None:
         sys.stdout.flush()
 
 
-def event(kind: str, role: str, **data: Any) -> None:
+def event(kind: ClientEventKind, role: str, **data: Any) -> None:
     """Report something that has just happened to the client ``role``."""
     send({"event": kind, "at": time.monotonic(), "role": role, **data})
 

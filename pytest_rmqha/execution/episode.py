@@ -59,7 +59,7 @@ class Episode:
         is_reported = isinstance(observed.error, DiagnosedError) and observed.error.check in reported
         if observed.error is not None and not is_reported:
             self.verdicts.append(_to_verdict(observed.error))
-        self.verdicts += find_unreported(observed.safety, self.verdicts)
+        self.verdicts += find_unreported([*observed.safety, *observed.ordinary_verdicts], self.verdicts)
 
         overload = "" if has_lost(observed.histories) else observed.overload
         self.verdicts[:] = [excuse_time_limit(verdict, overload) for verdict in self.verdicts]

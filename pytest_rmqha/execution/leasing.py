@@ -13,6 +13,7 @@ import re
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 
 from pytest_rmqha.backends.adapters.debug_log import warn_on_error
 from pytest_rmqha.backends.common.accounts import ADMIN
@@ -40,8 +41,10 @@ from pytest_rmqha.execution.failure_causes import (
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
 from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
-from pytest_rmqha.stack.steady import VHOST_PREFIX
+from pytest_rmqha.stack.steady import ORDINARY_SUFFIX, VHOST_PREFIX
+from pytest_rmqha.workload.session_wire import SessionWire
 
 __all__ = ["ENDS_THE_SESSION", "LOGS", "Withdrawn", "add_diagnosis", "blame_version", "explain_by_known_bugs", "lease"]
 
@@ -82,6 +85,7 @@ def lease(
         chaos=chaos(),
         started=started,
         allowed_logs=tuple(allowed_logs),
+        ordinary_clients=_create_ordinary_clients(stack, vhost),
     )
     try:
         yield stage
@@ -91,7 +95,20 @@ def lease(
     except BaseException as error:
         _end_aborted(stack, stage, vhost, error)
         raise
-    _end_completed(stack, stage, vhost)
+    else:
+        _end_completed(stack, stage, vhost)
+    finally:
+        if stage.ordinary_clients:
+            stage.ordinary_clients.stop()
+
+
+def _create_ordinary_clients(stack: ManagedStack, vhost: str) -> OrdinaryClients | None:
+    if stack.wire is None:
+        return None
+    cluster = replace(stack.cluster, vhost=vhost + ORDINARY_SUFFIX)
+    # A companion's lease is open beside that of its lead, so each needs a session of its own.
+    wire = SessionWire(stack.wire, cluster.vhost)
+    return OrdinaryClients(stack, cluster, wire, create_vhost=partial(_make_vhost, stack))
 
 
 def _prepare(stack: ManagedStack, name: str, vhost: str) -> None:
@@ -202,6 +219,8 @@ def _audit(stack: ManagedStack, stage: Stage) -> None:
         limit = max(STEADY_AFTER.minus(round(now() - began)), STATISTICS_WITHIN)
     if not stage.is_discarded:
         failures += _collect_failures(lambda: _await_steady(stack, stage, limit))
+    has_recovered = not (failures or stage.is_discarded or stage.is_broken_off or stage.chaos.stayed_down)
+    failures += _collect_failures(lambda: stage.collect_ordinary_clients(has_recovered=has_recovered))
     stack.needs_rebuild = bool(failures) or stage.is_rebuild_requested
     if guard:
         failures += _collect_failures(guard.after_scenario)
@@ -224,7 +243,7 @@ def _merge_failures(failures: Sequence[Exception]) -> Exception:
     return worst
 
 
-def _collect_failures(*audits: Callable[[], None]) -> list[Exception]:
+def _collect_failures(*audits: Callable[[], object]) -> list[Exception]:
     failures = []
     for audit in audits:
         try:

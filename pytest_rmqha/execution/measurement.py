@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha.base import clock
+from pytest_rmqha.checkers.ordinary import measure_delay, measure_outage
 from pytest_rmqha.execution.observation import Observed
+from pytest_rmqha.model.waits import WaitLength, find_longest
 from pytest_rmqha.results.metrics.figures import Figures, figures, measure_rate
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import MilestoneKind, OutageMilestones, describe_longest_phase
@@ -29,7 +31,17 @@ def measure(observed: Observed) -> Measured:
         undecided=sum(load.undecided for load in loads),
         why_undecided=doubts[0] if doubts else "",
         rate=max(measure_rate(history) for history in observed.histories),
+        ordinary_outage=measure_outage(observed.ordinary) if observed.ordinary else None,
+        longest_delay=_find_longest_delay(observed),
     )
+
+
+def _find_longest_delay(observed: Observed) -> WaitLength | None:
+    """Return the longest delay of a message of any client, or None if none was timed."""
+    delays = [WaitLength(history.longest_delay) for history in observed.histories if history.longest_delay]
+    if observed.ordinary:
+        delays.append(measure_delay(observed.ordinary))
+    return find_longest(delays) if delays else None
 
 
 def _find_longest_gap(load: Figures) -> float | None:

@@ -9,6 +9,7 @@ from typing import Any
 
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.checkers.ordinary import OrdinaryRecord, check_ordinary_clients
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.execution.abnormal_state import describe_abnormal_state
@@ -49,6 +50,8 @@ class Observed:
     """If this is a second attempt, the error that ended the first."""
     abnormal_state: tuple[str, ...] = ()
     """What was abnormal during the faults, apart from their victims."""
+    ordinary: OrdinaryRecord | None = None
+    """What the ordinary clients observed, if they ran."""
 
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
@@ -80,11 +83,17 @@ class Observed:
             load=stage.load,
             safety=stage.safety,
             abnormal_state=describe_abnormal_state(stage, events),
+            ordinary=stage.ordinary_clients.record if stage.ordinary_clients else None,
         )
 
     @property
     def histories(self) -> tuple[History, ...]:
         return self.earlier if self.history is None else (*self.earlier, self.history)
+
+    @property
+    def ordinary_verdicts(self) -> list[Verdict]:
+        """The checks of the ordinary clients that did not pass."""
+        return check_ordinary_clients(self.ordinary) if self.ordinary else []
 
     def outcome(self) -> Any:
         """Return the experiment's result, or raise its error."""

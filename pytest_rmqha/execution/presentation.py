@@ -12,7 +12,7 @@ from pytest_rmqha.execution.measurement import measure
 from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.report import allure
 from pytest_rmqha.report.charts.plot import plot
-from pytest_rmqha.report.terminal.ledger import format_ledger
+from pytest_rmqha.report.terminal.ledger import format_ledger, format_ordinary_clients
 from pytest_rmqha.results.metrics import figures as measurements
 from pytest_rmqha.results.runs.records import Measured
 from pytest_rmqha.workload.history import History
@@ -41,7 +41,10 @@ def _write_files(observed: Observed, charted: History, directory: Path) -> None:
 
     ledger = directory / f"{observed.name}.txt"
     observed.files["ledger.txt"] = ledger
-    ledger.write_text("\n".join(format_ledger(history, observed.events) for history in observed.histories))
+    parts = [format_ledger(history, observed.events) for history in observed.histories]
+    if observed.ordinary:
+        parts.append(format_ordinary_clients(observed.ordinary, origin=observed.began))
+    ledger.write_text("\n".join(parts))
 
     mask_file(chart)
     mask_file(ledger)

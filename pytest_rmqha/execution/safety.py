@@ -25,6 +25,7 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.stack.steady import is_of_ordinary_clients
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Batch, Workload
 
@@ -133,6 +134,7 @@ def _may_any_queue_hold(stage: Stage, workload: Workload) -> bool:
     """Return False only if every queue of the scenario is known to be empty."""
     vhost = stage.cluster.vhost
     queues = [queue for queue in stage.cluster.any_answering().api.queues() if queue["vhost"].startswith(vhost)]
+    queues = [queue for queue in queues if not is_of_ordinary_clients(queue["vhost"])]
     uses_further_vhosts = any(queue["vhost"] != vhost for queue in queues)  # ``holds`` cannot look into those
     return uses_further_vhosts or workload.holds([queue["name"] for queue in queues])
 

@@ -153,7 +153,7 @@ class LoadGenerator:
         self._create_vhost()
 
         # A copy of the stage declares queues in the load's vhost, and keeps this workload out of the scenario's list.
-        load_stage = replace(stage, cluster=self.cluster, workloads=[])
+        load_stage = replace(stage, cluster=self.cluster, workloads=[], ordinary_clients=None)
         live_queues = [load_stage.quorum(f"{PREFIX}.live.{node}", home=node) for node in self.cluster.nodes]
         self.backlogs = self._declare_backlog_queues(load_stage)
 

@@ -1,4 +1,18 @@
-"""The known risks that a deployment's files show, and no run on a copy can. Reports translate these texts."""
+"""The texts of known risks, which reports translate.
+
+The first are about ordinary clients. The others are those that a deployment's files show, and no run on a copy can.
+"""
+
+UNNOTICED_CONNECTION_LOSS = (
+    "when a balancer fails or the VIP moves, a client that only waits gets no error until its next heartbeat. "
+    "To shorten that, enable TCP keepalive with an idle time of a few seconds in your clients, "
+    "or use a shorter heartbeat"
+)
+HELD_MESSAGES = (
+    "the broker keeps a consumer's old session, and its prefetched messages, for up to three heartbeats after a "
+    "balancer has failed or the VIP has moved. To shorten that, use a shorter heartbeat, or end the old holder's "
+    "sessions from keepalived's notify script, as the manual's known behaviour shows"
+)
 
 NO_REPLICATION = (
     "nothing in the files that were read replicates a queue. The run tests quorum queues of its own, but a queue that "

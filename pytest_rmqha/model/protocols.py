@@ -182,6 +182,9 @@ class BrokerApi(Protocol):
 
     def nodes(self) -> Sequence[Mapping[str, Any]]: ...
     def queue(self, vhost: str, name: str) -> Mapping[str, Any]: ...
+    def queue_leader(self, vhost: str, name: str) -> str | None:
+        """Return the node that leads the queue. This gathers no statistics, so it is much cheaper than ``queue``."""
+
     def queues(self, vhost: str | None = None) -> Sequence[Mapping[str, Any]]: ...
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:
         """Return the current (ready messages, consumers). The figures from ``queue`` lag by some seconds."""

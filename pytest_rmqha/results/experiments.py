@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.model.expectations.scenarios import describe_test, split_parameters
+from pytest_rmqha.model.waits import WaitLength, find_longest, is_materially_longer
 from pytest_rmqha.results.model import (
     FAILED,
     STALL_CHECKS,
@@ -55,6 +56,26 @@ class Experiment:
         for record in self.records:
             outages += _list_outages(record)
         return max(outages, default=None)
+
+    @property
+    def ordinary_outage(self) -> WaitLength | None:
+        """The longest outage of the clients without timers, or None if none ran."""
+        outages = [record.measured.ordinary_outage for record in self.records if record.measured.ordinary_outage]
+        return find_longest(outages) if outages else None
+
+    @property
+    def longer_ordinary_outage(self) -> WaitLength | None:
+        """That outage, if it is materially longer than the one of the tuned clients."""
+        ordinary = self.ordinary_outage
+        if ordinary is None or self.outage is None or self.needed_repair:
+            return None
+        return ordinary if is_materially_longer(ordinary.seconds, self.outage) else None
+
+    @property
+    def longest_delay(self) -> WaitLength | None:
+        """The longest time from publishing a message to its delivery, or None if none was timed."""
+        delays = [record.measured.longest_delay for record in self.records if record.measured.longest_delay]
+        return find_longest(delays) if delays else None
 
     @property
     def needed_repair(self) -> bool:
@@ -110,7 +131,7 @@ class Impact:
             promises = [record for record in experiment.records if not is_demonstration(record)]
             if experiment.has_demonstration:
                 # The shared measurements include the demonstration's workload, so only the checks count.
-                promises = [replace(record, measured=Measured(play=record.measured.experiment)) for record in promises]
+                promises = [replace(record, measured=_omit_own_workload(record.measured)) for record in promises]
             if promises:
                 experiments.append(replace(experiment, records=tuple(promises)))
         return cls(tuple(experiments))
@@ -122,6 +143,10 @@ class Impact:
     @property
     def unverified(self) -> int:
         return sum(experiment.undecided for experiment in self.experiments)
+
+
+def _omit_own_workload(measured: Measured) -> Measured:
+    return Measured(play=measured.experiment, ordinary_outage=measured.ordinary_outage)
 
 
 def _sum_known(counts: Iterable[int | None]) -> int | None:

@@ -22,6 +22,7 @@ from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.model.notes import Note
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.model.subjects import NO_SUBJECTS, Subjects
+from pytest_rmqha.model.waits import WaitLength
 from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.scenarios.catalogue import PROMISE
@@ -209,6 +210,10 @@ class Measured:
     """The messages per second that the scenario's own publishers typically had confirmed, or 0 if it is not known."""
     needed_repair: bool = False
     """Whether clients did not recover from a fault until it was repaired, so that ``outage`` is no recovery time."""
+    ordinary_outage: WaitLength | None = None
+    """The longest time for which a client without timers of its own was not served, if such clients ran."""
+    longest_delay: WaitLength | None = None
+    """The longest time from publishing a message to its delivery, if that was measured."""
 
     @property
     def experiment(self) -> str:

@@ -18,9 +18,10 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.checkers.ordinary import OrdinaryRecord
 from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.checkers.vip import interruptions, stretches
-from pytest_rmqha.errors import HarnessError, NoVerdict
+from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.detour import require_l7_check
 from pytest_rmqha.faults.fault import Fault
@@ -33,6 +34,7 @@ from pytest_rmqha.scenarios import clients
 from pytest_rmqha.scenarios import queues as scenario_queues
 from pytest_rmqha.scenarios.leased_stack import Guard, require_disposable
 from pytest_rmqha.scenarios.leased_stack import LeasedStack as LeasedStack
+from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
 from pytest_rmqha.scenarios.sharing import FaultSharing
 from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.balancers import Balancer
@@ -100,6 +102,8 @@ class Stage:
     """Whether ``begin_disturbance`` has been called."""
     is_discarded: bool = False
     """Whether ``discard_stack`` has been called."""
+    ordinary_clients: OrdinaryClients | None = None
+    """The clients without timers that can witness the faults. The marker ``rmq_ordinary_clients`` turns them on."""
 
     def __repr__(self) -> str:
         return f"<Stage {self.name}>"
@@ -139,6 +143,7 @@ class Stage:
     def begin_disturbance(self) -> None:
         """Declare that a change under test begins which is not a fault. The experiment is never repeated after it."""
         self.is_disturbed = True
+        self.timeline.add(EventKind.NOTE, self.name, "a change under test begins", begins_disturbance=True)
 
     def request_rebuild(self) -> None:
         """Have the stack rebuilt after this scenario, even if it is healthy then."""
@@ -272,11 +277,34 @@ class Stage:
             "pending": lambda more=(): scenario_queues.count_pending(self.cluster, queues, more),
             "holds": self.cluster.holds_messages,
             "broker": lambda: self.cluster.any_answering().address,
+            "note_changes": lambda: self.stack.note_changes(self.started, self.cluster.vhost),
         }
         access = clients.build_access(self.stack, self.cluster, host)
         workload = Workload(self.wire, self.timeline, access, queues, **(probes | options))
         self.workloads.append(workload)
+        if self.ordinary_clients and self.ordinary_clients.are_waiting:
+            is_disturbed = bool(self.chaos.active)
+            leader = None if is_disturbed else self._find_first_leader(queues)
+            self.ordinary_clients.start(self.objectives, leader, is_disturbed=is_disturbed)
         return workload
+
+    def _find_first_leader(self, queues: Sequence[str]) -> Node | None:
+        """Return the leader of the first of these queues, if it has been declared."""
+        try:
+            return self.cluster.leader_of(queues[0]) if queues else None
+        except (KeyError, ToolFailed):
+            return None
+
+    def aim_ordinary_clients(self, victim: Node) -> None:
+        """Let this broker lead the ordinary clients' queue. By default, the leader of the workload's first one does."""
+        if self.ordinary_clients:
+            self.ordinary_clients.move_leader(victim)
+
+    def collect_ordinary_clients(self, *, has_recovered: bool = True) -> OrdinaryRecord | None:
+        """End the ordinary clients after the last fault, and return their record. The lease does so at the latest."""
+        if self.ordinary_clients is None:
+            return None
+        return self.ordinary_clients.collect(self.events, self.chaos.confirmed, has_recovered=has_recovered)
 
     def workload_led_by(self, home: Node, quorum_home: Node | None = None, **options: Any) -> Workload:
         """Return the standard workload: a replicated queue and a quorum queue, by default both led by ``home``."""

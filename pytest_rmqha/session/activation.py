@@ -32,6 +32,7 @@ MARKERS = (
     "rmq_variant",
     "rmq_profile",
     "rmq_safety_checks",
+    "rmq_ordinary_clients",
     "rmq_on_servers",
 )
 IS_AUTO: pytest.StashKey[bool] = pytest.StashKey()

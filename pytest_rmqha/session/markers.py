@@ -148,6 +148,13 @@ def rmq_safety_checks() -> bool:
     return True
 
 
+def rmq_ordinary_clients() -> bool:
+    """rmq_ordinary_clients(): run a publisher and a consumer without timers beside this test's workload, and fail
+    it if a channel of theirs hangs.
+    """
+    return True
+
+
 def rmq_on_servers(*, several_members: bool = False) -> str:
     """rmq_on_servers(several_members=False): this test may run on servers; say whether it strikes several
     members at once.
@@ -166,6 +173,7 @@ MARKERS: Mapping[str, Callable[..., Any]] = {
         rmq_variant,
         rmq_profile,
         rmq_safety_checks,
+        rmq_ordinary_clients,
         rmq_on_servers,
     )
 }
@@ -190,6 +198,7 @@ class Marks:
     profile: str = PROFILES[0]
     safety_checks: bool = False
     on_servers: str = ""
+    ordinary_clients: bool = False
 
     @property
     def ids(self) -> tuple[str, ...]:
@@ -295,6 +304,7 @@ def _combine(values: Mapping[str, list[Any]], more: Mapping[str, Scenario], capa
         profile=innermost("rmq_profile", PROFILES[0]),
         safety_checks=bool(values["rmq_safety_checks"]),
         on_servers=innermost("rmq_on_servers", ""),
+        ordinary_clients=bool(values["rmq_ordinary_clients"]),
     )
 
 

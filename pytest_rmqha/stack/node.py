@@ -227,6 +227,11 @@ class Node(HostedMember):
         """
         self.evaluate("case mnesia:system_info(is_running) of yes -> mnesia:sync_log(); Not -> Not end.")
 
+    def take_leadership(self, vhost: str, queue: str) -> bool:
+        """Ask for the leadership of a quorum queue, and return whether this broker has it now."""
+        expression = TAKE_LEADERSHIP.format(format_erlang_bytes(vhost), format_erlang_bytes(queue))
+        return self.evaluate(expression).strip() == "true"
+
     def tick_time(self) -> float:
         """Return ``net_ticktime``: the seconds of silence, give or take 25 %, after which a peer counts as down."""
         output = self.evaluate("net_kernel:get_net_ticktime().")
@@ -267,6 +272,14 @@ UNACKNOWLEDGED_QUERY = (
     "Channels <- [rpc:call(Node, rabbit_channel, info_local, [[vhost, messages_unacknowledged]])], "
     "[{vhost, Vhost}, {messages_unacknowledged, Count}] <- Channels, "
     "Vhost =:= <<VHOST>>])."
+)
+
+
+# The placeholders take the vhost and the name. A transfer answers with the new leader, or with an error.
+TAKE_LEADERSHIP = (
+    "{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<{}>>, queue, <<{}>>)), "
+    "{{_, Answer}} = rabbit_quorum_queue:transfer_leadership(Q, node()), "
+    "lists:member(Answer, [node(), already_leader])."
 )
 
 

@@ -33,6 +33,8 @@ MAX_QUEUE_PROBLEMS = 5
 """Each suspect queue costs a request, and hundreds of requests would slow down the recovery."""
 VHOST_PREFIX = "rmqha."
 """Every scenario's vhost has this prefix. Problems with its queues are not caused by the user's files."""
+ORDINARY_SUFFIX = ".ordinary"
+"""Ends the vhost of a scenario's ordinary clients. A scenario that replaces brokers does not repair their queue."""
 NO_SYMPTOM = ""
 """The symptom of a problem for which no line of the user's files is suspected."""
 
@@ -233,7 +235,7 @@ class SteadyState:
         for queue in queues:
             if len(problems) >= MAX_QUEUE_PROBLEMS:
                 break
-            if not self.covers_vhost(str(queue["vhost"])):
+            if not self.covers_vhost(str(queue["vhost"])) or is_of_ordinary_clients(str(queue["vhost"])):
                 continue
             if not self.with_classic_queues and queue.get("type", "classic") == "classic":
                 continue
@@ -292,6 +294,10 @@ class SteadyState:
         for vip in self.other_vips:
             problems += _check_vip(vip)
         return problems
+
+
+def is_of_ordinary_clients(vhost: str) -> bool:
+    return vhost.startswith(VHOST_PREFIX) and vhost.endswith(ORDINARY_SUFFIX)
 
 
 def _check_vip(vip: Vip) -> list[Problem]:

@@ -24,6 +24,7 @@ from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict, judge, verify
 from pytest_rmqha.checkers.vip import TRANSITION as VIP_TRANSITION
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
+from pytest_rmqha.client.events import ClientEventKind
 from pytest_rmqha.errors import (
     BudgetSpent,
     FaultWithheld,
@@ -161,6 +162,7 @@ __all__ = [
     "BudgetSpent",
     "Budgets",
     "Checker",
+    "ClientEventKind",
     "Cluster",
     "CommandResult",
     "Connect",

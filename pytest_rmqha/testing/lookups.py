@@ -30,7 +30,7 @@ def read_end_time(event: Event) -> float:
 
 
 def list_client_events(events: Iterable[Event], text: str, *, since: float = -math.inf) -> list[Event]:
-    """Return the events after ``since`` in which a load client reported ``text``, such as "connected" or "blocked"."""
+    """Return the events after ``since`` in which a load client reported ``text``, which is a ``ClientEventKind``."""
     return [event for event in events if event.kind == EventKind.CLIENT and event.text == text and event.at > since]
 
 

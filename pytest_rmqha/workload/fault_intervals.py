@@ -64,6 +64,24 @@ def list_faults_since(start: float, events: Sequence[Event]) -> tuple[Interval, 
     return tuple(later_intervals or intervals)
 
 
+def list_disturbances(events: Sequence[Event]) -> tuple[Interval, ...]:
+    """Return the scenario's faults until they were gone, and the other changes that it has declared."""
+    start = began_at(History(()), events)
+    intervals = []
+    for fault in find_fault_intervals(events, start):
+        intervals.append(Interval(name=fault.title, kind="fault", start=fault.injected, end=fault.gone))
+    for event in events:
+        if event.at >= start and event.data.get("begins_disturbance"):
+            intervals.append(Interval(name=event.subject, kind="fault", start=event.at, end=math.inf))
+    return tuple(intervals)
+
+
+def list_cluster_changes(start: float, events: Sequence[Event]) -> tuple[Interval, ...]:
+    """Return the moments since ``start`` at which a broker came or went, or a queue got a new leader."""
+    changes = [event for event in events if event.at >= start and event.kind in (EventKind.PEER, EventKind.LEADER)]
+    return tuple(Interval(name=event.subject, kind="fault", start=event.at, end=event.at) for event in changes)
+
+
 def list_grace_periods(start: float, events: Sequence[Event]) -> tuple[Interval, ...]:
     """Return the waits for brokers that had to be killed, in the stops of the whole cluster since ``start``.
 

@@ -65,6 +65,12 @@ class Stream:
     out_of_order: Sample = Sample()
     unseen: Bitmap = field(default_factory=Bitmap)
     """Confirmed but undelivered, and possibly still in a queue that was not drained. They do not count as lost."""
+    altered: Sample = Sample()
+    """Delivered with another body than was published."""
+    misrouted: Sample = Sample()
+    """Delivered from a queue that they were not published to."""
+    compared: int | None = None
+    """The number of deliveries whose order was checked. None means all."""
 
     @property
     def unknown(self) -> Bitmap:
@@ -97,6 +103,9 @@ class Stream:
             owed=Bitmap.from_text(dump["owed"]) if dump.get("owed") else Bitmap(),
             unflagged=Sample.of(dump["unflagged"]),
             out_of_order=Sample.of(dump["out_of_order"]),
+            altered=Sample.of(dump["altered"]) if "altered" in dump else Sample(),
+            misrouted=Sample.of(dump["misrouted"]) if "misrouted" in dump else Sample(),
+            compared=dump.get("compared"),
         )
 
 
@@ -125,6 +134,15 @@ class Interval:
     kind: str
     start: float
     end: float
+
+
+@dataclass(frozen=True)
+class Redeliveries:
+    """Acknowledged messages that were ``published`` in one second, and came back in one."""
+
+    published: float
+    redelivered: float
+    count: int
 
 
 IDLE = "idle"
@@ -172,6 +190,13 @@ class History:
     """The faults during which this workload must have been active for its stalls to be meaningful."""
     grace_periods: tuple[Interval, ...] = ()
     """When a stop of the whole cluster waited for a broker that it then killed. Time limits do not count these."""
+    redeliveries: tuple[Redeliveries, ...] = ()
+    session_ends: tuple[float, ...] = ()
+    """The seconds in which a consumer's subscription ended, so that its last acknowledgements may have been lost."""
+    disturbances: tuple[Interval, ...] = ()
+    """Every fault and other change that may have disturbed the stack. Unlike ``faults``, they are never filtered."""
+    longest_delay: float = 0.0
+    """The longest time from publishing a message to its delivery, as far as its consumer was running, in seconds."""
 
     @property
     def why_undecided(self) -> str:
@@ -201,6 +226,9 @@ class History:
             rates={kind: _read_rates(rows) for kind, rows in dump["rates"].items()},
             window=(float(start), float(end)),
             latencies={kind: _read_latencies(rows) for kind, rows in dump.get("latencies", {}).items()},
+            redeliveries=tuple(Redeliveries(*row) for row in dump.get("redeliveries", ())),
+            session_ends=tuple(dump.get("session_ends", ())),
+            longest_delay=float(dump.get("longest_delay", 0.0)),
         )
 
     def with_more_in(self, queues: Collection[str]) -> History:

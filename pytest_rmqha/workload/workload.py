@@ -19,8 +19,13 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.protocols import Addressable, ClientWire
 from pytest_rmqha.model.topology import ServiceEndpoint
 from pytest_rmqha.workload.failed_connections import find_unserved_clients
-from pytest_rmqha.workload.fault_intervals import list_faults_since, list_grace_periods
-from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History
+from pytest_rmqha.workload.fault_intervals import (
+    list_cluster_changes,
+    list_disturbances,
+    list_faults_since,
+    list_grace_periods,
+)
+from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History, Interval
 from pytest_rmqha.workload.outstanding import ANSWER_MARGIN, Queues, await_outstanding, sweep
 
 Counters = Mapping[str, tuple[int, int]]
@@ -111,6 +116,8 @@ class Workload:
     _earlier_batches: list[Batch] = field(default_factory=list)
     check_loss: Callable[[History], Any] | None = None
     """The lease uses this checker instead of ``nothing_confirmed_is_lost``, for one that can name the cause."""
+    note_changes: Callable[[], None] = lambda: None
+    """Puts the changes of peers and queue leaders from the brokers' logs on the timeline."""
 
     @property
     def queue(self) -> str:
@@ -478,7 +485,16 @@ class Workload:
         history = History.from_dump(self.ledger()).with_more_in(undrained)
         faults = list_faults_since(self._batch.began, self.timeline.events)
         grace_periods = list_grace_periods(self._batch.began, self.timeline.events)
-        return dataclasses.replace(history, faults=faults, grace_periods=grace_periods)
+        disturbances = self._list_disturbances(history)
+        return dataclasses.replace(history, faults=faults, grace_periods=grace_periods, disturbances=disturbances)
+
+    def _list_disturbances(self, history: History) -> tuple[Interval, ...]:
+        """Return what can explain a redelivery. The logs are read only for a scenario that has declared nothing."""
+        declared = list_disturbances(self.timeline.events)
+        if declared or not history.redeliveries:
+            return declared
+        self.note_changes()
+        return list_cluster_changes(self._batch.began, self.timeline.events)
 
 
 def _describe_stalled(streams: Sequence[str], before: Counters, current: Counters, *, deliveries: bool) -> str:

@@ -22,6 +22,7 @@ from pytest_rmqha.backends.adapters.frames import STDOUT, FramedSocket, receive_
 from pytest_rmqha.base.clock import RemoteClock, now
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import format_error
+from pytest_rmqha.client.events import ClientEventKind
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.workload.load import PREFIX
 
@@ -80,7 +81,7 @@ class LoadClient:
             self.wire = None
 
     def _dispatch(self, event: Mapping[str, Any]) -> None:
-        if event["event"] == "load":
+        if event["event"] == ClientEventKind.LOAD:
             self.on_load(float(event["at"]), int(event["confirmed"]), int(event["delivered"]))
             return
         is_background_load = PREFIX in str(event.get("role"))
@@ -214,7 +215,7 @@ class Wire:
 
 
 def convert_times(dump: Mapping[str, Any], convert: Callable[[float], float]) -> dict[str, Any]:
-    """Return a dump with each time of ``Meter.dump`` converted. The window of a workload that never began stays 0."""
+    """Return a dump with each of its times converted. The window of a workload that never began stays 0."""
     converted = dict(dump)
     for key in ("gaps", "activity"):
         converted[key] = [[role, kind, convert(start), convert(end)] for role, kind, start, end in dump[key]]
@@ -223,5 +224,16 @@ def convert_times(dump: Mapping[str, Any], convert: Callable[[float], float]) ->
         for kind, samples in dump[key].items():
             converted[key][kind] = [[convert(at), value] for at, value in samples]
     converted["connects"] = [{**attempt, "at": convert(attempt["at"])} for attempt in dump["connects"]]
+    converted["redeliveries"] = [
+        [convert(start), convert(end), count] for start, end, count in dump.get("redeliveries", ())
+    ]
+    converted["session_ends"] = [convert(at) for at in dump.get("session_ends", ())]
+    for key in ("hangs", "lost_connections"):
+        if key in dump:
+            converted[key] = [_convert_fields(entry, convert) for entry in dump[key]]
     converted["window"] = [convert(at) if at else at for at in dump["window"]]
     return converted
+
+
+def _convert_fields(entry: Mapping[str, Any], convert: Callable[[float], float]) -> dict[str, Any]:
+    return {key: convert(value) if key in ("opened", "start", "end") else value for key, value in entry.items()}

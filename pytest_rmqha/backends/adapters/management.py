@@ -19,6 +19,7 @@ from pytest_rmqha.backends.adapters import declarations, http
 from pytest_rmqha.backends.adapters.queue_depth import AmqpEndpoint
 from pytest_rmqha.errors import NoAnswer, PortRefused, ToolFailed
 from pytest_rmqha.model import releases
+from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.model.topology import AMQP, MANAGEMENT, ServiceEndpoint
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 
@@ -160,6 +161,9 @@ class Management:
 
     def queue(self, vhost: str, name: str) -> Mapping[str, JSON]:
         return self.get(f"queues/{_quote(vhost)}/{_quote(name)}")  # type: ignore[no-any-return]
+
+    def queue_leader(self, vhost: str, name: str) -> str | None:
+        return Replicas.of(self.get(f"queues/{_quote(vhost)}/{_quote(name)}?disable_stats=true")).leader
 
     def queues(self, vhost: str | None = None) -> Sequence[Mapping[str, JSON]]:
         return self.get("queues" if vhost is None else f"queues/{_quote(vhost)}")  # type: ignore[no-any-return]

@@ -12,15 +12,13 @@ from pytest_rmqha.backends.adapters.address_monitor import COMMAND, AddressMonit
 from pytest_rmqha.backends.adapters.frames import FramedSocket
 from pytest_rmqha.backends.adapters.haproxy import KeepsLastReading
 from pytest_rmqha.base.clock import now
-from pytest_rmqha.base.timeline import EventKind, Timeline
+from pytest_rmqha.base.timeline import UNANSWERED, EventKind, Timeline
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.vip import Vip
 
 HELD = "held"
 NOT_HELD = "not held"
-UNANSWERED = "unanswered"
-
 VIP_INTERVAL = 0.15
 OTHER_VIP_INTERVAL = 0.5
 MONITORED_INTERVAL = 1.0

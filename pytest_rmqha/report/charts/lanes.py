@@ -13,12 +13,10 @@ from functools import partial
 from itertools import cycle
 from typing import TypeVar
 
-from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.base.timeline import UNANSWERED, Event, EventKind
+from pytest_rmqha.client.events import DISCONNECTS, ClientEventKind
 from pytest_rmqha.report.charts import svg
 from pytest_rmqha.results.metrics.events import (
-    DISCONNECTS,
-    UNANSWERED,
-    ClientEventKind,
     carries_load,
     get_proxy,
     is_client_event,

@@ -18,7 +18,8 @@ from pytest_rmqha.report.known_failures import (
     state_answer,
     state_run_result,
 )
-from pytest_rmqha.report.locales.translator import Words
+from pytest_rmqha.report.locales.translator import ENGLISH, Words
+from pytest_rmqha.report.ordinary import list_client_rows
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.upgrade import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.known.comparison import compare_run
@@ -89,7 +90,8 @@ def _format_compared_cause(words: Words, cause: ComparedCause) -> str:
 
 
 def _list_notes(manifest: Manifest) -> list[str]:
-    notes = [f"preflight: {finding}" for finding in manifest.preflight]
+    notes = [f"{heading.lower()}: {text}" for heading, text in list_client_rows(ENGLISH, manifest)]
+    notes += [f"preflight: {finding}" for finding in manifest.preflight]
     notes += list_note_lines(manifest)
     if manifest.deployment:
         notes += [f"assumption: {text}" for text in list_assumptions(manifest)]

@@ -18,6 +18,7 @@ from pytest_rmqha.report.caveats import SENTENCES, count_caveats, describe_scope
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.load import describe_load, find_lowest_load
+from pytest_rmqha.report.ordinary import list_client_rows
 from pytest_rmqha.report.text_width import count_columns
 from pytest_rmqha.report.untested import describe_general_limits, describe_untested
 from pytest_rmqha.results.experiments import list_ids
@@ -38,6 +39,7 @@ CAUSE_DETAIL_LINES = 4
 """In print, a cause's first suspect line and its worst effect get a line each, and its remedy gets two."""
 DIAGRAM_LINES = 8
 """The lines that the causes gain, apart from their heading, by taking the place of the diagram."""
+CLIENT_ROW_LINES = 2
 MAX_NAMES = 2
 
 
@@ -101,7 +103,9 @@ class Cover:
 def build_cover(doc: Document) -> Cover:
     sentences = list(_list_sentences(doc))
     lists = [candidate for candidate in _build_lists(doc) if candidate.texts]
+    client_rows = list_client_rows(doc.words, doc.manifest)
     budget = LINES - sum(_count_lines(sentence) for sentence in sentences)
+    budget -= CLIENT_ROW_LINES * len(client_rows)
 
     for cover_list in lists:
         cover_list.lines = [1] * min(len(cover_list.texts), cover_list.least_entries)
@@ -119,7 +123,7 @@ def build_cover(doc: Document) -> Cover:
         sentences=sentences,
         figures=list(_list_figures(doc)),
         causes=causes,
-        facts=list(_list_facts(doc)),
+        facts=[*client_rows, *_list_facts(doc)],
         lists=lists,
         is_crowded=is_crowded,
         has_room_for_contents=_count_used_lines(lists, is_crowded=is_crowded) + CONTENTS_LINES <= budget,

@@ -82,6 +82,14 @@ TEXTS: Mapping[str, str] = {
     "open_altered": "Files were changed or removed after the run: {detail}",
     "none": "none",
     # Headline figures
+    "ordinary_clients": "Ordinary clients",
+    "ordinary_longer": "without timers of their own, they waited {wait}, and tuned clients {tuned} ({fault})",
+    "ordinary_alike": "without timers of their own, they waited about as long as tuned clients",
+    "oldest_message": "Oldest message",
+    "oldest_message_delay": "after a single failure, its delivery took {wait} ({fault})",
+    "wait_measured": "{time}",
+    "wait_at_most": "up to a bound of {time}",
+    "wait_at_least": "at least {time}",
     "messages_lost": "confirmed messages lost",
     "messages_undecided": "{n} could not be verified: {why}",
     "outage_single_failure": "longest outage from a single failure",
@@ -531,6 +539,7 @@ TEXTS: Mapping[str, str] = {
 
 CHECKS: Mapping[str, str] = {
     "nothing_confirmed_is_lost": "confirmed messages lost",
+    "ordinary_clients_lose_nothing": "confirmed messages of the ordinary publisher lost",
     "confirmed_messages_wait": "queued messages lost",
     "publishing_stalls_for_at_most": "longest publishing stall",
     "delivery_stalls_for_at_most": "longest delivery stall",

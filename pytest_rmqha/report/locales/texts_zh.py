@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pytest_rmqha.model import known_risks
+from pytest_rmqha.model import known_hangs, known_risks
 
 TEXTS: Mapping[str, str] = {
     # The cover
@@ -76,6 +76,14 @@ TEXTS: Mapping[str, str] = {
     "open_altered": "运行结束后被改动或丢失的文件：{detail}",
     "none": "无",
     # Headline figures
+    "ordinary_clients": "普通客户端",
+    "ordinary_longer": "自身不设定时器的客户端等待了 {wait}，经过调优的客户端为 {tuned}（{fault}）",
+    "ordinary_alike": "自身不设定时器的客户端，等待时间与经过调优的客户端相近",
+    "oldest_message": "最迟送达的消息",
+    "oldest_message_delay": "单一故障后，其送达耗时 {wait}（{fault}）",
+    "wait_measured": "{time}",
+    "wait_at_most": "至多 {time}（推算上限）",
+    "wait_at_least": "至少 {time}",
     "messages_lost": "丢失的已确认消息",
     "messages_undecided": "{n} 条无法核实：{why}",
     "outage_single_failure": "单一故障造成的最长中断",
@@ -474,6 +482,30 @@ NOTES: Mapping[str, str] = {
     ),
     known_risks.DATA_NOT_KEPT: "节点数据不在命名卷或宿主机目录中，执行 docker compose down 再 up 会丢失其消息",
     known_risks.CHANGING_NODE_NAME: "未设置 hostname，容器重建后节点名会改变，启动时既没有原有消息，也不在原集群中",
+    known_risks.UNNOTICED_CONNECTION_LOSS: (
+        "均衡器故障或 VIP 漂移后，只等待消息的客户端在下一次心跳之前不会收到任何错误。"
+        "如需缩短，请在客户端启用空闲时间为数秒的 TCP keepalive，或缩短心跳"
+    ),
+    known_risks.HELD_MESSAGES: (
+        "均衡器故障或 VIP 漂移后，节点会保留消费者的旧会话及其预取的消息，最长三个心跳周期。"
+        "如需缩短，请缩短心跳，或按手册“已知行为”一章的做法，在 keepalived 的 notify 脚本中结束原持有者的会话"
+    ),
+    known_hangs.STALE_LEADER.risk: (
+        "在仲裁队列的主副本不可达期间打开通道的发布者只收到 nack（rabbitmq-server 9227，已在 3.12.5 修复）。"
+        "发布者连续数秒收到 nack 后必须打开新通道"
+    ),
+    known_hangs.UNANNOUNCED_LEADER.risk: (
+        "在仲裁队列更换主副本期间打开通道的发布者始终未收到确认（与 rabbitmq-server 13095 相同，已在 4.0.6 修复）。"
+        "发布者必须限制等待确认的时间，超时后重新连接"
+    ),
+    known_hangs.NOT_SENT_AGAIN.risk: (
+        "曾被隔离的节点上的发布者在分区恢复后收不到仲裁队列的确认（rabbitmq-server 14589，已在 4.1.5 和 4.2.0 修复）。"
+        "发布者必须限制等待确认的时间，超时后重新连接"
+    ),
+    known_hangs.NO_DELIVERIES_AFTER_RESTART.risk: (
+        "在集群重启期间订阅仲裁队列的消费者收不到任何消息（3.10 的已知行为，4.3 上未见）。"
+        "队列持续增长而消费者收不到消息时，消费者必须重新连接"
+    ),
 }
 
 UNTESTED: Mapping[str, str] = {
@@ -499,6 +531,7 @@ UNTESTED: Mapping[str, str] = {
 
 CHECKS: Mapping[str, str] = {
     "nothing_confirmed_is_lost": "丢失的已确认消息",
+    "ordinary_clients_lose_nothing": "普通发布者丢失的已确认消息",
     "confirmed_messages_wait": "等待消费的消息丢失",
     "publishing_stalls_for_at_most": "发布者停滞",
     "delivery_stalls_for_at_most": "消费者停滞",
@@ -683,6 +716,7 @@ TITLES: Mapping[str, str] = {
     "K9": "客户端通过节点列表、短 TTL 的 DNS 或入口都能及时重连",
     "K11": "不安全的客户端设置会丢消息，谨慎的客户端不会",
     "K12": "使用默认设置的发布者在主副本被终止后恢复（3.x 上可能停滞）",
+    "K13": "VIP 漂移后，普通客户端的等待不超过心跳所能解释的时间",
     "L1": "一个节点的内存告警阻塞所有发布者，但不阻塞消费者",
     "L2": "磁盘告警阻塞所有节点上的发布者，包括期间重启的节点",
     "L6": "VIP 漂移后，1,000 个客户端及时重新连接",

@@ -19,6 +19,7 @@ from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.causes import describe_cause
 from pytest_rmqha.report.caveats import describe_audit, describe_caveats
 from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.ordinary import find_worst_ordinary_outage, format_wait
 from pytest_rmqha.report.repeated_suspects import list_suspects
 from pytest_rmqha.report.upgrade import view_upgrade
 from pytest_rmqha.results.causes import collect_causes
@@ -292,6 +293,11 @@ def _describe_impact(manifest: Manifest, excuse: str = "which no promise forbids
         sentences += [_describe_outage(outage) for outage in (outages.single, outages.longer) if outage]
     elif any(experiment.outage is not None for experiment in impact.experiments):
         sentences.append("No outage.")
+
+    if worst := find_worst_ordinary_outage(impact.experiments):
+        wait, experiment = worst
+        if outages.single is None or wait.seconds > outages.single.seconds:
+            sentences.append(f"Ordinary clients waited {format_wait(ENGLISH, wait)} ({experiment.title}).")
     return sentences
 
 

@@ -6,6 +6,10 @@ from collections.abc import Mapping, Sequence
 
 from pytest_rmqha.base.text_layout import format_table
 from pytest_rmqha.base.timeline import Event
+from pytest_rmqha.checkers.ordinary import OrdinaryRecord, measure_delay, measure_outage
+from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
+from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.ordinary import format_wait
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.gaps import closed_gaps, format_stall, is_open
 from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, latencies, milliseconds
@@ -37,6 +41,29 @@ def format_ledger(history: History, events: Sequence[Event] = ()) -> str:
 
     paragraphs = ["\n".join(block) for block in blocks if block]
     return "\n\n".join(paragraphs) + "\n"
+
+
+def format_ordinary_clients(record: OrdinaryRecord, origin: float) -> str:
+    """Return what the ordinary clients observed, with times that count from ``origin``."""
+    confirmed = sum(stream.confirmed.count() for stream in record.history.streams)
+    lines = [f"ordinary clients, with a heartbeat of {record.heartbeat} s and no other timer: {confirmed} confirmed"]
+    for role in (PUBLISHER, CONSUMER):
+        lines.append(f"  longest wait of the {role}: {format_wait(ENGLISH, measure_outage(record, role))}")
+    lines.append(f"  longest delay of a message: {format_wait(ENGLISH, measure_delay(record))}")
+
+    for lost in record.lost_connections:
+        noticed = "a probe showed" if lost.was_probed else "it noticed"
+        lines.append(
+            f"  {lost.role}: last served at {lost.start - origin:+.2f} s; "
+            f"{noticed} at {lost.end - origin:+.2f} s that its connection was gone"
+        )
+    for hang in record.hangs:
+        ending = "" if hang.is_over else " (end of the load)"
+        lines.append(
+            f"  {hang.role}: the channel opened at {hang.opened - origin:+.2f} s hung "
+            f"from {hang.start - origin:+.2f} s to {hang.end - origin:+.2f} s{ending}, with {hang.nacks} nacks"
+        )
+    return "\n".join(lines) + "\n"
 
 
 def _format_totals(totals: Figures) -> list[str]:

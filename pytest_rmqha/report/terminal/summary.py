@@ -13,6 +13,7 @@ from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, format_table, measure_columns, wrap, wrap_all
 from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.waits import Precision
 from pytest_rmqha.report.campaign import sum_coverage
 from pytest_rmqha.report.causes import describe_cause, name_scenario
 from pytest_rmqha.report.caveats import list_note_lines
@@ -21,6 +22,7 @@ from pytest_rmqha.report.known_draft import DRAFT, draft_run
 from pytest_rmqha.report.known_failures import format_items, state_run_result
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.ordinary import list_client_rows
 from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
 from pytest_rmqha.report.terminal.causes import format_cause
 from pytest_rmqha.report.terminal.final_line import format_final_lines
@@ -59,8 +61,8 @@ DESELECTED = {
 MAX_TITLES = 3
 MAX_PREFLIGHT = 5
 MIN_TITLE_WIDTH = 20
-NUMBER_COLUMNS = (1, 2)
-"""The columns that are aligned to the right in the table of faults."""
+PRECISION_SIGNS: dict[str, str] = {Precision.MEASURED: "", Precision.AT_MOST: "<= ", Precision.AT_LEAST: ">= "}
+ORDINARY_LEGEND = "ordinary: the outage of clients without timers, where it is longer; <= is a bound, not a measurement"
 
 
 class _SharedProblem(NamedTuple):
@@ -139,8 +141,9 @@ def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
     if not combined:
         return []
 
-    headings = ["lost", "outage", "result"]
-    figures = [_format_figures(experiment) for experiment in combined]
+    has_ordinary = any(experiment.longer_ordinary_outage for experiment in combined)
+    headings = ["lost", "outage", "ordinary", "result"] if has_ordinary else ["lost", "outage", "result"]
+    figures = [_format_figures(experiment, with_ordinary=has_ordinary) for experiment in combined]
     figures_width = sum(measure_columns([headings, *figures])) + len(headings) * len(COLUMN_SEPARATOR)
     title_width = max(width - figures_width, MIN_TITLE_WIDTH)
 
@@ -148,8 +151,10 @@ def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
     for experiment, cells in zip(combined, figures, strict=True):
         first_line, *more_lines = _format_title(experiment, title_width)
         rows.append([first_line, *cells])
-        rows += [[line, "", "", ""] for line in more_lines]
-    lines = format_table(rows, right=NUMBER_COLUMNS)
+        rows += [[line, *[""] * len(headings)] for line in more_lines]
+    lines = format_table(rows, right=range(1, len(headings)))
+    if has_ordinary:
+        lines += wrap(ORDINARY_LEGEND, width)
     if any(experiment.needed_repair for experiment in combined):
         lines.append(f"* {NO_RECOVERY}")
     return lines
@@ -178,12 +183,16 @@ def _format_title(experiment: Experiment, width: int) -> list[str]:
     return wrap(title, width)
 
 
-def _format_figures(experiment: Experiment) -> list[str]:
+def _format_figures(experiment: Experiment, *, with_ordinary: bool) -> list[str]:
     result = name_outcome(experiment.outcome)
     if experiment.outcome not in SUCCESSFUL:
         result = result.upper()
     outage = "no recovery*" if experiment.needed_repair else format_outage(experiment.outage)
-    return [_format_lost(experiment), outage, result]
+    if not with_ordinary:
+        return [_format_lost(experiment), outage, result]
+    wait = experiment.longer_ordinary_outage
+    ordinary = PRECISION_SIGNS[wait.precision] + format_outage(wait.seconds) if wait else ""
+    return [_format_lost(experiment), outage, ordinary, result]
 
 
 def _format_lost(experiment: Experiment) -> str:
@@ -318,7 +327,8 @@ def _format_chapters(records: Sequence[ScenarioRecord]) -> list[str]:
 
 
 def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: bool) -> list[str]:
-    notes = [f"{head.lower()}: {text}" for head, text in list_load_rows(ENGLISH, manifest)]
+    rows = [*list_client_rows(ENGLISH, manifest), *list_load_rows(ENGLISH, manifest)]
+    notes = [f"{head.lower()}: {text}" for head, text in rows]
     reasons = [experiment.why_undecided for experiment in experiments if experiment.undecided]
     notes += [f"unverified messages: {reason}" for reason in dict.fromkeys(reasons)]
     notes += _list_preflight(manifest.preflight, verbose)

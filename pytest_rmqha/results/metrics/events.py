@@ -4,30 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable
-from enum import StrEnum
 
 from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.client.events import DISCONNECTS, TIMEOUTS, ClientEventKind
 
 AUXILIARY_PROXY = re.compile(r"manage?ment|mgmt|stat(istic)?s|admin", re.IGNORECASE)
 """Matches the name of an HAProxy section that the workload does not use, such as ``rabbitmq_management``."""
-UNANSWERED = "unanswered"
-"""The state that a watcher records while the member that it watches does not answer."""
-
-
-class ClientEventKind(StrEnum):
-    """What a client reported. The value is the ``text`` of its event."""
-
-    CONNECTED = "connected"
-    DISCONNECTED = "disconnected"
-    CANCELLED = "cancelled"
-    CONFIRM_TIMEOUT = "confirm_timeout"
-    DELIVERY_TIMEOUT = "delivery_timeout"
-    FIRST_CONFIRM = "first_confirm"
-    FIRST_DELIVERY = "first_delivery"
-
-
-DISCONNECTS = (ClientEventKind.DISCONNECTED, ClientEventKind.CANCELLED)
-TIMEOUTS = (ClientEventKind.CONFIRM_TIMEOUT, ClientEventKind.DELIVERY_TIMEOUT)
 
 
 def find_first(events: Iterable[Event], matches: Callable[[Event], bool]) -> Event | None:

@@ -12,9 +12,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 
-from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.base.timeline import UNANSWERED, Event, EventKind
 from pytest_rmqha.results.metrics.events import (
-    UNANSWERED,
     find_first,
     is_backend_down,
     is_cut_off,

@@ -10,24 +10,32 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.checkers.forced_stops import list_forced_stop_notes
+from pytest_rmqha.checkers.ordinary import list_known_risks
+from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.errors import FaultWithheld, NoVerdict
-from pytest_rmqha.execution.measurement import find_outages, to_fault_outages
+from pytest_rmqha.execution.measurement import find_outages, measure, to_fault_outages
 from pytest_rmqha.execution.observation import Observed
+from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.execution.presentation import list_performance_rows, list_properties, present
 from pytest_rmqha.execution.stated_load import judge_load
 from pytest_rmqha.report import allure
 from pytest_rmqha.results.repairs import add_waits
+from pytest_rmqha.scenarios.catalogue import PROMISE
+from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.runtest.notes import add_notes
 from pytest_rmqha.session.stash import MEASURED, RUN
 
 OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()
 """The observation of the test's own lease, or of the last experiment that it observed."""
+ORDINARY_VERDICTS: pytest.StashKey[list[Verdict]] = pytest.StashKey()
+"""The checks of ordinary clients that did not pass, in any of the test's observations."""
 
 
 def report_observation(item: pytest.Item, observed: Observed) -> None:
     """Add an experiment's chart, ledger, figures and forced stops to the test's reports."""
     own_events = [event for event in observed.events if event.at >= observed.began]
     add_notes(item, *list_forced_stop_notes(own_events))
+    _report_ordinary_clients(item, observed)
 
     run = item.config.stash[RUN]
     try:
@@ -42,6 +50,17 @@ def report_observation(item: pytest.Item, observed: Observed) -> None:
     except Exception as error:  # a charting error must not hide the verdict
         problem = f"could not write the chart and ledger of {observed.name}: {type(error).__name__}: {error}"
         item.add_report_section("call", "rmqha", problem)
+
+
+def _report_ordinary_clients(item: pytest.Item, observed: Observed) -> None:
+    """Keep the verdicts and known risks of the ordinary clients. A demonstration's settings are unsafe on purpose."""
+    marks = item.stash.get(MARKS, None)
+    if observed.ordinary is None or marks is None or not marks.ordinary_clients or marks.kind != PROMISE:
+        return
+    verdicts = [excuse_time_limit(verdict, observed.overload) for verdict in observed.ordinary_verdicts]
+    item.stash.setdefault(ORDINARY_VERDICTS, []).extend(verdicts)
+    tuned_outage = measure(observed).outage if observed.histories else None
+    add_notes(item, *list_known_risks(observed.ordinary, tuned_outage or 0.0))
 
 
 def judge_stated_load(observed: Observed, error: BaseException | None) -> None:

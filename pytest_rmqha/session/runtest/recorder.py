@@ -320,6 +320,10 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
         rows.append(("rmq.outage.seconds", round(record.measured.outage, 3)))
     if record.measured.needed_repair:
         rows.append(("rmq.outage.needed_repair", "true"))
+    waits = {"ordinary_outage": record.measured.ordinary_outage, "longest_delay": record.measured.longest_delay}
+    for name, wait in waits.items():
+        if wait is not None:
+            rows += [(f"rmq.{name}.seconds", wait.seconds), (f"rmq.{name}.precision", wait.precision)]
     rows += [(f"rmq.{name}", getattr(record.measured, name)) for name in ("lost", "undecided", "duplicated", "unknown")]
     if record.upgrade:
         rows += list_step_properties(record.upgrade)

@@ -19,7 +19,7 @@ from pytest_rmqha.execution.repetition import is_harness_failure, is_undisturbed
 from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.runtest.notes import add_notes, describe_repetition
-from pytest_rmqha.session.runtest.observations import OBSERVED
+from pytest_rmqha.session.runtest.observations import OBSERVED, ORDINARY_VERDICTS
 from pytest_rmqha.session.runtest.own_lease import CALL_ENDS_LEASE, LEASE, STAGE, WANTS_LEASE
 from pytest_rmqha.session.runtest.recorder import PHASES, Phases, is_scenario
 from pytest_rmqha.session.runtest.safety_checks import LATEST_STAGE, OBSERVED_SAFETY
@@ -102,7 +102,7 @@ def _may_repeat(item: pytest.Item, error: HarnessError) -> bool:
 
 def _forget_attempt(item: pytest.Item) -> None:
     keys: tuple[pytest.StashKey[Any], ...] = (STAGE, LATEST_STAGE, LEASE, CALL_ENDS_LEASE, OBSERVED, MEASURED)
-    for key in keys:
+    for key in (*keys, ORDINARY_VERDICTS):
         if key in item.stash:
             del item.stash[key]
     item.stash[PHASES] = Phases(seconds=item.stash.get(PHASES, Phases()).seconds)

@@ -21,7 +21,7 @@ from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session.agreement import compares_failures
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output import failure_evidence
-from pytest_rmqha.session.runtest.observations import OBSERVED
+from pytest_rmqha.session.runtest.observations import OBSERVED, ORDINARY_VERDICTS
 from pytest_rmqha.session.runtest.own_lease import STAGE
 from pytest_rmqha.session.runtest.recorder import PHASES, Phases, add_verdicts, classify, save_failures
 from pytest_rmqha.session.stack_fixture import STACK
@@ -44,6 +44,8 @@ def judge_safety_afterwards(item: pytest.Item) -> Iterator[None]:
         yield
         if MARKS in item.stash:
             _judge_clocks(item)  # this one check applies even without the marker
+            ordinary_verdicts = item.stash.get(ORDINARY_VERDICTS, [])  # these have a marker of their own
+            _judge_safety_verdicts(item, ordinary_verdicts)
         return
 
     try:
@@ -87,7 +89,7 @@ def _save_safety_failures(item: pytest.Item) -> None:
 def _list_safety_verdicts(item: pytest.Item) -> list[Verdict]:
     """Return the safety checks that did not pass, in the test's own lease or in the experiments that it observes."""
     own = item.stash[STAGE].safety if STAGE in item.stash else ()
-    return [*own, *item.stash.get(OBSERVED_SAFETY, ())]
+    return [*own, *item.stash.get(OBSERVED_SAFETY, ()), *item.stash.get(ORDINARY_VERDICTS, ())]
 
 
 def _find_unreported(item: pytest.Item) -> list[Verdict]:

@@ -28,6 +28,7 @@ from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits
 from pytest_rmqha.execution.scenario import open_stage, prepare_stack
 from pytest_rmqha.execution.stated_load import carry_load
+from pytest_rmqha.model.notes import NOT_TESTED, Note
 from pytest_rmqha.results.model import WITHHELD, Reason
 from pytest_rmqha.results.runs.records import Measured
 from pytest_rmqha.scenarios.catalogue import Trait
@@ -60,6 +61,7 @@ from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, MEASURED, RUN, SETTING
 from pytest_rmqha.workload.load import Load
 
 MAX_REBUILDS = 2
+NO_ORDINARY_CLIENTS = "clients without timers of their own, whose quorum queue needs three brokers"
 
 
 @pytest.fixture(name="_rmq_stage")
@@ -184,7 +186,8 @@ def rmq_observe(
 @contextlib.contextmanager
 def _lease_for(function: object, name: str, request: pytest.FixtureRequest, stack: ManagedStack) -> Iterator[Stage]:
     """Lease the stack to a test or an experiment, with the load and the companion that it declares."""
-    with open_lease(request.node, stack, name, _get_load(request.node, function)) as stage:
+    has_faults = get_declaration(function).faults != ()
+    with open_lease(request.node, stack, name, _get_load(request.node, function), has_faults=has_faults) as stage:
         if companion_run := _prepare_companion(function, stage, request, stack):
             stage.sharing = companion_run
         yield stage
@@ -211,13 +214,22 @@ def _prepare_companion(
     return CompanionRun(
         lead,
         companion,
-        open_lease=partial(_open_stage_of, test, stack, companion.experiment.__name__, is_loaded=False),
+        open_lease=partial(_open_companion_lease, test, stack, companion.experiment.__name__),
         record=record,
     )
 
 
 @contextlib.contextmanager
-def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | None) -> Iterator[Stage]:
+def _open_companion_lease(item: pytest.Item, stack: ManagedStack, name: str) -> Iterator[Stage]:
+    with _open_stage_of(item, stack, name, is_loaded=False) as stage:
+        _add_ordinary_clients(item, stage)
+        yield stage
+
+
+@contextlib.contextmanager
+def open_lease(
+    item: pytest.Item, stack: ManagedStack, name: str, load: Load | None, *, has_faults: bool = True
+) -> Iterator[Stage]:
     """Lease the stack for an experiment of this test, with ``load`` running beside it."""
     config = item.config
     marks = item.stash[MARKS]
@@ -237,6 +249,8 @@ def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | N
         stage.rollout = rollout
         if rollout is not None:
             stage.request_rebuild()
+        elif has_faults:
+            _add_ordinary_clients(item, stage)
         excess = explain_excess_connections(config, load.connections) if load else ""
         with carry_load(stage, load, excess):
             yield stage
@@ -252,6 +266,16 @@ def _open_stage_of(item: pytest.Item, stack: ManagedStack, name: str, *, is_load
         _apply_agreement(config, stage)
         stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
         yield stage
+
+
+def _add_ordinary_clients(item: pytest.Item, stage: Stage) -> None:
+    """Let ordinary clients witness the faults, if the test asks for them."""
+    if not item.stash[MARKS].ordinary_clients or stage.ordinary_clients is None:
+        return
+    if stage.ordinary_clients.are_possible:
+        stage.ordinary_clients.declare()
+    else:
+        add_notes(item, Note(NOT_TESTED, NO_ORDINARY_CLIENTS))
 
 
 def _apply_agreement(config: pytest.Config, stage: Stage) -> None:

@@ -22,8 +22,9 @@ The experiment ``kill_leader_node`` may share one of the kills.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import TypeVar
 
 from experiments.balancers.reaction import await_reaction
@@ -45,7 +46,6 @@ from pytest_rmqha.errors import NoAnswer
 from pytest_rmqha.model.queues.plan import ABSENCE, Plan, Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.stack.dead_ends import explain_unavailable_queues, explain_unsynchronised_mirrors, find_unreplicated
-from pytest_rmqha.stack.node import format_erlang_bytes
 from pytest_rmqha.testing import (
     NOT_TESTED,
     Budget,
@@ -88,12 +88,6 @@ LONGEST_SHARED_ROUND = 180.0  # seconds, with a companion that uses up its waits
 # The wording of this module's waits, and the errors that they ignore: a queue may be unavailable for some time.
 EXPECTED_STATE = "the expected queue or client state"
 UNAVAILABLE = (HarnessError, KeyError)
-
-# Makes the node that evaluates it the leader of a quorum queue. The placeholders take the vhost and the name.
-TAKE_LEADERSHIP = (
-    "{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<{}>>, queue, <<{}>>)), "
-    "rabbit_quorum_queue:transfer_leadership(Q, node())."
-)
 
 
 @dataclass(frozen=True)
@@ -280,7 +274,7 @@ def _request_leadership(node: Node, targets: Sequence[Target]) -> list[Queue]:
     led_elsewhere = [target.queue for target in targets if _read_replicas(node, target.queue).leader != node.name]
     for queue in led_elsewhere:
         with contextlib.suppress(ToolFailed):
-            node.evaluate(TAKE_LEADERSHIP.format(format_erlang_bytes(queue.vhost), format_erlang_bytes(queue.name)))
+            node.take_leadership(queue.vhost, queue.name)
     return led_elsewhere
 
 
@@ -290,10 +284,11 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
     live = _choose_live_targets(stage, victim, lasting)
     load = _start_load(stage, victim, targets, live)
     kill = killed(stage.cluster, victim)
+    replicas_before = _read_queues_before_kill(victim, [*lasting, *live])
+    unreplicated = find_unreplicated(victim, replicas_before)
     if not any(limits_in_reach(queue, LONGEST_SHARED_ROUND) for queue in collect_affected_queues(targets)):
         stage.sharing.before_fault(kill)  # a companion can prolong the round, and no timer may run out because of it
-    replicas_before = _require_leader(victim, [*lasting, *live])
-    unreplicated = find_unreplicated(victim, replicas_before)
+    _require_leader(victim, replicas_before)
 
     with stage.chaos.inject(kill):
         # A query for a queue that is down can hang, and must not delay the measurement of the others.
@@ -390,27 +385,38 @@ def _choose_live_targets(stage: Stage, victim: Node, candidates: Sequence[Target
 def _start_load(stage: Stage, victim: Node, targets: Sequence[Target], live: Sequence[Target]) -> QueueLoad:
     """Leave a backlog in the short-lived targets, and start the traffic on the ``live`` ones."""
     all_targets = list(dict.fromkeys([*targets, *live]))
+    stage.aim_ordinary_clients(victim)
     load = QueueLoad(stage, all_targets)
     load.leave_backlog([target for target in targets if target.is_short_lived])
     load.start(live, victim)
     return load
 
 
-def _require_leader(victim: Node, targets: Sequence[Target]) -> dict[Queue, Replicas]:
-    """Return the replicas of each queue. Raise NoVerdict unless the victim leads them all."""
-    # The load has just begun, a companion's too, and a broker on a busy machine may miss a request.
-    by_queue = await_match(
-        lambda: {target.queue: _read_replicas(victim, target.queue) for target in targets},
-        lambda _answer: True,
-        what=f"{victim} to report its queues before the kill",
-        within=REPORTED_WITHIN,
-        ignore=(NoAnswer,),
-        error=NoVerdict,
-    )
-    led_elsewhere = [queue for queue, replicas in by_queue.items() if replicas.leader != victim.name]
+def _read_queues_before_kill(victim: Node, targets: Sequence[Target]) -> dict[Queue, Replicas]:
+    """Return the replicas of each queue. Call it before a companion starts its load.
+
+    A queue's statistics take several round trips to every broker. These wait behind the companion's flood on the same
+    links, so that on a busy machine a request outlasts its timeout.
+    """
+    queues = dict.fromkeys(target.queue for target in targets)
+    return {queue: _await_answer(victim, partial(_read_replicas, victim, queue)) for queue in queues}
+
+
+def _require_leader(victim: Node, queues: Iterable[Queue]) -> None:
+    """Raise NoVerdict unless the victim leads all of these queues. This asks for no statistics."""
+    led_elsewhere = []
+    for queue in queues:
+        leader = _await_answer(victim, partial(victim.api.queue_leader, queue.vhost, queue.name))
+        if leader != victim.name:
+            led_elsewhere.append(queue)
     if led_elsewhere:
         raise NoVerdict(f"{victim} was not killed, because it no longer leads {format_list(led_elsewhere)}")
-    return by_queue
+
+
+def _await_answer(victim: Node, ask: Callable[[], T]) -> T:
+    """Repeat a request that a broker on a busy machine may miss. A timeout is an error of the harness."""
+    what = f"{victim} to report its queues before the kill"
+    return await_match(ask, lambda _answer: True, what=what, within=REPORTED_WITHIN, ignore=(NoAnswer,))
 
 
 def _collect_replicated_dead_letter_queues(targets: Sequence[Target]) -> set[Queue]:

@@ -1,59 +1,38 @@
-"""Runs a publisher with typical library defaults, which sends one message at a time and has no confirm timeout.
-
-It reconnects as soon as it is disconnected. Some release series never confirm its pending message after a failover
-(docs/known-behaviour.md), so it stalls until its connection is closed.
-"""
+"""Reads from the ordinary clients what the kill of their queue's leader did to a publisher with library defaults."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
-from experiments.partitions.cuts import find_injection_time
-from experiments.waits import await_counter, count_confirmed
-from pytest_rmqha.testing import History, Stage, Workload, matches_in_time, seconds
-
-NAME = "ordinary"
-CONFIRM_TIMEOUT = 600.0  # seconds; longer than any experiment
+from pytest_rmqha.checkers.ordinary import explain_hang, measure_outage
+from pytest_rmqha.client.stall import PUBLISHER
+from pytest_rmqha.model.waits import Precision
+from pytest_rmqha.testing import Stage
 
 
 @dataclass(frozen=True)
 class DefaultPublisherResult:
-    """The effect of a fault on the default publisher."""
+    """The effect of a fault on the ordinary publisher."""
 
     outage: float  # longest time without a confirm since the fault, in seconds
     connected_again: int  # number of reconnections
     served_at_last: bool  # whether it received a confirm after the heal
+    has_known_hang: bool = False  # whether a known bug of this release explains why it did not
 
 
-def begin(workload: Workload, queue: str) -> None:
-    """Start the publisher, and wait for its first confirm."""
-    workload.publish(queue, stream=NAME, rate=20, window=1, patience=CONFIRM_TIMEOUT)
-    await_counter(workload, NAME, "confirmed", what="the default publisher's first confirm", within=seconds(10))
+def summarise(stage: Stage) -> DefaultPublisherResult | None:
+    """End the ordinary clients. Return None unless they were running when a fault struck their queue's leader."""
+    record = stage.collect_ordinary_clients()
+    if record is None or record.obstacle or not any(strike.hits_leader for strike in record.strikes):
+        return None
 
-
-def is_served(workload: Workload) -> bool:
-    """Return whether the publisher receives another confirm within 3 s. It normally receives 20 per second."""
-    before = count_confirmed(workload, NAME)
-    return matches_in_time(
-        lambda: count_confirmed(workload, NAME),
-        lambda confirmed: confirmed > before,
-        what="a confirm for the default publisher",
-        within=seconds(3),
-    )
-
-
-def end(workload: Workload) -> None:
-    """Stop the publisher without waiting for a confirm that may never arrive."""
-    workload.stop(stream=NAME, within=1)
-
-
-def summarise(stage: Stage, history: History, served_at_last: bool) -> DefaultPublisherResult:
-    """Return what the scenario's first fault did to the publisher."""
-    injected_at = find_injection_time(stage.events)
-    gaps = [gap for gap in history.gaps if gap.role == NAME and gap.end > injected_at]
-    outages = [gap.end - max(gap.start, injected_at) for gap in gaps]
-    attempts = [attempt for attempt in history.connects if attempt.role == NAME and attempt.at > injected_at]
-    reconnections = [attempt for attempt in attempts if attempt.ok]
+    outage = measure_outage(record, PUBLISHER)
+    injected_at = record.strikes[0].start
+    connects = [connect for connect in record.history.connects if connect.role == PUBLISHER]
+    hangs = [hang for hang in record.hangs if hang.role == PUBLISHER]
     return DefaultPublisherResult(
-        outage=max(outages, default=0.0), connected_again=len(reconnections), served_at_last=served_at_last
+        outage=outage.seconds,
+        connected_again=len([connect for connect in connects if connect.ok and connect.at > injected_at]),
+        served_at_last=outage.precision != Precision.AT_LEAST,
+        has_known_hang=bool(hangs) and all(explain_hang(hang, record) for hang in hangs),
     )

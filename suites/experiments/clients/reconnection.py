@@ -18,6 +18,7 @@ from experiments.partitions.cuts import find_injection_time
 from experiments.waits import poll_for_last_answer
 from pytest_rmqha.testing import (
     Budget,
+    ClientEventKind,
     Cluster,
     History,
     Node,
@@ -84,8 +85,8 @@ def kill_broker_of_clients(stage: Stage) -> Reconnections:
                 _await_down(stage, victim)
                 _write_hosts(stage, {LIST_HOST: (victim, keeper, third), SINGLE_HOST: (keeper,)})
                 repointed_at = clock.now()
-                confirmed_at = _await_events(stage, "first_confirm", tuple(streams.values()), killed_at)
-                delivered_at = _await_events(stage, "first_delivery", (consumer,), killed_at)
+                confirmed_at = _await_events(stage, ClientEventKind.FIRST_CONFIRM, tuple(streams.values()), killed_at)
+                delivered_at = _await_events(stage, ClientEventKind.FIRST_DELIVERY, (consumer,), killed_at)
 
             workload.await_progress(within=seconds(15))
             consumers_after = _await_consumers(cluster, consumer_count)

@@ -21,6 +21,7 @@ from pytest_rmqha.faults.node import has_exited
 from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.stack.cluster import format_ra_name
 from pytest_rmqha.stack.node import format_erlang_bytes
+from pytest_rmqha.stack.steady import is_of_ordinary_clients
 from pytest_rmqha.testing import (
     EventKind,
     Fault,
@@ -166,7 +167,8 @@ def _has_failed_for_good(stage: Stage, node: Node) -> bool:
 
 def count_replicas(via: Node) -> dict[QueueName, int]:
     """Return the number of synchronised replicas of each queue that has several."""
-    counts = {(str(queue["vhost"]), str(queue["name"])): len(Replicas.of(queue).in_sync) for queue in via.api.queues()}
+    queues = [queue for queue in via.api.queues() if not is_of_ordinary_clients(str(queue["vhost"]))]
+    counts = {(str(queue["vhost"]), str(queue["name"])): len(Replicas.of(queue).in_sync) for queue in queues}
     return {queue: count for queue, count in counts.items() if count > 1}
 
 

@@ -26,9 +26,11 @@ from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
 from experiments.probes.definitions import NamesByKind, declare_everything, read_exports
 from experiments.waits import await_counter, makes_progress
+from pytest_rmqha.client.events import TIMEOUTS
 from pytest_rmqha.scenarios.experiment import Companion, Steps
 from pytest_rmqha.scenarios.sharing import run_alone
 from pytest_rmqha.testing import (
+    ClientEventKind,
     Cluster,
     Connect,
     EventKind,
@@ -74,6 +76,8 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
     cluster = stage.cluster
     victim = cluster.node(kill.targets[0])
     keeper = cluster.others(victim)[0]
+    if stage.ordinary_clients:  # K12 needs them, whichever test happens to run this experiment
+        stage.ordinary_clients.declare()
     queues = _declare_queues(stage, victim=victim, keeper=keeper)
     workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere, rate=RATE)
     servers = _find_servers(stage, victim)
@@ -88,7 +92,6 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
 
     with workload.running():
         clients_on_victim = stage.place_publishers(workload, queues.led_elsewhere, victim)
-        default_publisher.begin(workload, queues.quorum)
         other_clients = _list_clients_elsewhere(cluster, workload, victim)
         _start_flood(workload, queues.flooded, victim)
 
@@ -97,15 +100,12 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
             stage, workload, queues, victim, amqp_servers, in_sync, clients_on_victim
         )
 
-        is_default_served = default_publisher.is_served(workload)
-        default_publisher.end(workload)
         flood_unanswered = _count_unanswered(workload, FLOOD)
         workload.republish(FLOOD, host=workload.access.host)
         unreplicated_counts = {str(node): cluster.settled_messages(queues.unreplicated, node) for node in cluster.nodes}
         _consume_backlogs(workload, queues)
 
     history = workload.history
-    standard_history = history.without_waits_of(default_publisher.NAME)  # its outage is judged separately
     return LeaderKilled(
         **vars(outage),
         victim=victim.name,
@@ -115,8 +115,8 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
         clients_on_victim=clients_on_victim,
         flood_unanswered=flood_unanswered,
         unreplicated_counts=unreplicated_counts,
-        history=omit_misrouted(stage, standard_history),
-        misrouted=find_misrouted(stage, standard_history),
+        history=omit_misrouted(stage, history),
+        misrouted=find_misrouted(stage, history),
         plugin_ports_detection=find_slowest_detections(stage, plugin_servers, _measure_delays(stage, plugin_servers)),
         other_ports_detection=find_slowest_detections(stage, other_servers, _measure_delays(stage, other_servers)),
         others_stayed_up=only_victim_was_down(stage, servers),
@@ -124,7 +124,7 @@ def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
         disconnected_elsewhere=_find_disconnected(stage, other_clients),
         exports_after=read_exports(cluster),
         flood=find_stream(history, FLOOD),
-        default_publisher=default_publisher.summarise(stage, history, is_default_served),
+        default_publisher=default_publisher.summarise(stage),
     )
 
 
@@ -221,7 +221,7 @@ class LeaderKilled(LeaderDown):
     disconnected_elsewhere: tuple[str, ...]
     exports_after: dict[str, NamesByKind]
     flood: Stream
-    default_publisher: default_publisher.DefaultPublisherResult
+    default_publisher: default_publisher.DefaultPublisherResult | None
 
 
 def get_victim(cluster: Cluster) -> Node:
@@ -317,7 +317,7 @@ def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> set[str]:
     """Wait for these clients to reconnect, and return all that have connected since the kill."""
     killed_at = find_injection_time(stage.events)
     return poll_until(
-        lambda: find_clients(stage.events, "connected", since=killed_at),
+        lambda: find_clients(stage.events, ClientEventKind.CONNECTED, since=killed_at),
         lambda reconnected: set(clients) <= reconnected,
         what=f"{', '.join(clients)} to reconnect",
         within=with_grace(seconds(15)),
@@ -329,8 +329,8 @@ def _find_disconnected(stage: Stage, clients: set[str]) -> tuple[str, ...]:
     injected_at = find_injection_time(stage.events)
     healed_at = list_events(stage.events, EventKind.FAULT_HEALED)[0].at
     during = [event for event in list_events(stage.events, EventKind.CLIENT) if injected_at < event.at < healed_at]
-    timed_out = {event.subject for event in during if event.text in ("confirm_timeout", "delivery_timeout")}
-    disconnected = {event.subject for event in during if event.text == "disconnected"} - timed_out
+    timed_out = {event.subject for event in during if event.text in TIMEOUTS}
+    disconnected = {event.subject for event in during if event.text == ClientEventKind.DISCONNECTED} - timed_out
     return tuple(sorted(disconnected & clients))
 
 

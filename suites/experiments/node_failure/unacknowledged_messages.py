@@ -19,6 +19,7 @@ from experiments.waits import await_connected, await_delivered, count_delivered,
 from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS
 from pytest_rmqha.model.objectives import describe_consumer_timeout_cost
 from pytest_rmqha.testing import (
+    ClientEventKind,
     Cluster,
     Fault,
     History,
@@ -282,7 +283,7 @@ def _consume_remaining(workload: Workload) -> tuple[int, ...]:
 def _find_last_single_confirm(stage: Stage) -> float:
     """Return when the later of the two single messages was confirmed."""
     streams = {f"one.{queue}" for queue in SINGLE_MESSAGE_QUEUES}
-    confirms = list_client_events(stage.events, "first_confirm")
+    confirms = list_client_events(stage.events, ClientEventKind.FIRST_CONFIRM)
     return max(event.at for event in confirms if event.subject in streams)
 
 

@@ -74,6 +74,8 @@ def cut_power_under_load(
     has_survivors = any(node.service not in fault.targets for node in stage.cluster.nodes)
     with stage.sharing.offer(), load_access(stage, collect_affected_queues(targets)):
         stage.sharing.before_fault(fault)
+        if has_survivors:
+            stage.aim_ordinary_clients(next(node for node in stage.cluster.nodes if node.service in fault.targets))
         _flush_declarations_to_disk(stage, targets)
         unreplicated = _find_unreplicated_victims(stage, fault, targets)
         load = QueueLoad(stage, targets)

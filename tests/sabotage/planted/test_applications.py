@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 import test_10_application as shipped
-from experiments.baseline.queue_leader_killed import TAKE_LEADERSHIP
 
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
@@ -35,9 +34,8 @@ def test_an_application_without_confirms(rmq_stage: Stage) -> None:
     """Only the publisher's broker is isolated. Another leads the queue, so that no election can stall the consumer."""
     application = rmq_stage.start_application(PIKA / "defaults.yaml")
     cluster, victim = rmq_stage.cluster, application.broker
-    names = (",".join(map(str, name.encode())) for name in (cluster.vhost, "orders"))
     if cluster.leader_of("orders") == victim:
-        cluster.others(victim)[0].evaluate(TAKE_LEADERSHIP.format(*names))
+        cluster.others(victim)[0].take_leadership(cluster.vhost, "orders")
         cluster.await_leader("orders", other_than=victim, within=seconds(10))
 
     with rmq_stage.chaos.inject(isolated(cluster, rmq_stage.links, victim, silently=True)):

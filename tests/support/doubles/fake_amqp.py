@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import struct
 import threading
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 
 from pika import frame, spec
 
@@ -27,6 +27,9 @@ class FakeAmqp:
 
     ``clients`` maps connection names to their writers. The server accepts at most ``most`` connections, and answers no
     heartbeats while ``is_silent`` is true.
+
+    A channel is a connection's name and a number. One that is in ``wedged`` gets no confirm or delivery, and one in
+    ``nacking`` only nacks. A connection whose name is in ``dead`` is served no more, and is reset at its next frame.
     """
 
     def __init__(self) -> None:
@@ -34,7 +37,10 @@ class FakeAmqp:
         self.most = 10_000
         self.is_silent = False
         self.queues = defaultdict(deque)
-        self._consumers = {}
+        self.wedged = set()
+        self.nacking = set()
+        self.dead = set()
+        self._consumers = defaultdict(list)
         self._tag = 0
         self._loop = asyncio.new_event_loop()
         self._server = self._loop.run_until_complete(asyncio.start_server(self._serve, "127.0.0.1", 0, backlog=2000))
@@ -64,7 +70,7 @@ class FakeAmqp:
     async def _serve(self, reader, writer) -> None:
         name = None
         queue = ""
-        published = 0
+        published = Counter()  # by channel
         with contextlib.suppress(asyncio.IncompleteReadError, OSError), contextlib.closing(writer):
             await reader.readexactly(PROTOCOL_HEADER_SIZE)
             capabilities = {"capabilities": {"publisher_confirms": True, "basic.nack": True}}
@@ -73,6 +79,10 @@ class FakeAmqp:
                 received = await _read_frame(reader)
                 method = getattr(received, "method", None)
                 channel = received.channel_number
+                if name in self.dead:
+                    self.dead.remove(name)
+                    writer.transport.abort()
+                    break
                 if isinstance(received, frame.Heartbeat) and not self.is_silent:
                     writer.write(received.marshal())
                 elif isinstance(method, spec.Connection.StartOk):
@@ -85,29 +95,44 @@ class FakeAmqp:
                 elif isinstance(method, spec.Basic.Publish):
                     queue = method.routing_key
                 elif isinstance(received, frame.Body):
-                    self.queues[queue].append(received.fragment)
-                    published += 1
-                    _send(writer, channel, spec.Basic.Ack(published))
-                    self._deliver(queue)
+                    published[channel] += 1
+                    self._enqueue(name, writer, channel, published[channel], queue, received.fragment)
                 else:
-                    self._reply(writer, channel, method)
+                    if isinstance(method, spec.Channel.Close):
+                        del published[channel]
+                    self._reply(name, writer, channel, method)
         if self.clients.get(name) is writer:  # the client may have reconnected under the same name
             del self.clients[name]
 
-    def _reply(self, writer, channel, method) -> None:
+    def _enqueue(self, name, writer, channel, tag, queue, body) -> None:
+        if (name, channel) in self.nacking:
+            _send(writer, channel, spec.Basic.Nack(tag))
+        elif (name, channel) not in self.wedged:
+            self.queues[queue].append(body)
+            _send(writer, channel, spec.Basic.Ack(tag))
+            self._deliver(queue)
+
+    def _reply(self, name, writer, channel, method) -> None:
         if isinstance(method, spec.Basic.Consume):
             tag = method.consumer_tag or "tag"
             _send(writer, channel, spec.Basic.ConsumeOk(tag))
-            self._consumers[method.queue] = writer, channel, tag
+            self._consumers[method.queue].append((name, writer, channel, tag))
             self._deliver(method.queue)
         elif isinstance(method, spec.Basic.Cancel):
+            for consumers in self._consumers.values():
+                consumers[:] = [consumer for consumer in consumers if consumer[3] != method.consumer_tag]
             _send(writer, channel, spec.Basic.CancelOk(method.consumer_tag))
         elif type(method) in REPLIES:
             _send(writer, channel, REPLIES[type(method)])
 
     def _deliver(self, queue: str) -> None:
-        while queue in self._consumers and self.queues[queue]:
-            (writer, channel, tag) = self._consumers[queue]
+        """Deliver the queue's messages to the latest consumer that can be served."""
+        consumers = []
+        for name, writer, channel, tag in self._consumers[queue]:
+            if (name, channel) not in self.wedged and name not in self.dead and not writer.is_closing():
+                consumers.append((writer, channel, tag))
+        while consumers and self.queues[queue]:
+            writer, channel, tag = consumers[-1]
             body = self.queues[queue].popleft()
             self._tag += 1
             _send(writer, channel, spec.Basic.Deliver(tag, self._tag, False, "", queue))

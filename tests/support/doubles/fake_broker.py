@@ -58,6 +58,10 @@ class FakeApi:
     def consumers(self, vhost: str, queue: str) -> int:
         return int(self.queue(vhost, queue).get("consumers", 0))
 
+    def queue_leader(self, vhost: str, name: str) -> str | None:
+        queue = self.queue(vhost, name)
+        return queue.get("leader") or queue.get("node")
+
     def queue(self, vhost: str, name: str) -> Mapping[str, Any]:
         self._require_reachable()
         for queue in self.queues():

@@ -16,7 +16,7 @@ def history(delivered: int, late: tuple[int, ...] = (), count: int | None = None
 def test_messages_in_order_pass() -> None:
     verdict = order_is_kept(history(5))
 
-    assert (verdict.outcome, verdict.reason) == (Outcome.HELD, "all 5 messages arrived in publishing order")
+    assert (verdict.outcome, verdict.reason) == (Outcome.HELD, "all 5 compared messages arrived in publishing order")
 
 
 def test_single_message_is_too_few_to_check_the_order() -> None:
@@ -30,5 +30,5 @@ def test_messages_out_of_order_fail() -> None:
     verdict = order_is_kept(history(90, late=(4, 3, 5), count=30))
 
     assert (verdict.outcome, verdict.measured, verdict.budget) == (Outcome.BROKEN, 30, 0)
-    assert verdict.reason == "30 of 90 messages arrived out of publishing order"
+    assert verdict.reason == "30 of 90 compared messages arrived out of publishing order"
     assert verdict.evidence == ("p.q (queue q): 30 out of order, including 3–5",)

@@ -55,7 +55,7 @@ def test_message_carries_its_identity(stream: str) -> None:
 
 def test_message_has_the_requested_size() -> None:
     assert len(message.body(message.build_header("p"), 1, 1.0, 64)) == 64
-    assert message.body(message.build_header("p"), 1, 1.0, 0) == b"p:1:1000000::"
+    assert message.body(message.build_header("p"), 1, 1.0, 0) == b"p:1:1000000::5bf1e521"
 
 
 @pytest.mark.parametrize("body", [b"", b"hello", b"p:", b"p:1", b"p:1:2", b"p:-1:2:", b"p:x:2:", b"\xff:1:2:"])
@@ -291,7 +291,9 @@ def make_consumer(ledger: Ledger, **options: Any) -> Consumer:
 
 
 class _Method:
-    delivery_tag, redelivered = 7, False
+    delivery_tag = 7
+    redelivered = False
+    routing_key = "q"
 
 
 class _Redelivery(_Method):

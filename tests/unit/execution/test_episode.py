@@ -25,6 +25,6 @@ def test_failure_is_reported_once_whatever_its_wording(outcome, check, message, 
     error = InvariantNotUpheld(message)
     error.check = check
 
-    episode.conclude(Mock(error=error, load=None, safety=(), histories=(), overload=""))
+    episode.conclude(Mock(error=error, load=None, safety=(), ordinary_verdicts=[], histories=(), overload=""))
 
     assert episode.failed_checks == failed

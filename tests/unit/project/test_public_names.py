@@ -53,6 +53,7 @@ MARKER_PARAMETERS = {
     "rmq_variant": "name",
     "rmq_profile": "name",
     "rmq_safety_checks": "",
+    "rmq_ordinary_clients": "",
     "rmq_on_servers": "several_members",
 }
 CAPABILITY_NAMES = (

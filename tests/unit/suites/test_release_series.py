@@ -10,7 +10,9 @@ import pytest
 
 from pytest_rmqha.backends.adapters.http import NO_RESPONSE
 from pytest_rmqha.backends.adapters.queue_depth import QueueTimeout
+from pytest_rmqha.checkers.ordinary import OrdinaryRecord, Strike
 from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.expectations import Series
 from pytest_rmqha.stack.node import read_partition_strategy
@@ -86,21 +88,19 @@ def test_default_publishers_outage_is_measured_separately_from_the_fault(suite: 
     history = History(
         streams=(),
         gaps=(
-            TrafficGap("ordinary", "publish", 1.0, 9.0),
-            TrafficGap("ordinary", "publish", 98.0, 104.0),
-            TrafficGap("p.load", "publish", 100.0, 140.0),
+            TrafficGap(PUBLISHER, "publish", 1.0, 9.0),
+            TrafficGap(PUBLISHER, "publish", 100.0, 104.0),
+            TrafficGap(CONSUMER, "deliver", 100.0, 140.0),
         ),
-        connects=(
-            Connect("ordinary", 50.0, 0.1, True),
-            Connect("ordinary", 101.0, 0.1, False),
-            Connect("ordinary", 102.0, 0.1, True),
-        ),
+        connects=(Connect(PUBLISHER, 50.0, 0.1, True), Connect(PUBLISHER, 102.0, 0.1, True)),
     )
-    stage = SimpleNamespace(events=[SimpleNamespace(kind="fault.injected", at=100.0)])
 
-    summary = experiment.summarise(stage, history, served_at_last=True)
+    def summarise(*, hits_leader: bool) -> Any:
+        kill = Strike(title="killed", start=100.0, healed=110.0, gone=120.0, hits_leader=hits_leader)
+        record = OrdinaryRecord(history=history, heartbeat=20, strikes=(kill,))
+        return experiment.summarise(SimpleNamespace(collect_ordinary_clients=lambda: record))
+
+    summary = summarise(hits_leader=True)
 
     assert (summary.outage, summary.connected_again, summary.served_at_last) == (4.0, 1, True)
-    careful = history.without_waits_of(experiment.NAME)
-    assert [gap.role for gap in careful.gaps] == ["p.load"]
-    assert careful.connects == ()
+    assert summarise(hits_leader=False) is None

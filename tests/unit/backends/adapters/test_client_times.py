@@ -29,8 +29,15 @@ def test_no_time_of_a_dump_is_left_unconverted(monkeypatch):
         meter.record_attempt("p", 10**8, True, "", "")
         meter.record_progress("p", "publish", waits=[0.01])
         dump = meter.dump()
+    at = 10**8
+    dump |= {
+        "redeliveries": [[at, at, 1]],
+        "session_ends": [at],
+        "hangs": [{"opened": at, "start": at, "end": at, "nacks": 1}],
+        "lost_connections": [{"start": at, "end": at}],
+    }
 
-    assert all(dump[key] for key in dump.keys() - {"connects_unwritten"})
+    assert all(dump[key] for key in dump.keys() - {"connects_unwritten", "longest_delay"})
     assert max(list_numbers(convert_times(dump, lambda at: at - 10**8))) < 10**5
 
 

@@ -7,36 +7,44 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.base.waiting import await_match
-from pytest_rmqha.errors import NoAnswer, NoVerdict
+from pytest_rmqha.errors import HarnessError, NoAnswer, NoVerdict
+from pytest_rmqha.execution.repetition import is_harness_failure
+from pytest_rmqha.model.queues.queue import Queue
 from tests.support.doubles.fakes import FakeClock
 
-VICTIM = Mock()
-LED_BY_VICTIM = Mock(leader=VICTIM.name)
+VICTIM = "rabbit@rmq1"
 TIMEOUT = NoAnswer("ReadTimeout")
 
 
 @pytest.fixture
 def require_leader(monkeypatch):
+    """Return a function that checks two queues against the broker's answers, and returns the number of requests."""
     module = importlib.import_module("experiments.baseline.queue_leader_killed")
     clock = FakeClock()
     monkeypatch.setattr(module, "await_match", partial(await_match, clock=clock.now, sleep=clock.sleep))
 
     def run(answers):
-        monkeypatch.setattr(module, "_read_replicas", Mock(side_effect=answers))
-        return module._require_leader(VICTIM, [Mock(queue="orders")])
+        victim = Mock()
+        victim.name = VICTIM
+        victim.api.queue_leader.side_effect = answers
+        queues = [Queue.from_api({"vhost": "/", "name": name, "durable": True}) for name in ("orders", "audit")]
+        module._require_leader(victim, queues)
+        return victim.api.queue_leader.call_count
 
     return run
 
 
-def test_unanswered_request_is_repeated(require_leader):
-    assert require_leader([TIMEOUT, LED_BY_VICTIM]) == {"orders": LED_BY_VICTIM}
+def test_only_the_unanswered_request_is_repeated(require_leader):
+    assert require_leader([VICTIM, TIMEOUT, VICTIM]) == 3
 
 
-def test_silent_broker_leaves_the_experiment_undecided(require_leader):
-    with pytest.raises(NoVerdict, match=r"timed out after 10 s.*ReadTimeout"):
+def test_silent_broker_is_an_error_of_the_harness_for_which_the_experiment_is_repeated(require_leader):
+    with pytest.raises(HarnessError, match=r"timed out after 10 s.*ReadTimeout") as raised:
         require_leader(TIMEOUT)
+
+    assert is_harness_failure(raised.value)
 
 
 def test_answered_request_is_not_repeated(require_leader):
-    with pytest.raises(NoVerdict, match="no longer leads orders"):
-        require_leader([Mock(leader="rabbit@other"), LED_BY_VICTIM])
+    with pytest.raises(NoVerdict, match=r"no longer leads .*orders"):
+        require_leader(["rabbit@other", VICTIM])

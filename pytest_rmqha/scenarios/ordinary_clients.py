@@ -1,0 +1,301 @@
+"""Runs the ordinary clients of one lease (see ``client.ordinary``), and collects what they have observed.
+
+They have a vhost, a quorum queue and a client session of their own, so they are in none of the scenario's counts. Their
+queue is declared when the lease begins, so whatever a scenario does to get its own queues onto the disks covers it too.
+They start with the scenario's first workload, and stop when the stack has recovered from its last fault.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple
+
+from pytest_rmqha.base.timeline import Event
+from pytest_rmqha.base.waiting import Budget, matches_in_time, seconds
+from pytest_rmqha.checkers.ordinary import Hang, LostConnection, OrdinaryRecord, Strike
+from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
+from pytest_rmqha.errors import HarnessError, ToolFailed
+from pytest_rmqha.faults.fault import Fault, FaultKind
+from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS
+from pytest_rmqha.model.objectives import BROKER_KILL, HEARTBEAT, Objectives
+from pytest_rmqha.model.protocols import ClientWire
+from pytest_rmqha.scenarios import clients
+from pytest_rmqha.scenarios.leased_stack import LeasedStack
+from pytest_rmqha.scenarios.queues import declare_quorum
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.node import count_unacknowledged
+from pytest_rmqha.workload.fault_intervals import find_fault_intervals
+from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.outstanding import DEAD_SESSION_BUDGET
+from pytest_rmqha.workload.workload import Workload
+
+QUEUE = "ordinary"
+LIFETIME = 2 * 3600.0  # seconds; longer than any experiment
+STARTED_WITHIN = seconds(20)
+MOVED_WITHIN = seconds(5)
+IN_TRANSIT = seconds(2)
+"""How long a confirmed message may take to arrive before the broker is asked where it is."""
+FINAL_PROBE_DELAY = 1.0
+"""Seconds after which a client probes once the experiment is over."""
+PROBING = 15.0
+"""Seconds that the probes of a hang may take beyond the limit."""
+
+Status = Mapping[str, Any]
+
+
+class _MissingMessages(NamedTuple):
+    """The confirmed messages that have not arrived. Dead sessions have ``held`` some, and the others are ``lost``."""
+
+    held: int = 0
+    lost: int = 0
+
+
+@dataclass
+class OrdinaryClients:
+    """A publisher and a consumer with a library's defaults. They do nothing unless ``declare`` is called."""
+
+    stack: LeasedStack
+    cluster: Cluster
+    """The brokers, with the clients' own vhost."""
+    wire: ClientWire
+    create_vhost: Callable[[str], None]
+    sits_out_heartbeats: bool = False
+    """Whether their waits are measured to the end, instead of being bounded. Set it before they start."""
+
+    leader: Node | None = field(default=None, init=False)
+    """The broker that their queue's leader was last put on, or None if there is no queue."""
+    record: OrdinaryRecord | None = field(default=None, init=False)
+    _leaders: set[str] = field(default_factory=set, init=False)  # every such broker while they ran
+    _is_running: bool = field(default=False, init=False)
+    _delivery_limit: Budget = field(default=seconds(0), init=False)
+    _obstacle: str = field(default="", init=False)
+
+    @property
+    def are_possible(self) -> bool:
+        """Whether a quorum queue can outlast the loss of a broker."""
+        return len(self.cluster.nodes) >= QUORUM_MEMBERS
+
+    @property
+    def are_waiting(self) -> bool:
+        """Whether their queue is declared, and they have yet to start."""
+        return self.leader is not None and not self._is_running and self.record is None
+
+    def declare(self) -> None:
+        """Declare their queue, so that they start with the scenario's first workload."""
+        if self.leader is None and self.are_possible:
+            self.create_vhost(self.cluster.vhost)
+            declare_quorum(self.cluster, QUEUE, self.cluster.nodes[0])
+            self.leader = self.cluster.nodes[0]
+            self._leaders = {self.leader.service}
+
+    def move_leader(self, node: Node) -> None:
+        """Let this broker lead their queue, so that they suffer the fault that is meant for it."""
+        if self.leader in (None, node):
+            return
+        what = f"{node} to lead the queue of the ordinary clients"
+        has_moved = matches_in_time(
+            lambda: node.take_leadership(self.cluster.vhost, QUEUE),
+            bool,
+            what=what,
+            within=MOVED_WITHIN,
+            ignore=(ToolFailed,),
+        )
+        if has_moved:
+            self.leader = node
+            if not self._is_running:
+                self._leaders.clear()
+            self._leaders.add(node.service)
+
+    def start(self, objectives: Objectives, leader: Node | None, *, is_disturbed: bool) -> None:
+        """Start the clients, with their queue led by ``leader``. Unless a fault is in effect, await their service."""
+        if leader is not None:
+            self.move_leader(leader)
+
+        access = replace(clients.build_access(self.stack, self.cluster, None), lifetime=LIFETIME)
+        Workload(self.wire, self.stack.timeline, access, ()).prepare()
+        self._delivery_limit = seconds(objectives(BROKER_KILL, "delivery"))
+        publishing_limit = seconds(objectives(BROKER_KILL, "publishing"))
+        self._is_running = True
+        self.wire.ask(
+            "ordinary", queue=QUEUE, publishing=publishing_limit.seconds, delivery=self._delivery_limit.seconds
+        )
+        if self.sits_out_heartbeats:
+            self._read_status(probe_after=LIFETIME)
+
+        if not is_disturbed and not self._await(_have_started, "the ordinary clients to start", STARTED_WITHIN):
+            self._obstacle = f"the ordinary clients were not served within {STARTED_WITHIN}, before any fault"
+
+    def stop(self) -> None:
+        """Stop the clients, and discard what has not been collected."""
+        if self._is_running:
+            self._is_running = False
+            with contextlib.suppress(HarnessError):  # a client that is gone has stopped too
+                self.wire.ask("reset", within=30)
+
+    def collect(
+        self, events: Sequence[Event], faults: Sequence[Fault], *, has_recovered: bool
+    ) -> OrdinaryRecord | None:
+        """Stop the clients, and return their record, or None if they never started.
+
+        If the stack ``has_recovered``, they must be served now, and their messages must be accounted for.
+        """
+        if not self._is_running:
+            return self.record
+        unserved: tuple[str, ...] = ()
+        missing = _MissingMessages()
+        if has_recovered:
+            with self.stack.timeline.waiting("the ordinary clients to be served"):
+                unserved = self._await_service()
+                can_receive = not unserved and not self._read_status()["roles"][CONSUMER]["hangs"]
+                if can_receive:
+                    missing = self._await_messages()
+
+        status = self._read_status()
+        if not all(client["alive"] for client in status["roles"].values()):
+            self._obstacle = "an ordinary client ended before the experiment did"
+        brokers = self._find_brokers([role for role, client in status["roles"].items() if client["has_hung"]])
+        dump = self.wire.ask("ordinary_end", within=30)["dump"]
+        self.stop()
+
+        history = History.from_dump(dump)
+        hangs = tuple(_read_hang(hang, history, brokers) for hang in dump["hangs"])
+        self.record = OrdinaryRecord(
+            history=history,
+            heartbeat=status["heartbeat"] or 0,
+            strikes=self._list_strikes(events, faults),
+            hangs=hangs,
+            lost_connections=tuple(LostConnection(**lost) for lost in dump["lost_connections"]),
+            version=self._read_version() if hangs else "",
+            obstacle=self._obstacle,
+            unserved=unserved,
+            has_held_messages=missing.held > 0,
+            lost=missing.lost,
+        )
+        return self.record
+
+    def _await_service(self) -> tuple[str, ...]:
+        """Wait until each client makes progress or is known to hang. Return those that do neither."""
+        before = self._read_status() if self.sits_out_heartbeats else self._read_status(probe_after=FINAL_PROBE_DELAY)
+
+        def is_decided(status: Status) -> bool:
+            return not _list_undecided(before, status)
+
+        what = "the ordinary clients to be served"
+        if self._await(is_decided, what, seconds(self._delivery_limit.stated + PROBING)):
+            return ()
+        status = self._read_status()
+        # If a probe gets no answer at all, only the heartbeat can tell a dead connection from a live one.
+        if self.sits_out_heartbeats or any(client["is_silent"] for client in status["roles"].values()):
+            self._await(is_decided, what, _allow_for_heartbeats(status))
+        return _list_undecided(before, self._read_status())
+
+    def _await_messages(self) -> _MissingMessages:
+        """Wait for the messages that have been confirmed so far, unless dead sessions hold all that are missing."""
+        status = self._read_status()
+        published = int(status["attempted"])
+
+        def count_missing() -> int:
+            return int(self._read_status(missing_below=published)["missing"])
+
+        def await_arrival(within: Budget) -> bool:
+            what = "the messages of the ordinary clients"
+            return matches_in_time(count_missing, lambda count: count == 0, what=what, within=within, every=0.05)
+
+        def divide_missing() -> _MissingMessages:
+            held = self._count_held()  # first, so that a message which is released meanwhile has time to arrive
+            await_arrival(IN_TRANSIT)
+            count = count_missing()
+            return _MissingMessages(held=min(held, count), lost=max(0, count - held))
+
+        if await_arrival(_allow_for_heartbeats(status) if self.sits_out_heartbeats else IN_TRANSIT):
+            return _MissingMessages()
+        missing = divide_missing()
+        if missing.lost:  # a queue may keep the messages of a lost broker's consumer for some time
+            await_arrival(DEAD_SESSION_BUDGET)
+            missing = divide_missing()
+        return missing
+
+    def _count_held(self) -> int:
+        """Return the number of unacknowledged messages, if the queue has a further consumer that can hold them."""
+        broker = self.cluster.any_answering()
+        if broker.api.consumers(self.cluster.vhost, QUEUE) <= 1:
+            return 0
+        return count_unacknowledged(broker.evaluate, self.cluster.vhost)
+
+    def _await(self, matches: Callable[[Status], bool], what: str, within: Budget) -> bool:
+        return matches_in_time(self._read_status, matches, what=what, within=within, every=0.05)
+
+    def _read_status(self, **settings: float) -> Status:
+        return self.wire.ask("ordinary_status", within=10, **settings)
+
+    def _find_brokers(self, roles: Sequence[str]) -> dict[str, str]:
+        """Return the broker of each of these clients, as far as the cluster tells."""
+        if not roles:
+            return {}
+        try:
+            nodes = self.cluster.clients()
+        except HarnessError:
+            return {}
+        names = {role: f"{role} in {self.cluster.vhost}" for role in roles}
+        return {role: self.cluster.node(nodes[name]).service for role, name in names.items() if name in nodes}
+
+    def _read_version(self) -> str:
+        """Return the release of a broker, or "" if none answers. No known bug excuses a hang then."""
+        try:
+            return self.cluster.any_answering().version
+        except HarnessError:
+            return ""
+
+    def _list_strikes(self, events: Sequence[Event], faults: Sequence[Fault]) -> tuple[Strike, ...]:
+        faults_by_title = {fault.title: fault for fault in faults}
+        entry_point = {proxy.service for proxy in self.stack.entry_proxies}
+        strikes = []
+        has_leader_moved = False  # any broker may lead the queue after that
+        for interval in find_fault_intervals(events, start=0.0):
+            fault = faults_by_title.get(interval.title)
+            if fault is None:  # it never took effect
+                continue
+            brokers = [node.service for node in self.cluster.nodes if node.service in fault.targets]
+            hits_leader: bool = any(has_leader_moved or broker in self._leaders for broker in brokers)
+            has_leader_moved = has_leader_moved or hits_leader
+            strike = Strike(
+                title=fault.title,
+                start=interval.injected,
+                healed=interval.healed,
+                gone=interval.gone,
+                hits_leader=hits_leader,
+                hits_entry_point=not entry_point.isdisjoint(fault.targets),
+                hits_majority=fault.stops_cluster or 2 * len(brokers) > len(self.cluster.nodes),
+                cuts_off=tuple(brokers) if FaultKind.LINKS in fault.kinds else (),
+            )
+            strikes.append(strike)
+        return tuple(strikes)
+
+
+def _have_started(status: Status) -> bool:
+    return all(client["progress"] for client in status["roles"].values())
+
+
+def _list_undecided(before: Status, status: Status) -> tuple[str, ...]:
+    """Return the client that has neither made progress nor been found to hang. The consumer needs the publisher."""
+    for role in (PUBLISHER, CONSUMER):
+        client = status["roles"][role]
+        if client["hangs"] or not client["alive"]:
+            return ()
+        if client["progress"] <= before["roles"][role]["progress"]:
+            return (role,)
+    return ()
+
+
+def _allow_for_heartbeats(status: Status) -> Budget:
+    """Return the time in which both the client and the broker give up a silent connection."""
+    return seconds(3 * (status["heartbeat"] or HEARTBEAT) + PROBING)
+
+
+def _read_hang(hang: Mapping[str, Any], history: History, brokers: Mapping[str, str]) -> Hang:
+    """Return a hang with its broker, which is known only if its client has not connected again."""
+    role = hang["role"]
+    has_moved = any(connect.role == role and connect.at > hang["opened"] for connect in history.connects)
+    return Hang(**hang, broker="" if has_moved else brokers.get(role, ""))

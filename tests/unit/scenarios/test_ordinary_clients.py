@@ -1,0 +1,193 @@
+"""Starts and collects the real ordinary clients against an AMQP server on loopback. The cluster is a mock."""
+
+from __future__ import annotations
+
+import contextlib
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.base.timeline import EventKind, Timeline
+from pytest_rmqha.base.waiting import await_match, seconds
+from pytest_rmqha.checkers.ordinary import NO_HANG, NO_LOSS, SERVED, check_ordinary_clients
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.client import ordinary, stall
+from pytest_rmqha.client.session import Session
+from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
+from pytest_rmqha.faults.fault import Fault, FaultKind
+from pytest_rmqha.model.objectives import BROKER_KILL, Objectives
+from pytest_rmqha.scenarios import ordinary_clients
+from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
+from pytest_rmqha.workload.workload import Access
+from tests.support.doubles.fake_amqp import FakeAmqp
+
+pytestmark = pytest.mark.usefixtures("_short_times")
+
+SHORT_LIMITS = Objectives({(BROKER_KILL, "publishing"): 0.2, (BROKER_KILL, "delivery"): 0.2})
+
+
+@pytest.fixture
+def _short_times(monkeypatch):
+    monkeypatch.setattr(ordinary, "TICK", 0.005)
+    monkeypatch.setattr(ordinary, "RECONNECT_PAUSE", 0.01)
+    monkeypatch.setattr(stall, "CATCH_UP", 0.1)
+    monkeypatch.setattr(ordinary_clients, "IN_TRANSIT", seconds(0.1))
+    monkeypatch.setattr(ordinary_clients, "DEAD_SESSION_BUDGET", seconds(0.2))
+
+
+@pytest.fixture
+def broker():
+    with contextlib.closing(FakeAmqp()) as server:
+        yield server
+
+
+@pytest.fixture
+def session():
+    return Session()
+
+
+@pytest.fixture
+def clients(broker, session, monkeypatch):
+    nodes = tuple(Mock(service=f"rmq{number}") for number in (1, 2, 3))
+    cluster = Mock(nodes=nodes, vhost="v")
+    cluster.any_answering().version = "4.3.6"
+    cluster.any_answering().api.consumers.return_value = 1
+    cluster.clients.return_value = {}
+    stack = Mock(timeline=Timeline(), entry_proxies=[Mock(service="lb1")])
+    wire = SimpleNamespace(ask=lambda verb, within=30, **arguments: session.do(verb, arguments))
+    access = Access("127.0.0.1", "user", "password", vhost="v", port=broker.port)
+    monkeypatch.setattr(ordinary_clients.clients, "build_access", lambda *_: access)
+
+    clients = OrdinaryClients(stack, cluster, wire, create_vhost=Mock())
+    clients.declare()
+    yield clients
+    clients.stop()
+
+
+def start(clients, leader=None):
+    clients.start(SHORT_LIMITS, leader, is_disturbed=False)
+
+
+def inject(clients, *targets, kind=FaultKind.BROKER):
+    fault = Fault(f"fault of {targets}", Mock(), Mock(), Mock(), Mock(), targets=targets, kinds=(kind,))
+    clients.stack.timeline.add(EventKind.FAULT_INJECTED, fault.title)
+    return fault
+
+
+def collect(clients, *faults):
+    return clients.collect(clients.stack.timeline.events, faults, has_recovered=True)
+
+
+def list_results(record):
+    return [(verdict.checker, verdict.outcome) for verdict in check_ordinary_clients(record)]
+
+
+def lose_three_messages(broker, session):
+    """Let the broker confirm three messages and drop them."""
+    consumer = (f"{CONSUMER} in v", 1)
+    session.ordinary.consumer.probe_after = 60
+    broker.wedged.add(consumer)
+    await_match(lambda: len(broker.queues["ordinary"]), lambda count: count > 5, what="a backlog", within=seconds(10))
+    for _ in range(3):
+        broker.queues["ordinary"].popleft()
+    broker.wedged.clear()
+    session.ordinary.consumer.limit = 60
+
+
+def test_clients_that_are_served_pass_and_are_collected_once(clients):
+    start(clients)
+
+    record = collect(clients, inject(clients, "rmq1"))
+
+    assert list_results(record) == []
+    assert record.heartbeat == 60
+    assert collect(clients) is record
+    assert not clients.are_waiting
+
+
+def test_clients_that_never_started_have_no_record(clients):
+    assert collect(clients) is None
+
+
+def test_stack_without_a_majority_to_spare_gets_no_queue(clients):
+    small = OrdinaryClients(clients.stack, Mock(nodes=clients.cluster.nodes[:2]), clients.wire, create_vhost=Mock())
+
+    small.declare()
+
+    assert not small.are_waiting
+    small.create_vhost.assert_not_called()
+
+
+def test_clients_that_are_refused_before_the_fault_leave_the_test_undecided(clients, broker, monkeypatch):
+    monkeypatch.setattr(ordinary_clients, "STARTED_WITHIN", seconds(0.1))
+    broker.most = 0
+    start(clients)
+    broker.most = 10
+
+    assert list_results(collect(clients, inject(clients, "rmq1"))) == [(SERVED, Outcome.UNDECIDED)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("role", [PUBLISHER, CONSUMER])
+def test_channel_that_is_wedged_just_before_the_end_is_waited_for_and_fails(clients, broker, role):
+    start(clients)
+    fault = inject(clients, "rmq1")
+    broker.wedged.add((f"{role} in v", 1))
+
+    assert list_results(collect(clients, fault)) == [(NO_HANG, Outcome.BROKEN)]
+
+
+@pytest.mark.slow
+def test_client_that_no_channel_serves_after_the_recovery_fails(clients, broker, monkeypatch):
+    monkeypatch.setattr(ordinary_clients, "PROBING", 0.5)
+    start(clients)
+    fault = inject(clients, "rmq1")
+    broker.nacking.update((f"{PUBLISHER} in v", channel) for channel in range(100))
+
+    assert list_results(collect(clients, fault)) == [(SERVED, Outcome.BROKEN)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("consumers", "unacknowledged", "lost", "is_held"),
+    [(1, 0, 3, False), (1, 1, 3, False), (2, 3, 0, True), (2, 1, 2, True)],
+)
+def test_missing_messages_are_lost_unless_a_dead_session_holds_them(
+    clients, broker, session, consumers, unacknowledged, lost, is_held
+):
+    clients.cluster.any_answering().api.consumers.return_value = consumers
+    clients.cluster.any_answering().evaluate.return_value = str(unacknowledged)
+    start(clients)
+    fault = inject(clients, "lb1")
+    lose_three_messages(broker, session)
+
+    record = collect(clients, fault)
+
+    assert (record.lost, record.has_held_messages) == (lost, is_held)
+
+
+@pytest.mark.slow
+def test_hang_of_the_publisher_hides_no_loss(clients, broker, session):
+    start(clients)
+    fault = inject(clients, "rmq1")
+    lose_three_messages(broker, session)
+    broker.nacking.add((f"{PUBLISHER} in v", 1))
+
+    assert list_results(collect(clients, fault)) == [(NO_HANG, Outcome.BROKEN), (NO_LOSS, Outcome.BROKEN)]
+
+
+def test_faults_are_described_by_what_they_mean_to_the_clients(clients):
+    start(clients, leader=clients.cluster.nodes[1])
+    faults = [
+        inject(clients, "lb1", kind=FaultKind.HOST),
+        inject(clients, "rmq1"),
+        inject(clients, "rmq2", kind=FaultKind.LINKS),
+        inject(clients, "rmq3"),  # any broker may lead the queue by now
+    ]
+
+    strikes = collect(clients, *faults).strikes
+
+    assert [strike.hits_entry_point for strike in strikes] == [True, False, False, False]
+    assert [strike.hits_leader for strike in strikes] == [False, False, True, True]
+    assert [strike.cuts_off for strike in strikes] == [(), (), ("rmq2",), ()]

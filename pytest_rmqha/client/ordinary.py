@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import itertools
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
@@ -49,7 +50,7 @@ class _Probe:
     channel: Any = None
 
 
-class OrdinaryClient(Client):
+class OrdinaryClient(Client, ABC):
     """What the publisher and the consumer share: one connection at a time, and the watch for a hang."""
 
     kind: str
@@ -229,24 +230,24 @@ class OrdinaryClient(Client):
         self._stall = None
         self._end_probe()
 
+    @abstractmethod
     def _forget_channel(self) -> None:
         """Discard the state that belongs to the channel of the last connection."""
-        raise NotImplementedError
 
+    @abstractmethod
     def _use_channel(self, channel: Any) -> None:
         """Begin the client's work on its own channel."""
-        raise NotImplementedError
 
+    @abstractmethod
     def _use_probe(self, channel: Any, on_served: Callable[[], None]) -> None:
         """Do the client's work once on a second channel."""
-        raise NotImplementedError
 
     def _work(self) -> None:
         """Do what is due at each tick."""
 
+    @abstractmethod
     def _find_start_of_wait(self) -> float | None:
         """Return since when the client has had a right to progress on this connection, or None if it has none."""
-        raise NotImplementedError
 
 
 class OrdinaryPublisher(OrdinaryClient):

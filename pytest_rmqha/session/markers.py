@@ -150,7 +150,7 @@ def rmq_safety_checks() -> bool:
 
 def rmq_ordinary_clients() -> bool:
     """rmq_ordinary_clients(): run a publisher and a consumer without timers beside this test's workload, and fail
-    it if a channel of theirs hangs.
+    it if one of their channels hangs.
     """
     return True
 

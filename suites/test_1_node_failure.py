@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import pytest
 from experiments.balancers.detection import check_misrouted, omit_misrouted
 from experiments.balancers.reaction import await_lasting_service
-from experiments.events import require_graceful_stops
+from experiments.events import find_injection_time, require_graceful_stops
 from experiments.node_failure.failover import await_failover, check_new_leaders
 from experiments.node_failure.follower_killed import MESSAGES, a_followers_node_is_killed
 from experiments.node_failure.leader_killed import PLAIN_PERSISTENT, kill_leader_node
@@ -21,10 +21,10 @@ from experiments.node_failure.unacknowledged_messages import (
     kill_leader_with_unsettled_messages,
     the_leaders_app_is_stopped,
 )
-from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues as plain
 from experiments.probes.unreplicated_queues import UnreplicatedQueues, is_out_of_reach
 from experiments.waits import await_counter, read_counter
+from experiments.workloads.backlog import LeaderBacklog, declare_backlog_queues
 
 from pytest_rmqha.testing import (
     BROKER_FREEZE,
@@ -87,7 +87,9 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
 ):
     """One node leads a quorum queue and a mirrored one (``ha-mode: all``, automatic sync, ``when-synced`` promotion).
     It gets SIGKILL under load. On a stack without mirroring, both are quorum queues."""
-    kill = rmq_observe(kill_leader_node)  # runs the load and the kill, once for all the tests that observe it
+    # The node has live traffic, a backlog, unacknowledged deliveries and unconfirmed publishes when Docker kills it.
+    # kill_leader_node injects that fault once, for all the tests that observe it.
+    kill = rmq_observe(kill_leader_node)
 
     judge(*check_new_leaders(kill.failover, rmq_series))
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
@@ -107,8 +109,10 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_b
     victim = rmq_stage.choose_broker_with_clients(rmq_stage.cluster.nodes[-1])
     workload = rmq_stage.workload_led_by(victim)
     in_sync = rmq_stage.cluster.replicas("ha.load").in_sync
+    keeper = rmq_stage.cluster.others(victim)[0]
+    backlog = LeaderBacklog(workload, declare_backlog_queues(rmq_stage, victim), victim, keeper)
 
-    with workload.running(), rmq_stage.chaos.inject(stopped(rmq_stage.cluster, victim)):
+    with workload.running(), backlog.at_risk(), rmq_stage.chaos.inject(stopped(rmq_stage.cluster, victim)):
         failover = await_failover(rmq_stage.cluster, victim, in_sync)
         await_lasting_service(rmq_stage, workload, since=clock.now())
 

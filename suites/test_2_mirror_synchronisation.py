@@ -10,10 +10,12 @@ from experiments.node_failure.failover import await_replicas
 from experiments.node_failure.leader_killed import kill_leader_node
 from experiments.node_failure.stalled_leader import explaining_stalled_leader
 from experiments.probes.unreplicated_queues import MISMATCHED_POLICY, MISNAMED, NAMED
-from experiments.waits import count_delivered
+from experiments.published_bugs import advise_upgrade
+from experiments.waits import await_connected, count_delivered
 
 from pytest_rmqha.testing import (
     BROKER_KILL,
+    ClientEventKind,
     EventKind,
     History,
     Node,
@@ -22,9 +24,13 @@ from pytest_rmqha.testing import (
     Stream,
     Verdict,
     Workload,
+    app_stopped,
     build_checkers,
+    build_safety_checkers,
     check,
+    drained_and_stopped,
     experiment,
+    find_clients,
     format_groups,
     format_names,
     judge,
@@ -37,11 +43,15 @@ from pytest_rmqha.testing import (
     seconds,
     stopped,
     verify,
+    watch_for,
 )
 
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority")]
 
 FILLED = 500  # messages that are published before the first restart
+DRAINED_QUEUES = 8  # the bug of S15 spares about every second queue
+WAITING_CONSUMERS = ("waiting.1", "waiting.2")
+REFRESHED_WITHIN = 6  # seconds
 ADDED = 200  # messages that are published while the first node is down
 ALWAYS_PROMOTE: dict[str, Any] = {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "always"}
 UNSAFE = {"ha_mode": "nodes", "ha_sync_mode": "manual", **ALWAYS_PROMOTE}
@@ -107,6 +117,7 @@ def _count_after_failover(stage: Stage, queue: str, down: Node) -> int:
     return stage.cluster.settled_messages(queue, stage.cluster.any_answering(excluded=(down,)))
 
 
+@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario(
     "S1",
     kind="demonstration",
@@ -132,6 +143,7 @@ def test_two_restarts_without_sync_lose_all_messages(rmq_observe):
     judge(loss_is_seen(restarts.unsynced, at_least=FILLED))
 
 
+@pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario(
     "S2",
     title="restarts keep all messages if the queue is synchronised manually in between",
@@ -422,3 +434,66 @@ def test_acknowledged_and_purged_messages_stay_gone_after_failover(rmq_observe, 
         ),
     )
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_scenario(
+    "S15",
+    title="queues with two mirrored copies keep their backlog when their leader is drained and restarted",
+    situation="leader of queues with one mirror drained",
+)
+@pytest.mark.rmq_requires("mirroring_policy", "majority")
+@experiment(seconds=25, faults=[drained_and_stopped])
+def test_queues_with_two_copies_keep_their_backlog_when_the_leader_is_drained(rmq_stage):
+    """The leader of eight queues under ``ha-mode: exactly``, ``ha-params: 2`` is drained, and then gets SIGTERM.
+    Before 3.8.12, a drain could hand a queue to the broker without a copy (rabbitmq-server 2749)."""
+    victim = rmq_stage.cluster.nodes[1]
+    names = [f"ha.two.{number}" for number in range(DRAINED_QUEUES)]
+    queues = [rmq_stage.mirrored(name, home=victim, ha_mode="exactly", ha_params=2) for name in names]
+    workload = rmq_stage.workload()
+    workload.prepare()
+    workload.require_messages_at_risk()
+    rmq_stage.fill_queues(workload, queues, FILLED)
+
+    with rmq_stage.chaos.inject(drained_and_stopped(rmq_stage.cluster, victim)):
+        for queue in queues:
+            rmq_stage.cluster.await_leader(queue, other_than=victim, within=seconds(15))
+    for queue in queues:
+        workload.consume(queue, timed=False)
+
+    loss = nothing_confirmed_is_lost(workload.collect())
+    judge(advise_upgrade(loss, victim.version, fixed_in="3.8.12", issue=2749))
+
+
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_scenario(
+    "S16",
+    title="a mirrored queue with a single active consumer keeps running when another broker restarts",
+    situation="mirror restarted, single active consumer",
+)
+@pytest.mark.rmq_requires("mirroring_policy", "majority")
+@experiment(seconds=20, faults=[app_stopped])
+def test_queue_with_single_active_consumer_keeps_running_when_a_mirror_restarts(rmq_stage, rmq_diagnose):
+    """A mirrored queue has one active consumer and two that wait. A mirror's broker gets ``stop_app`` and returns.
+    Before 3.8.17, its return crashed the queue's leader (rabbitmq-server 3072)."""
+    cluster = rmq_stage.cluster
+    leader, victim, *_ = cluster.nodes
+    cluster.policy("single", "^ha[.]single$", ha_mode="all", ha_sync_mode="automatic")
+    queue = cluster.declare("ha.single", home=leader, x_single_active_consumer=True)
+    cluster.await_synced(queue, copies=len(cluster.nodes))
+    workload = rmq_stage.workload(queue, host=leader.address, rate=20, quiet_clients=False)
+
+    with workload.running():
+        for role in WAITING_CONSUMERS:
+            workload.consume(queue, role=role, timed=False)
+            await_connected(workload, role)
+        with rmq_stage.chaos.inject(app_stopped(cluster, victim)):
+            workload.await_progress(within=seconds(15))
+        watch_for(REFRESHED_WITHIN, "the returning broker to ask the queues for their consumers")
+        last_leader = cluster.replicas(queue).leader
+
+    cancelled = find_clients(rmq_stage.events, ClientEventKind.CANCELLED)
+    reason = f"the queue was led by {leader.name}, then by {last_leader}; cancelled: {format_names(cancelled)}"
+    keeps_running = check("queue_keeps_running", last_leader == leader.name and not cancelled, reason)
+    judge(advise_upgrade(keeps_running, leader.version, fixed_in="3.8.17", issue=3072))
+    verify(workload.history, *build_safety_checkers(rmq_diagnose))

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from experiments.balancers.detection import omit_misrouted
 from experiments.balancers.reaction import await_lasting_service
-from experiments.events import find_last_event
+from experiments.events import find_injection_time, find_last_event
 from experiments.partitions.cuts import (
     PAUSED_WITHIN,
     Isolation,
@@ -23,7 +23,6 @@ from experiments.partitions.cuts import (
     await_pause,
     confirm_timeout,
     detection_budget,
-    find_injection_time,
     isolate_broker_silently,
     place_clients_on,
     predict_partial_partition,
@@ -31,14 +30,16 @@ from experiments.partitions.cuts import (
     rule_out_pause,
     watch_paused,
 )
+from experiments.partitions.exclusive_queue import isolate_exclusive_queue
 from experiments.partitions.isolated_backend import (
     NEWCOMERS,
     IsolatedBackend,
     isolate_backend,
     isolate_metadata_leader_silently,
 )
-from experiments.partitions.split import SplitRepair, check_no_repair, publish_on_each_side
+from experiments.partitions.split import SplitRepair, check_no_repair
 from experiments.waits import await_counter
+from experiments.workloads.backlog import LeaderBacklog
 
 from pytest_rmqha.testing import (
     BROKER_KILL,
@@ -163,27 +164,21 @@ def verify_clients(history: History, paused_after: float, diagnose: Diagnoser, *
 @experiment(seconds=14, faults=[isolated], under_load=True)
 def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_stage, rmq_budget, rmq_diagnose):
     """The queue leaders' node has its connections to all peers closed, and new ones refused, so it notices at once."""
-    # Spare the first node if possible: G1's idle clients need 90 s without a fault.
-    victim = rmq_stage.choose_broker_with_clients(rmq_stage.cluster.nodes[-1])
-    others = rmq_stage.cluster.others(victim)
+    cluster = rmq_stage.cluster
+    victim = rmq_stage.choose_broker_with_clients(cluster.nodes[-1])  # G1's idle clients need the first one
+    keeper = cluster.others(victim)[0]
     workload = rmq_stage.workload_led_by(victim)
-    repair = SplitRepair(rmq_stage)
-    unread_queue = None  # a sound stack gets none, because each mirrored queue exposes it to the races of a pause
-    if repair.may_split and rmq_stage.series.has_mirrors:
-        unread_queue = rmq_stage.mirrored("ha.unread", home=victim)
-    cut = repair.add_to(isolated(rmq_stage.cluster, rmq_stage.links, victim))
+    backlog = LeaderBacklog(workload, [rmq_stage.quorum("quorum.backlog", home=victim)], victim, keeper)
+    cut = isolated(cluster, rmq_stage.links, victim)  # Toxiproxy closes the victim's links to its peers
+    repair = SplitRepair(rmq_stage)  # acts only on a stack whose brokers do not pause
 
-    with workload.running():
+    with workload.running(), backlog.at_risk():
         clients = place_clients_on(rmq_stage, workload, victim)
-        with rmq_stage.chaos.inject(cut):
-            paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, rule_out_pause(rmq_stage.cluster, victim))
+        with repair.inject(cut, workload, sides=(victim, keeper)):
+            paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, rule_out_pause(cluster, victim))
             if math.isfinite(paused_after):
                 await_clients_moved(rmq_stage, workload, clients, within=seconds(15))
-            elif unread_queue:
-                publish_on_each_side(workload, unread_queue, (victim, others[0]))
-            others_answered = all(node.answers() for node in others)
-        if unread_queue and not math.isfinite(paused_after):
-            workload.consume(unread_queue, timed=False)
+            others_answered = all(node.answers() for node in cluster.others(victim))
 
     limit = rmq_budget.of(CLEAN_PARTITION, "noticed")
     judge_minority_pause(paused_after, others_answered, limit, rmq_diagnose, repair.reason)
@@ -242,11 +237,12 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
 )
 @pytest.mark.rmq_on_servers
 @observes(isolate_broker_silently)
-def test_messages_confirmed_by_isolated_mnesia_node_survive(rmq_observe, rmq_budget, rmq_diagnose):
+def test_messages_confirmed_by_isolated_mnesia_node_survive(rmq_observe, rmq_budget, rmq_diagnose, rmq_note):
     """All traffic between a replicated queue's leader and its peers is dropped with no TCP reset, until it pauses.
     A publisher stays on that node with a channel opened before the cut, and must lose no confirmed message."""
     isolation = rmq_observe(isolate_broker_silently)
 
+    rmq_note(*isolation.user_traffic.notes)
     judge(check_minority_confirms(isolation, rmq_diagnose))
     verify_clients(
         isolation.through_the_vip,
@@ -254,6 +250,10 @@ def test_messages_confirmed_by_isolated_mnesia_node_survive(rmq_observe, rmq_bud
         rmq_diagnose,
         *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=isolation.tick_time),
     )
+    if math.isfinite(isolation.paused_after):
+        isolation.user_traffic.verify_waits(
+            rmq_budget.of(SILENT_PARTITION, "publishing"), rmq_diagnose, SILENT_PARTITION
+        )
 
 
 def open_channel(workload: Workload, node: Node, queue: str, *, stream: str) -> None:
@@ -337,17 +337,19 @@ def run_partial_partition(
 ) -> None:
     """Cut the link between two followers, one with clients. Both or neither must pause, as the strategy prescribes.
 
-    ``build_workload`` takes the broker that is to lead its queues.
+    ``build_workload`` takes the broker that is to lead its queues. One of the two leads a further quorum queue, which
+    has a backlog.
     """
     cluster = stage.cluster
     third = stage.choose_broker_with_clients(cluster.nodes[2])
     leader, second, *_ = cluster.others(third)
     workload = build_workload(leader)
+    backlog = LeaderBacklog(workload, [stage.quorum("quorum.backlog", home=third)], third, leader)
     keeps_serving, expectation = predict_partial_partition(stage, leader)
     repair = SplitRepair(stage)
     cut = repair.add_to(pair_cut(cluster, stage.links, second, third))
 
-    with workload.running():
+    with workload.running(), backlog.at_risk():
         with stage.chaos.inject(cut):
             paused = observe_pauses(cluster, expects_pause=not keeps_serving)
             if keeps_serving:
@@ -655,17 +657,19 @@ def judge_isolated_broker(isolation: IsolatedBackend, budget: Budgets, diagnose:
         check("nobody_else_is_drained", not isolation.others, others, diagnose(Symptom.WRONGLY_DOWN), timed=True),
     )
     verify(isolation.through_the_vip, *build_checkers(budget, ISOLATED_BROKER, diagnose))
+    isolation.user_traffic.verify_waits(budget.of(ISOLATED_BROKER, "publishing"), diagnose, ISOLATED_BROKER)
 
 
 @pytest.mark.rmq_requires("khepri")
 @pytest.mark.rmq_scenario("P3")
 @pytest.mark.rmq_on_servers
 @observes(isolate_metadata_leader_silently)
-def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_diagnose):
+def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_diagnose, rmq_note):
     """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset, and then restored.
     A publisher stays on that node and sends to a quorum queue that it led. No confirmed message may be lost."""
     isolation = rmq_observe(isolate_metadata_leader_silently)
 
+    rmq_note(*isolation.user_traffic.notes)
     judge(check_minority_confirms(isolation, rmq_diagnose))
 
 
@@ -768,3 +772,24 @@ def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rm
 
     served = build_connection_checker(rmq_budget, CLEAN_PARTITION, rmq_diagnose)
     verify(workload.history, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served)
+
+
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_requires("khepri")
+@pytest.mark.rmq_scenario(
+    "P18",
+    title="the consumer of an exclusive queue is served or told after its broker was isolated",
+    situation="broker of an exclusive queue isolated",
+)
+@observes(isolate_exclusive_queue)
+def test_consumer_of_exclusive_queue_is_served_or_told_after_isolation(rmq_observe, rmq_series, rmq_note):
+    """Toxiproxy closes the links of the broker that has an exclusive queue and its consumer, and restores them.
+    If the queue is gone and the consumer does not know, that is a known risk before 4.2, and a failure from then on."""
+    consumer = rmq_observe(isolate_exclusive_queue)
+
+    known_risks = consumer.list_known_risks(rmq_series)
+    rmq_note(*known_risks)
+    queue = "exists" if consumer.has_queue else "is gone"
+    outcome = "was neither served nor told" if consumer.is_stranded else "was served or told"
+    reason = f"after the partition, the exclusive queue {queue}, and its consumer {outcome}"
+    judge(check("exclusive_consumer_is_served_or_told", not consumer.is_stranded or bool(known_risks), reason))

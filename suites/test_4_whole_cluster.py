@@ -6,7 +6,6 @@ from experiments.restart.start_alone import extend_by_watch_time, start_timed, w
 from experiments.restart.whole_cluster import (
     PERSISTENT,
     TRANSIENT,
-    RestartLoad,
     check_healthy,
     check_messages_kept,
     check_solo_start,
@@ -17,6 +16,7 @@ from experiments.restart.whole_cluster import (
     stop_brokers_in_turn,
     watch_last_stopped,
 )
+from experiments.restart.wrong_order import WrongOrderLoad
 
 from pytest_rmqha.testing import (
     COLD_START,
@@ -63,19 +63,22 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_o
 
 @pytest.mark.rmq_scenario(
     "B3",
-    title="the first broker stopped waits for the last one, then all rejoin",
-    situation="cluster restarted, last broker late",
+    title="a cluster started in the wrong order waits for its last broker and keeps all data",
+    situation="cluster restarted in the wrong order",
     traits=["restarts_cluster"],
 )
 @pytest.mark.rmq_on_servers(several_members=True)
 @experiment(seconds=55, faults=[stopped_whole], symptoms=[Symptom.CLUSTER_FORMATION])
-def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, rmq_budget, rmq_diagnose):
-    """The brokers stop in turn. The first has stale metadata, so it must serve no client until the others start."""
+def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
+    """The brokers stop in turn. The first has stale metadata, so it must serve no client until the others start.
+    The messages that the others confirmed after it had stopped must survive."""
     first, *others = rmq_stage.cluster.nodes
     last, rest = split_last_stopped(rmq_stage.cluster, others)  # of three brokers: the third, and the second
-    load = RestartLoad(rmq_stage)
+    load = WrongOrderLoad(rmq_stage)
+    title = describe_wrong_order(rmq_stage.cluster)
 
-    with load.running(), stop_brokers_in_turn(rmq_stage, title=describe_wrong_order(rmq_stage.cluster)):
+    # Docker stops each broker with SIGTERM, and the block starts them again: the stale one first.
+    with load.running(), stop_brokers_in_turn(rmq_stage, title, after_first=load.confirm_late_messages):
         started_at = start_timed(first)
         wait = watch_waiting(first, started_at, rmq_stage.series)
 
@@ -84,6 +87,7 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
 
         start_in_order(rest)
 
+    rmq_note(*load.user_traffic.notes)
     reason = f"the broker that was stopped first must wait for its peers; it was {wait}"
     diagnosis = rmq_diagnose(Symptom.CLUSTER_FORMATION)
     judge(check("the_first_stopped_waits", wait.waited, reason, diagnosis, timed=not wait.served))
@@ -94,12 +98,14 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
 
     stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), wait, solo_start)
     verify(load.restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
+    load.user_traffic.verify_waits(stall, rmq_diagnose, COLD_START)
+    require(load.has_late_messages, "no message was confirmed after the first broker had stopped")
 
 
 def describe_wrong_order(cluster: Cluster) -> str:
     stop_order = ", ".join(str(number) for number in range(1, len(cluster.nodes) + 1))
     last_to_third = ", ".join(str(number) for number in range(len(cluster.nodes), 2, -1))
-    return f"cluster stopped in the order {stop_order}; node 1 started alone, then {last_to_third} and 2"
+    return f"wrong order: cluster stopped in the order {stop_order}; node 1 started alone, then {last_to_third} and 2"
 
 
 @pytest.mark.rmq_scenario(

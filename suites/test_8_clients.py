@@ -20,8 +20,8 @@ from experiments.clients.unsafe_clients import (
     is_not_found,
     kill_broker_of_unsafe_clients,
 )
+from experiments.events import find_injection_time
 from experiments.node_failure.leader_killed import kill_leader_node
-from experiments.partitions.cuts import find_injection_time
 
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
@@ -66,7 +66,7 @@ CONSUMER_PREFIX = "c."  # the workload calls the consumer of ha.load "c.ha.load"
 @pytest.mark.rmq_on_servers
 @observes(kill_leader_node)
 def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_observe, rmq_budget, rmq_diagnose):
-    """A publisher has up to 500 unconfirmed messages for a replicated queue led elsewhere when its node gets SIGKILL.
+    """A publisher has up to 500 unconfirmed messages for a replicated queue when the leader, its node, gets SIGKILL.
     They are republished through the entry point. All must be confirmed and delivered; duplicates are allowed."""
     kill = rmq_observe(kill_leader_node)
 

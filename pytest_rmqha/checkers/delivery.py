@@ -19,6 +19,7 @@ APPLICATION_LOSS = "application_loses_nothing"
 RECOVERY_POINT = "recovery_point"
 PHANTOM = "nothing_comes_from_nowhere"
 REPEAT = "redeliveries_are_flagged"
+AT_RISK = "messages_were_at_risk"
 AFTERMATH = 30.0
 """Seconds after a disturbance in which queues may still move, as when a mirror synchronises or ``autoheal`` acts."""
 NOTICED_WITHIN = 2.0
@@ -77,6 +78,16 @@ def nothing_confirmed_is_lost(history: History) -> Verdict:
     reason = f"0 of {confirmed} confirmed messages were lost; {_summarise(history)}{_name_unconfirmed(history)}"
     verdict = Verdict(Outcome.HELD, LOSS, reason, measured=0, budget=0, unit="messages", total=confirmed)
     return verdict.about((), name_queues(judged))
+
+
+def messages_were_at_risk(history: History) -> Verdict:
+    """Check that a fault had something to destroy. If it had not, the result is undecided."""
+    if history.at_risk is None:
+        return Verdict(Outcome.UNDECIDED, AT_RISK, "not measured: the messages at risk could not be counted")
+    if not history.at_risk:
+        reason = "no confirmed message was waiting in a queue that the fault struck, so none could have been lost"
+        return Verdict(Outcome.UNDECIDED, AT_RISK, reason)
+    return Verdict(Outcome.HELD, AT_RISK, f"the fault put {format_count(history.at_risk, 'message')} at risk")
 
 
 def is_accounted_for(stream: Stream) -> bool:

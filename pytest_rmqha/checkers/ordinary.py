@@ -11,10 +11,11 @@ from dataclasses import dataclass
 
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
+from pytest_rmqha.client.stall import CONSUMER
 from pytest_rmqha.model.known_hangs import Circumstances, KnownHang, find_known_hang
 from pytest_rmqha.model.known_risks import HELD_MESSAGES, UNNOTICED_CONNECTION_LOSS
 from pytest_rmqha.model.notes import KNOWN_RISK, Note, format_count
+from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.model.waits import Precision, WaitLength, find_longest, is_materially_longer
 from pytest_rmqha.workload.history import History, TrafficGap
@@ -89,6 +90,8 @@ class OrdinaryRecord:
     lost_connections: tuple[LostConnection, ...] = ()
     version: str = ""
     """The brokers' release. It is read only if there is a hang."""
+    tick_time: float = 0.0
+    """Their ``net_ticktime``, likewise."""
     obstacle: str = ""
     """Why the clients could not witness the whole experiment, or ""."""
     unserved: tuple[str, ...] = ()
@@ -131,13 +134,16 @@ def explain_hang(hang: Hang, record: OrdinaryRecord) -> KnownHang | None:
     before_recovery = [strike for strike in record.strikes if strike.start <= hang.opened <= strike.gone]
     opened_without_majority = any(strike.hits_majority for strike in before_recovery)
     at_stall = [strike for strike in record.strikes if strike.start - SAME_MOMENT <= hang.start <= strike.healed]
+    cuts_of_leader = [strike for strike in at_opening if strike.cuts_off and strike.hits_leader]
+    noticed_by = [cut.start + LATEST * record.tick_time + SAME_MOMENT for cut in cuts_of_leader]
     circumstances = Circumstances(
-        is_publisher=hang.role == PUBLISHER,
+        is_publisher=hang.role != CONSUMER,
         was_served=hang.was_served,
         got_nacks=hang.nacks > 0,
         opened_without_leader=opened_without_majority or any(strike.hits_leader for strike in at_opening),
         opened_without_majority=opened_without_majority,
         stalled_when_cut_off=any(hang.broker in strike.cuts_off for strike in at_stall),
+        ended_within_tick_time=hang.is_over and any(hang.end <= deadline for deadline in noticed_by),
     )
     return find_known_hang(circumstances, record.version)
 

@@ -57,6 +57,8 @@ class ConsumerOptions:
     queue: str
     prefetch: int
     exclusive: bool
+    owns_queue: bool
+    """Whether it declares its queue, as an exclusive queue of its connection."""
     arguments: dict[str, Any]
     ack: bool
     """Whether it uses manual acknowledgements."""
@@ -79,6 +81,7 @@ class ConsumerOptions:
             queue=str(request["queue"]),
             prefetch=int(request.get("prefetch", 200)),
             exclusive=bool(request.get("exclusive", False)),
+            owns_queue=bool(request.get("owns_queue", False)),
             arguments=dict(request.get("arguments") or {}),
             ack=bool(request.get("ack", True)),
             hold=bool(request.get("hold", False)),
@@ -95,6 +98,7 @@ class _ChannelSubscription:
     """The state that a consumer discards when it subscribes again. Delivery tags are valid on one channel only."""
 
     number: int
+    began: float = field(default_factory=time.monotonic)
     first_delivery_due: bool = False  # whether the next delivery is reported as an event
     was_cancelled: bool = False
     last_held_tag: int | None = None
@@ -237,6 +241,8 @@ class Consumer(Client):
             self.hold = False
         self._release_requested = False
 
+        if self.options.owns_queue:
+            channel.queue_declare(self.queue, exclusive=True)
         channel.basic_qos(prefetch_count=self.options.prefetch)
         channel.add_on_cancel_callback(self._on_cancel)
         channel.basic_consume(
@@ -383,7 +389,7 @@ class Consumer(Client):
         A late copy of a message that another consumer has received is held but not owed.
         """
         stream, number, load, sent_at_micros = message.parse(body)
-        is_first = self.ledger.arrive(stream, number, redelivered, body, self._role, load)
+        is_first = self.ledger.arrive(stream, number, redelivered, body, self._role, load, self._subscription.began)
         if self.hold:
             is_of_this_workload = load == self.ledger.load
             if is_of_this_workload and (is_first or redelivered):

@@ -165,6 +165,8 @@ class StreamLedger:
         self.compared = 0  # the deliveries whose order was checked
         self.counts = {"confirmed": 0, "nacked": 0, "returned": 0, "delivered": 0}  # cheaper than counting bits
         self._highest_new: dict[tuple[str, int], int] = {}  # the highest number, by consumer and publishing channel
+        self._redelivered_first: dict[int, tuple[str, float]] = {}
+        """The consumer and the time of each message whose first arrival had the flag."""
         self._channel_starts: list[int] = []  # the first number that each channel published
 
     def attempt(self) -> int:
@@ -199,21 +201,37 @@ class StreamLedger:
         """Record that the following messages are published on a new channel."""
         self._channel_starts.append(self.attempted)
 
-    def deliver(self, number: int, redelivered: bool, consumer: str = "") -> bool:
-        """Record a delivery, and return whether it is the first of this message."""
+    def deliver(self, number: int, redelivered: bool, consumer: str = "", subscribed_at: float = math.inf) -> bool:
+        """Record a delivery, and return whether it is the first of this message.
+
+        ``subscribed_at`` is the monotonic time at which the consumer's subscription began.
+        """
         claims_to_be_new = not redelivered and not self.republished.test(number)
         is_first = self.delivered.add(number)
         if is_first:
             self.counts["delivered"] += 1
+            if redelivered:
+                self._redelivered_first[number] = (consumer, time.monotonic())
         else:
             self.repeated.set(number)
             self.owed.clear(number)
-            if claims_to_be_new:
+            if claims_to_be_new and not self._accept_late_original(number, consumer, subscribed_at):
                 self.unflagged.add(number)
 
         if claims_to_be_new:
             self._check_order(number, consumer)
         return is_first
+
+    def _accept_late_original(self, number: int, consumer: str, subscribed_at: float) -> bool:
+        """Return whether a delivery without the flag is the broker's first, which its redelivery has overtaken.
+
+        A consumer on an isolated broker gets it only when the partition ends. By then, the queue has given up that
+        consumer, and has delivered the message to another with the flag. There is one first delivery at most.
+        """
+        if number not in self._redelivered_first:
+            return False
+        other_consumer, redelivered_at = self._redelivered_first.pop(number)
+        return consumer != other_consumer and subscribed_at < redelivered_at
 
     def _check_order(self, number: int, consumer: str) -> None:
         """Record the message as out of order if this consumer has received a later one from the same channel.
@@ -294,6 +312,15 @@ class Ledger:
                 delivered += stream.counts["delivered"]
         return confirmed, delivered
 
+    def describe_unacknowledged(self) -> dict[str, dict[str, Any]]:
+        """Return each stream's queue, and how many of its confirmed messages are undelivered or held."""
+        descriptions = {}
+        for name, stream in list(self.streams.items()):
+            held = Bitmap.of(*(number for held_stream, number in self._holders if held_stream == name))
+            unacknowledged = stream.missing() | (held & stream.confirmed)
+            descriptions[name] = {"queue": stream.queue, "count": unacknowledged.count()}
+        return descriptions
+
     def hold(self, stream: str, number: int, session: str, *, is_first: bool = True) -> None:
         """Record that this session holds the message unacknowledged, so that it is owed if the session dies.
 
@@ -337,7 +364,14 @@ class Ledger:
         self.unexpected.add(text[:EXAMPLE_LENGTH].decode(errors="replace"))
 
     def arrive(
-        self, stream: str, number: int, redelivered: bool, text: bytes, consumer: str = "", load: str = ""
+        self,
+        stream: str,
+        number: int,
+        redelivered: bool,
+        text: bytes,
+        consumer: str = "",
+        load: str = "",
+        subscribed_at: float = math.inf,
     ) -> bool:
         """Record a delivery, and return whether it is the first of a published message.
 
@@ -353,7 +387,7 @@ class Ledger:
             self._record_unexpected(text)
             return False
         self._check_body(stream, number, text)
-        is_first = self.streams[stream].deliver(number, redelivered, consumer)
+        is_first = self.streams[stream].deliver(number, redelivered, consumer, subscribed_at)
         if redelivered and not is_first:
             self._record_redelivery(stream, number, text)
         return is_first

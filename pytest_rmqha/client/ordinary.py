@@ -24,9 +24,7 @@ from . import message
 from .connection import Client, ConnectionTarget
 from .ledger import Bitmap, Ledger, StreamLedger
 from .meter import Meter
-from .stall import CATCH_UP, CONSUMER, PUBLISHER, Stall
-
-PROBES = "probes"  # the stream of the messages that the publisher's probes send
+from .stall import CATCH_UP, CONSUMER, DIRECT_PUBLISHER, PUBLISHER, Stall
 
 # All times are in seconds.
 TICK = 0.05  # between two messages
@@ -55,11 +53,10 @@ class OrdinaryClient(Client, ABC):
 
     kind: str
     """What its progress is called in the meter."""
+    role: str
 
-    def __init__(
-        self, role: str, target: ConnectionTarget, ledger: Ledger, meter: Meter, queue: str, limit: float
-    ) -> None:
-        super().__init__(role, target)
+    def __init__(self, target: ConnectionTarget, ledger: Ledger, meter: Meter, queue: str, limit: float) -> None:
+        super().__init__(self.role, target)
         self.ledger = ledger
         self.meter = meter
         self.queue = queue
@@ -86,6 +83,7 @@ class OrdinaryClient(Client, ABC):
         return {
             "alive": self.is_alive(),
             "connected": self._opened_at is not None,
+            "has_connected": self.heartbeat is not None,
             "progress": self.progress,
             "hangs": stall is not None and stall.is_hang,
             "has_hung": bool(self.hangs),
@@ -254,11 +252,12 @@ class OrdinaryPublisher(OrdinaryClient):
     """Publishes one persistent message at a time, and waits for its answer. After a nack it keeps its channel."""
 
     kind = "publish"
+    role = PUBLISHER
 
     def __init__(self, target: ConnectionTarget, ledger: Ledger, meter: Meter, queue: str, limit: float) -> None:
-        super().__init__(PUBLISHER, target, ledger, meter, queue, limit)
-        self.stream = ledger.stream(PUBLISHER, queue)
-        self._probes = ledger.stream(PROBES, queue)
+        super().__init__(target, ledger, meter, queue, limit)
+        self.stream = ledger.stream(self.role, queue)
+        self._probes = ledger.stream(f"probes of {self.role}", queue)
         self._channel: Any = None
         self._unanswered: int | None = None  # the number of that message
 
@@ -316,13 +315,25 @@ class OrdinaryPublisher(OrdinaryClient):
         return self._progressed_at or self._opened_at
 
 
+class DirectPublisher(OrdinaryPublisher):
+    """A publisher on a chosen broker, where a balancer might not put one. It ends with its first connection."""
+
+    role = DIRECT_PUBLISHER
+
+    def run(self) -> None:
+        while self._should_run() and self.heartbeat is None:
+            self._run_connection()
+            self.stopping.wait(RECONNECT_PAUSE)
+
+
 class OrdinaryConsumer(OrdinaryClient):
     """Acknowledges each message as it arrives. It sends nothing else, so only a heartbeat reveals a dead connection."""
 
     kind = "deliver"
+    role = CONSUMER
 
     def __init__(self, target: ConnectionTarget, ledger: Ledger, meter: Meter, queue: str, limit: float) -> None:
-        super().__init__(CONSUMER, target, ledger, meter, queue, limit)
+        super().__init__(target, ledger, meter, queue, limit)
         self._published = ledger.stream(PUBLISHER, queue)
         self._confirmed_at_last_delivery = 0
 
@@ -369,7 +380,14 @@ class OrdinaryPair:
         queue = str(request["queue"])
         self.publisher = OrdinaryPublisher(target.at(None), self.ledger, self.meter, queue, request["publishing"])
         self.consumer = OrdinaryConsumer(target.at(None), self.ledger, self.meter, queue, request["delivery"])
-        self.clients = (self.publisher, self.consumer)
+        self.clients: list[OrdinaryClient] = [self.publisher, self.consumer]
+        self._direct: DirectPublisher | None = None
+
+    def add_direct_publisher(self, target: ConnectionTarget) -> DirectPublisher:
+        """Return a further publisher to the queue. Its waits are no outage of the service, so they are not kept."""
+        self._direct = DirectPublisher(target, self.ledger, Meter(), self.publisher.queue, self.publisher.limit)
+        self.clients.append(self._direct)
+        return self._direct
 
     def set_probe_delay(self, seconds: float) -> None:
         for client in self.clients:
@@ -377,19 +395,21 @@ class OrdinaryPair:
 
     def describe(self, missing_below: int) -> dict[str, Any]:
         stream = self.publisher.stream
+        missing = (stream.missing() & Bitmap.first(missing_below)).count()
+        if self._direct is not None and not self._direct.is_alive():
+            missing += self._direct.stream.missing().count()
         return {
             "roles": {client.name: client.describe() for client in self.clients},
             "heartbeat": self.consumer.heartbeat,
             "attempted": stream.attempted,
-            "missing": (stream.missing() & Bitmap.first(missing_below)).count(),
+            "missing": missing,
         }
 
     def dump(self) -> dict[str, Any]:
         hangs = itertools.chain.from_iterable(client.hangs for client in self.clients)
-        lost_connections = itertools.chain.from_iterable(client.lost_connections for client in self.clients)
         return {
             **self.ledger.dump(),
             **self.meter.dump(),
             "hangs": list(hangs),
-            "lost_connections": list(lost_connections),
+            "lost_connections": [*self.publisher.lost_connections, *self.consumer.lost_connections],
         }

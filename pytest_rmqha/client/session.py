@@ -37,6 +37,7 @@ REQUIRED_FIELDS = {
     "census": ("role",),
     "get": ("queue",),
     "ordinary": ("queue", "publishing", "delivery"),
+    "ordinary_direct": ("host",),
 }
 
 Request = dict[str, Any]
@@ -86,11 +87,13 @@ class Session:
             "crowd": self._start_crowd,
             "census": self._describe_crowd,
             "ordinary": self._start_ordinary_clients,
+            "ordinary_direct": self._start_direct_publisher,
             "ordinary_status": self._describe_ordinary_clients,
             "ordinary_end": self._end_ordinary_clients,
             "sizes": self._report_sizes,
             "stop": self._stop,
             "progress": lambda _request: self._report_progress(),
+            "unacknowledged": self._count_unacknowledged,
             "drain": self._drain,
             "get": self._get,
             "dump": lambda _request: {"dump": {**self.ledger.dump(), **self.meter.dump()}},
@@ -148,7 +151,8 @@ class Session:
             raise InvalidRequest(f"stream {name} already has a publisher")
         ledger = self.ledger.stream(name, str(request["queue"]))
         target = self._choose_target(request)
-        self._start_publisher(Publisher(ledger, target, self.meter, PublisherOptions.from_request(request)))
+        meter = self.meter if request.get("timed", True) else Meter()  # the second is never read
+        self._start_publisher(Publisher(ledger, target, meter, PublisherOptions.from_request(request)))
 
     def _start_publisher(self, publisher: Publisher) -> None:
         self.publishers[publisher.name] = publisher
@@ -203,6 +207,9 @@ class Session:
         self.ordinary = OrdinaryPair(self._choose_target(request), request)
         for client in self.ordinary.clients:
             self._start_role(client)
+
+    def _start_direct_publisher(self, request: Request) -> None:
+        self._start_role(self._get_ordinary_clients().add_direct_publisher(self._choose_target(request)))
 
     def _describe_ordinary_clients(self, request: Request) -> Response:
         """Return their state, and how many confirmed messages with a number ``missing_below`` have not arrived.
@@ -301,6 +308,10 @@ class Session:
             streams[name] = {**stream.counts, "attempted": stream.attempted, **_describe_publisher(publisher)}
         roles = {name: _describe_role(client) for name, client in list(self.roles.items())}
         return {"streams": streams, "roles": roles}
+
+    def _count_unacknowledged(self, _request: Request) -> Response:
+        with self.lock:
+            return {"streams": self.ledger.describe_unacknowledged()}
 
     def _drain(self, request: Request) -> Response:
         """Let the consumers finish, and report the confirmed messages that are still missing."""

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 PUBLISHER = "ordinary publisher"
 CONSUMER = "ordinary consumer"
+DIRECT_PUBLISHER = "ordinary direct publisher"
 
 CATCH_UP = 5.0
 """The least seconds for which a channel may lag behind a probe, because service may have resumed just before that."""

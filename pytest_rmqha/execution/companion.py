@@ -16,7 +16,7 @@ from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.execution.repetition import is_harness_failure, may_be_unsafe
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.scenarios.experiment import Companion, Steps
-from pytest_rmqha.scenarios.sharing import FaultSharing, resume
+from pytest_rmqha.scenarios.sharing import FaultSharing
 from pytest_rmqha.scenarios.stage import Stage
 
 MAX_DELAY = 5.0
@@ -55,11 +55,10 @@ class CompanionRun(FaultSharing):
         self._progress = _Progress.ABSENT
         self._is_offered = False
         self._resources = contextlib.ExitStack()
+        self._running_load = contextlib.ExitStack()
         self._stage: Stage | None = None
         self._fault: Fault
         self._steps: Steps[Any]
-        self._observe_fault: Callable[[], Any]
-        self._observation: Any = None
         self._result: Any = None
         self._error: BaseException | None = None
         self._early_error: BaseException | None = None  # an error of the harness before the fault, and any check
@@ -94,25 +93,26 @@ class CompanionRun(FaultSharing):
             self._fault = fault
 
             self._steps = self._companion.steps(stage, fault)
-            self._resources.callback(self._steps.close)
-            self._observe_fault = next(self._steps)
+            self._resources.enter_context(self._running_load)  # so that an error aborts the load before the lease ends
+            self._running_load.enter_context(self._steps.running())
             self._progress = _Progress.LOADED
 
     def during_fault(self) -> None:
         if not self._has_reached(_Progress.LOADED) or not self._is_fault_fresh():
             return
         with self._keeping_error():
-            self._observation = self._observe_fault()
+            self._steps.during_fault()
             self._progress = _Progress.OBSERVED
 
     def _finish(self, lead_error: BaseException | None) -> None:
-        """Run the rest of the steps if the fault is gone, even if the lead has failed."""
+        """End the load and take the result if the fault is gone, even if the lead has failed."""
         chaos = self._lead.chaos
         is_gone = not chaos.active and not chaos.stayed_down
         if not self._has_reached(_Progress.OBSERVED) or not is_gone or isinstance(lead_error, ENDS_THE_SESSION):
             return
         with self._keeping_error():
-            self._result = resume(self._steps, self._observation)
+            self._running_load.close()
+            self._result = self._steps.result
             self._progress = _Progress.FINISHED
 
     def _has_reached(self, progress: _Progress) -> bool:

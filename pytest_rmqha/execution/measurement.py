@@ -33,7 +33,16 @@ def measure(observed: Observed) -> Measured:
         rate=max(measure_rate(history) for history in observed.histories),
         ordinary_outage=measure_outage(observed.ordinary) if observed.ordinary else None,
         longest_delay=_find_longest_delay(observed),
+        at_risk=_sum_at_risk(observed),
     )
+
+
+def _sum_at_risk(observed: Observed) -> int | None:
+    histories = list(observed.histories)
+    if observed.load and observed.load.history:
+        histories.append(observed.load.history)
+    counts = [history.at_risk for history in histories if history.at_risk is not None]
+    return sum(counts) if counts else None
 
 
 def _find_longest_delay(observed: Observed) -> WaitLength | None:

@@ -18,7 +18,12 @@ from pytest_rmqha.backends.adapters.debug_log import warn_on_error
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import format_error
-from pytest_rmqha.checkers.delivery import LOSS, nothing_comes_from_nowhere, nothing_confirmed_is_lost
+from pytest_rmqha.checkers.delivery import (
+    LOSS,
+    messages_were_at_risk,
+    nothing_comes_from_nowhere,
+    nothing_confirmed_is_lost,
+)
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import TRANSITION, Window, vip_is_not_held_twice
 from pytest_rmqha.client.ledger import Bitmap
@@ -75,6 +80,8 @@ def _report_uncollected(stage: Stage, batch: Batch) -> Iterator[Verdict]:
 def _check_batch(stage: Stage, workload: Workload, batch: Batch, history: History) -> Iterator[Verdict]:
     """Yield the verdicts on phantom and lost messages. Streams that may lose messages are exempt from the latter."""
     yield from _check_phantoms(history)
+    if batch.needs_risk and stage.chaos.confirmed:  # a fault that did not happen is reported as that
+        yield messages_were_at_risk(history)
 
     lossy = _find_lossy_streams(stage, batch, history)
     history = history.only(lambda name: name not in lossy and not _is_loss_expected(stage, name))

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 
@@ -47,6 +47,11 @@ def _no_step(_act: str, _title: str) -> AbstractContextManager[object]:
     return contextlib.nullcontext()
 
 
+def _notify(listeners: Iterable[Callable[[Fault], None]], fault: Fault) -> None:
+    for listener in listeners:
+        listener(fault)
+
+
 class Chaos:
     """The fault injector of one scenario.
 
@@ -75,6 +80,12 @@ class Chaos:
         """Whether a fault was undone and the stack did not recover."""
         self.allowed_logs: tuple[AllowedLog, ...] = ()
         """The log lines that the faults so far are known to cause, including faults that were only partly injected."""
+
+        self.on_strike: list[Callable[[Fault], None]] = []
+        """These are told of each fault that strikes a stack without another.
+
+        They are called just before the injection or, if the fault stops the cluster, once it has done so.
+        """
 
         self._permit = permit
         self._extend_recovery = extend_recovery
@@ -129,10 +140,15 @@ class Chaos:
             self._record(EventKind.NOTE, fault, text=f"not injected: {why}")
             raise
 
+        listeners = () if self._active else tuple(self.on_strike)
+        if not fault.stops_cluster:
+            _notify(listeners, fault)
         self._active.append(fault)
         self.allowed_logs += fault.allowed_logs
         try:
             self._inject_and_confirm(fault)
+            if fault.stops_cluster:
+                _notify(listeners, fault)
             yield fault
         except BaseException as error:
             self._heal_after_error(fault, error)

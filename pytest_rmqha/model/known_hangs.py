@@ -1,4 +1,4 @@
-"""The hangs of a channel that are known bugs of RabbitMQ, with the circumstances in which each occurs.
+"""The hangs of a channel that RabbitMQ is known for, with the circumstances in which each occurs.
 
 A version alone never reports one. It takes an observed hang whose circumstances match.
 """
@@ -28,6 +28,8 @@ class Circumstances:
     """Whether it was opened during a fault of most or all brokers, or as they returned."""
     stalled_when_cut_off: bool
     """Whether it stalled while its own broker was cut off from a peer."""
+    ended_within_tick_time: bool = False
+    """Whether it was opened while its queue's leader was cut off, and the hang was over before that must be noticed."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -35,13 +37,15 @@ class KnownHang:
     """A bug of the releases from ``first`` up to, but not including, ``fixed_in``. Reports translate its ``risk``."""
 
     first: str = "3.8"
-    fixed_in: str
+    fixed_in: str = ""
+    """Empty if every later release behaves so."""
     matches: Callable[[Circumstances], bool]
     risk: str
 
     def is_in(self, version: str) -> bool:
-        release = BUILD_SUFFIX.sub("", version)
-        return parse_release(self.first) <= parse_release(release) < parse_release(self.fixed_in)
+        release = parse_release(BUILD_SUFFIX.sub("", version))
+        is_fixed = bool(self.fixed_in) and release >= parse_release(self.fixed_in)
+        return release >= parse_release(self.first) and not is_fixed
 
 
 def _is_new_publisher_without_leader(hang: Circumstances) -> bool:
@@ -54,6 +58,14 @@ STALE_LEADER = KnownHang(
     risk=(
         "a publisher that opened its channel while its quorum queue's leader was unreachable got only nacks "
         "(rabbitmq-server 9227, fixed in 3.12.5). Publishers must open a new channel after a few seconds of nacks"
+    ),
+)
+SILENT_LEADER = KnownHang(
+    matches=lambda hang: _is_new_publisher_without_leader(hang) and hang.ended_within_tick_time and not hang.got_nacks,
+    risk=(
+        "a publisher that opened its channel while its quorum queue's leader was silently cut off got no confirm, "
+        "although a new leader served others. That lasts until the brokers give up the old leader, after "
+        "net_ticktime. Set net_ticktime to 10, or let publishers limit the wait for a confirm, and then reconnect"
     ),
 )
 UNANNOUNCED_LEADER = KnownHang(
@@ -83,7 +95,7 @@ NO_DELIVERIES_AFTER_RESTART = KnownHang(
         "3.10, not seen on 4.3). Consumers must reconnect if they receive nothing while their queue grows"
     ),
 )
-KNOWN_HANGS = (STALE_LEADER, UNANNOUNCED_LEADER, NOT_SENT_AGAIN, NO_DELIVERIES_AFTER_RESTART)
+KNOWN_HANGS = (STALE_LEADER, SILENT_LEADER, UNANNOUNCED_LEADER, NOT_SENT_AGAIN, NO_DELIVERIES_AFTER_RESTART)
 
 
 def find_known_hang(hang: Circumstances, version: str) -> KnownHang | None:

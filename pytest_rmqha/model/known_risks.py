@@ -1,6 +1,6 @@
 """The texts of known risks, which reports translate.
 
-The first are about ordinary clients. The others are those that a deployment's files show, and no run on a copy can.
+The first are about clients. The others are those that a deployment's files show, and no run on a copy can.
 """
 
 UNNOTICED_CONNECTION_LOSS = (
@@ -12,6 +12,11 @@ HELD_MESSAGES = (
     "the broker keeps a consumer's old session, and its prefetched messages, for up to three heartbeats after a "
     "balancer has failed or the VIP has moved. To shorten that, use a shorter heartbeat, or end the old holder's "
     "sessions from keepalived's notify script, as the manual's known behaviour shows"
+)
+
+SILENTLY_DELETED_QUEUE = (
+    "an exclusive queue was deleted while its broker was isolated, and its consumer was never told "
+    "(rabbitmq-server 12949, fixed in 4.2.0). Such a consumer must check from time to time that its queue exists"
 )
 
 NO_REPLICATION = (

@@ -169,6 +169,9 @@ UNMEASURED_MIRROR_SYNC = SeriesChange("3.11")
 KHEPRI_PREVIEW = SeriesChange("3.13")
 """Brokers can run on Khepri, although ``--rmq-store`` offers it only with ``KHEPRI_SUPPORTED``."""
 LONG_PEER_DISCOVERY = SeriesChange("3.13")
+EXCLUSIVE_QUEUES_OUTLAST_PARTITIONS = SeriesChange("4.2")
+"""With Khepri, the majority no longer deletes the exclusive queues of an isolated broker (rabbitmq-server 14573)."""
+
 BLANK_MEMBER_REJECTED = SeriesChange("3.13")
 """Peer discovery cannot rejoin a member that has lost its data, until ``BLANK_MEMBER_REJOINS``."""
 MIRRORS_MISS_BOOTING_BROKERS = SeriesChange("3.13")

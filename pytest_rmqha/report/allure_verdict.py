@@ -14,6 +14,7 @@ from typing import Any
 
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.report import allure
+from pytest_rmqha.report.at_risk import list_risk_rows
 from pytest_rmqha.report.document import Document, build_document
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.cover import Cover, CoverList, build_cover
@@ -128,13 +129,13 @@ def _build_environment(doc: Document, cover: Cover) -> dict[str, str]:
     """Return the rows of the first page. Allure shows the first five at once, and the others after a click."""
     outage, loss, *longer_outages = cover.figures
     outages = [f"{figure.value} ({figure.label})" for figure in (outage, *longer_outages)]
-    client_rows = {heading.lower(): text for heading, text in list_client_rows(doc.words, doc.manifest)}
+    details = [*list_risk_rows(doc.words, doc.manifest), *list_client_rows(doc.words, doc.manifest)]
     rows = {
         "verdict": name_result(doc.overall),
         "tested stack": f"{content.describe_stack(doc)}; {content.describe_configuration(doc)}",
         "messages lost": f"{loss.value} ({loss.detail})" if loss.detail else loss.value,
         "longest outage": "; ".join(outages),
-        **client_rows,
+        **{heading.lower(): text for heading, text in details},
         "tests": f"{doc.describe_counts()}. {FURTHER_RESULTS}",
         "run": f"{doc.manifest.run}, {content.describe_period(doc)}",
         "summary": " | ".join(cover.sentences),

@@ -91,6 +91,11 @@ class Experiment:
         return _sum_known(_count_lost(records) for records in self._group_workloads())
 
     @property
+    def at_risk(self) -> int | None:
+        """The messages that its faults could have destroyed, or None if they were not counted."""
+        return _sum_known(_count_at_risk(records) for records in self._group_workloads())
+
+    @property
     def undecided(self) -> int:
         """The confirmed messages that could not be verified."""
         total = 0
@@ -141,12 +146,16 @@ class Impact:
         return _sum_known(experiment.lost for experiment in self.experiments)
 
     @property
+    def at_risk(self) -> int | None:
+        return _sum_known(experiment.at_risk for experiment in self.experiments)
+
+    @property
     def unverified(self) -> int:
         return sum(experiment.undecided for experiment in self.experiments)
 
 
 def _omit_own_workload(measured: Measured) -> Measured:
-    return Measured(play=measured.experiment, ordinary_outage=measured.ordinary_outage)
+    return Measured(play=measured.experiment, ordinary_outage=measured.ordinary_outage, at_risk=measured.at_risk)
 
 
 def _sum_known(counts: Iterable[int | None]) -> int | None:
@@ -157,6 +166,11 @@ def _sum_known(counts: Iterable[int | None]) -> int | None:
 def _list_outages(record: ScenarioRecord) -> list[float]:
     stalls = [check.value for check in record.checks if check.name in STALL_CHECKS]
     return [seconds for seconds in (record.measured.outage, *stalls) if seconds is not None]
+
+
+def _count_at_risk(records: Sequence[ScenarioRecord]) -> int | None:
+    counts = [record.measured.at_risk for record in records if record.measured.at_risk is not None]
+    return max(counts, default=None)
 
 
 def _count_lost(records: Sequence[ScenarioRecord]) -> int | None:

@@ -214,6 +214,8 @@ class Measured:
     """The longest time for which a client without timers of its own was not served, if such clients ran."""
     longest_delay: WaitLength | None = None
     """The longest time from publishing a message to its delivery, if that was measured."""
+    at_risk: int | None = None
+    """The confirmed messages that were not yet acknowledged in the queues that a fault struck, if they were counted."""
 
     @property
     def experiment(self) -> str:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Generator, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.faults.fault import Fault
@@ -13,8 +14,21 @@ from pytest_rmqha.faults.fault import Fault
 _Function = TypeVar("_Function", bound=Callable[..., object])
 _ATTRIBUTE = "rmq_experiment"
 _OBSERVED_ATTRIBUTE = "rmq_observes"
-_Result = TypeVar("_Result")
-Steps = Generator[Callable[[], Any], Any, _Result]
+_Result = TypeVar("_Result", covariant=True)
+
+
+class Steps(Protocol[_Result]):
+    """What an experiment does around its fault, which it leaves to the caller to inject and heal."""
+
+    def running(self) -> AbstractContextManager[object]:
+        """Start the load before the fault. The block ends after the heal, and the messages are then accounted for."""
+
+    def during_fault(self) -> None:
+        """Observe the stack while the fault is in effect."""
+
+    @property
+    def result(self) -> _Result:
+        """The observations, once the load has ended."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -39,6 +53,7 @@ class Declaration:
     companion: Companion | None = None
     faults: tuple[Callable[..., Fault], ...] | None = None
     """None if they are not declared, so that the code must be searched."""
+    places_backlog: bool = False
 
     def get_seconds(self, variant: str | None) -> float | None:
         """Return the declared duration of the variant, or else that of the experiment."""
@@ -53,6 +68,7 @@ def experiment(
     under_load: bool = False,
     companion: Companion | None = None,
     faults: Iterable[Callable[..., Fault]] | None = None,
+    places_backlog: bool = False,
 ) -> Callable[[_Function], _Function]:
     """Describe an experiment, or a test that uses none, for planning. The decorator is optional.
 
@@ -61,7 +77,8 @@ def experiment(
     that its tests diagnose: under ``--rmq-config-base`` it runs first if a changed line can cause one of them. With
     ``under_load``, ``rmq_observe`` runs it under the load that the agreement states, if any. A ``companion`` is
     another experiment that may observe its fault. ``faults`` are the functions that make its faults, such as
-    ``killed``, or ``[]`` if it injects none. Without that argument, its code is searched for them.
+    ``killed``, or ``[]`` if it injects none. Without that argument, its code is searched for them. With
+    ``places_backlog``, it puts the agreement's backlog into queues of its choice, so the load comes without one.
     """
     factories = None if faults is None else tuple(faults)
     for factory in factories or ():
@@ -77,6 +94,7 @@ def experiment(
             under_load=under_load,
             companion=companion,
             faults=factories,
+            places_backlog=places_backlog,
         )
         setattr(function, _ATTRIBUTE, declaration)
         return function

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.base.waiting import Budget, matches_in_time, seconds
 from pytest_rmqha.checkers.ordinary import Hang, LostConnection, OrdinaryRecord, Strike
-from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
+from pytest_rmqha.client.stall import CONSUMER, DIRECT_PUBLISHER, PUBLISHER
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS
@@ -68,6 +68,7 @@ class OrdinaryClients:
     """The broker that their queue's leader was last put on, or None if there is no queue."""
     record: OrdinaryRecord | None = field(default=None, init=False)
     _leaders: set[str] = field(default_factory=set, init=False)  # every such broker while they ran
+    _direct_broker: str = field(default="", init=False)  # that of the direct publisher, if there is one
     _is_running: bool = field(default=False, init=False)
     _delivery_limit: Budget = field(default=seconds(0), init=False)
     _obstacle: str = field(default="", init=False)
@@ -127,6 +128,26 @@ class OrdinaryClients:
         if not is_disturbed and not self._await(_have_started, "the ordinary clients to start", STARTED_WITHIN):
             self._obstacle = f"the ordinary clients were not served within {STARTED_WITHIN}, before any fault"
 
+    def add_direct_publisher(self, node: Node) -> None:
+        """Start a publisher on this broker, which ends with its first connection. Return at once."""
+        if self._is_running:
+            self._direct_broker = node.service
+            self.wire.ask("ordinary_direct", host=node.address)
+
+    def await_direct_publisher(self) -> bool:
+        """Return whether that publisher makes progress, is found to hang, or is disconnected, within the limit."""
+        if not self._direct_broker:
+            return True
+        before = self._read_status()["roles"][DIRECT_PUBLISHER]
+
+        def is_decided(status: Status) -> bool:
+            client = status["roles"][DIRECT_PUBLISHER]
+            return bool(client["progress"] > before["progress"] or client["hangs"] or not client["alive"])
+
+        what = f"a confirm for the ordinary publisher on {self._direct_broker}"
+        with self.stack.timeline.waiting(what):
+            return self._await(is_decided, what, seconds(self._delivery_limit.stated + PROBING))
+
     def stop(self) -> None:
         """Stop the clients, and discard what has not been collected."""
         if self._is_running:
@@ -147,15 +168,19 @@ class OrdinaryClients:
         missing = _MissingMessages()
         if has_recovered:
             with self.stack.timeline.waiting("the ordinary clients to be served"):
-                unserved = self._await_service()
+                unserved = self._await_service() or self._end_direct_publisher()
                 can_receive = not unserved and not self._read_status()["roles"][CONSUMER]["hangs"]
                 if can_receive:
                     missing = self._await_messages()
 
         status = self._read_status()
-        if not all(client["alive"] for client in status["roles"].values()):
+        if not all(status["roles"][role]["alive"] for role in (PUBLISHER, CONSUMER)):
             self._obstacle = "an ordinary client ended before the experiment did"
-        brokers = self._find_brokers([role for role, client in status["roles"].items() if client["has_hung"]])
+        brokers = self._find_brokers([role for role in (PUBLISHER, CONSUMER) if status["roles"][role]["has_hung"]])
+        if self._direct_broker:
+            brokers[DIRECT_PUBLISHER] = self._direct_broker
+            if not status["roles"][DIRECT_PUBLISHER]["has_connected"]:
+                self._obstacle = f"an ordinary publisher could not connect to {self._direct_broker}"
         dump = self.wire.ask("ordinary_end", within=30)["dump"]
         self.stop()
 
@@ -168,6 +193,7 @@ class OrdinaryClients:
             hangs=hangs,
             lost_connections=tuple(LostConnection(**lost) for lost in dump["lost_connections"]),
             version=self._read_version() if hangs else "",
+            tick_time=self._read_tick_time() if hangs else 0.0,
             obstacle=self._obstacle,
             unserved=unserved,
             has_held_messages=missing.held > 0,
@@ -190,6 +216,14 @@ class OrdinaryClients:
         if self.sits_out_heartbeats or any(client["is_silent"] for client in status["roles"].values()):
             self._await(is_decided, what, _allow_for_heartbeats(status))
         return _list_undecided(before, self._read_status())
+
+    def _end_direct_publisher(self) -> tuple[str, ...]:
+        """Stop the direct publisher, so that its messages can be counted. Return its role if it was not served."""
+        if not self._direct_broker:
+            return ()
+        is_decided = self.await_direct_publisher()
+        self.wire.ask("stop", role=DIRECT_PUBLISHER)
+        return () if is_decided else (DIRECT_PUBLISHER,)
 
     def _await_messages(self) -> _MissingMessages:
         """Wait for the messages that have been confirmed so far, unless dead sessions hold all that are missing."""
@@ -247,6 +281,13 @@ class OrdinaryClients:
             return self.cluster.any_answering().version
         except HarnessError:
             return ""
+
+    def _read_tick_time(self) -> float:
+        """Return ``net_ticktime``, or 0 if a broker does not answer. It excuses no hang then."""
+        try:
+            return self.cluster.tick_time()
+        except HarnessError:
+            return 0.0
 
     def _list_strikes(self, events: Sequence[Event], faults: Sequence[Fault]) -> tuple[Strike, ...]:
         faults_by_title = {fault.title: fault for fault in faults}

@@ -11,6 +11,7 @@ import contextlib
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -32,6 +33,7 @@ from pytest_rmqha.model.queues.queue import LossyQueues, RecoveryPoint
 from pytest_rmqha.model.topology import Services
 from pytest_rmqha.scenarios import clients
 from pytest_rmqha.scenarios import queues as scenario_queues
+from pytest_rmqha.scenarios.at_risk import record_at_risk
 from pytest_rmqha.scenarios.leased_stack import Guard, require_disposable
 from pytest_rmqha.scenarios.leased_stack import LeasedStack as LeasedStack
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
@@ -42,7 +44,7 @@ from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Detour, Links
 from pytest_rmqha.stack.vip import Vip
 from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.load import LoadRun
+from pytest_rmqha.workload.load import Load, LoadRun
 from pytest_rmqha.workload.session_wire import SessionWire
 from pytest_rmqha.workload.workload import Workload
 
@@ -104,6 +106,8 @@ class Stage:
     """Whether ``discard_stack`` has been called."""
     ordinary_clients: OrdinaryClients | None = None
     """The clients without timers that can witness the faults. The marker ``rmq_ordinary_clients`` turns them on."""
+    agreed_load: Load | None = None
+    """The load that the agreement states, whether or not it runs beside this experiment."""
 
     def __repr__(self) -> str:
         return f"<Stage {self.name}>"
@@ -282,6 +286,8 @@ class Stage:
         access = clients.build_access(self.stack, self.cluster, host)
         workload = Workload(self.wire, self.timeline, access, queues, **(probes | options))
         self.workloads.append(workload)
+        proxies = [proxy.service for proxy in self.entry_proxies]
+        self.chaos.on_strike.append(partial(record_at_risk, workload, self.cluster, proxies))
         if self.ordinary_clients and self.ordinary_clients.are_waiting:
             is_disturbed = bool(self.chaos.active)
             leader = None if is_disturbed else self._find_first_leader(queues)
@@ -299,6 +305,16 @@ class Stage:
         """Let this broker lead the ordinary clients' queue. By default, the leader of the workload's first one does."""
         if self.ordinary_clients:
             self.ordinary_clients.move_leader(victim)
+
+    def connect_ordinary_publisher(self, node: Node) -> None:
+        """Let a further ordinary publisher open its channel directly on this broker, if ordinary clients run."""
+        if self.ordinary_clients:
+            self.ordinary_clients.add_direct_publisher(node)
+
+    def await_ordinary_publisher(self) -> None:
+        """Wait until that publisher is served, or is known to hang. The lease judges which."""
+        if self.ordinary_clients:
+            self.ordinary_clients.await_direct_publisher()
 
     def collect_ordinary_clients(self, *, has_recovered: bool = True) -> OrdinaryRecord | None:
         """End the ordinary clients after the last fault, and return their record. The lease does so at the latest."""

@@ -197,6 +197,8 @@ class History:
     """Every fault and other change that may have disturbed the stack. Unlike ``faults``, they are never filtered."""
     longest_delay: float = 0.0
     """The longest time from publishing a message to its delivery, as far as its consumer was running, in seconds."""
+    at_risk: int | None = None
+    """The most messages that one fault put at risk (see ``scenarios.at_risk``), or None if none was counted."""
 
     @property
     def why_undecided(self) -> str:

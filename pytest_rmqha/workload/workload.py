@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -62,6 +63,8 @@ class Batch:
     """The virtual host of each stream that asked for confirms."""
     swept: frozenset[str]
     """The queues that were seen empty."""
+    needs_risk: bool = False
+    """Whether it proves nothing unless a fault has put some of its messages at risk."""
 
 
 @dataclass
@@ -79,6 +82,8 @@ class _CurrentBatch:
     """The same for the streams that began after the history was collected, and so are missing from it."""
     swept_queues: frozenset[str] = frozenset()
     """The queues that were seen empty in the search for missing messages."""
+    at_risk: int | None = None
+    needs_risk: bool = False
 
 
 @dataclass
@@ -134,7 +139,13 @@ class Workload:
         """Return everything that the workload has published, for the safety checks of the lease."""
         batches = list(self._earlier_batches)
         if self._history or self._batch.vhost_by_stream:
-            batches.append(Batch(self._history, dict(self._batch.vhost_by_stream), self._batch.swept_queues))
+            current = Batch(
+                history=self._history,
+                vhosts=dict(self._batch.vhost_by_stream),
+                swept=self._batch.swept_queues,
+                needs_risk=self._batch.needs_risk,
+            )
+            batches.append(current)
         if self._batch.uncollected_vhost_by_stream:
             batches.append(Batch(history=None, vhosts=dict(self._batch.uncollected_vhost_by_stream), swept=frozenset()))
         return tuple(batches)
@@ -227,7 +238,7 @@ class Workload:
 
         ``options`` are ``rate`` (per second; 0 is unlimited), ``limit``, ``window``, ``host``, ``vhost``,
         ``persistent``, ``confirms``, ``reconnect``, ``patience``, ``exchange`` (default: the default exchange),
-        ``routing_key`` and ``headers``.
+        ``routing_key``, ``headers`` and ``timed`` (if false, its waits are not recorded).
         """
         name = stream or self.stream_of(queue)
         self.wire.ask("publish", stream=name, queue=queue, **options)
@@ -267,6 +278,27 @@ class Workload:
         """Return how many messages of a stream were attempted, and how many were confirmed."""
         counters = self.status()["streams"][stream]
         return int(counters["attempted"]), int(counters["confirmed"])
+
+    @property
+    def has_open_messages(self) -> bool:
+        """Whether it has published with confirms, and has not ended since."""
+        return self._history is None and bool(self._batch.vhost_by_stream)
+
+    def count_unacknowledged(self) -> Mapping[tuple[str, str], int]:
+        """Return the confirmed messages that no consumer has acknowledged, by the vhost and name of their queue."""
+        counts: Counter[tuple[str, str]] = Counter()
+        for name, stream in self.wire.ask("unacknowledged", within=10)["streams"].items():
+            if stream["count"] and name in self._batch.vhost_by_stream:
+                counts[self._batch.vhost_by_stream[name], stream["queue"]] += stream["count"]
+        return counts
+
+    def record_at_risk(self, count: int) -> None:
+        """Record how many messages a fault has put at risk. Several faults may strike the same, so the most count."""
+        self._batch.at_risk = max(count, self._batch.at_risk or 0)
+
+    def require_messages_at_risk(self) -> None:
+        """Make the safety checks undecided unless a fault finds messages at risk. Call it once the workload runs."""
+        self._batch.needs_risk = True
 
     def count_confirms_within(self, duration: float, *, after: float) -> int:
         """Wait ``after`` seconds for the confirms in flight, then count the further ones for ``duration`` seconds."""
@@ -313,7 +345,7 @@ class Workload:
         """Start a consumer.
 
         ``options`` are ``host``, ``prefetch``, ``ack``, ``hold`` (never acknowledge), ``reconnect``, ``exclusive``,
-        ``vhost`` and the subscription's ``arguments``.
+        ``owns_queue`` (declare an exclusive queue), ``vhost`` and the subscription's ``arguments``.
         """
         self.wire.ask("consume", role=role or f"c.{queue}", queue=queue, **options)
 
@@ -486,7 +518,9 @@ class Workload:
         faults = list_faults_since(self._batch.began, self.timeline.events)
         grace_periods = list_grace_periods(self._batch.began, self.timeline.events)
         disturbances = self._list_disturbances(history)
-        return dataclasses.replace(history, faults=faults, grace_periods=grace_periods, disturbances=disturbances)
+        return dataclasses.replace(
+            history, faults=faults, grace_periods=grace_periods, disturbances=disturbances, at_risk=self._batch.at_risk
+        )
 
     def _list_disturbances(self, history: History) -> tuple[Interval, ...]:
         """Return what can explain a redelivery. The logs are read only for a scenario that has declared nothing."""

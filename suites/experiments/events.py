@@ -22,6 +22,11 @@ def find_last_event(events: Iterable[Event], kind: str) -> Event:
     return max(list_events(events, kind), key=lambda event: event.at)
 
 
+def find_injection_time(events: Iterable[Event]) -> float:
+    """Return when the scenario's first fault was injected."""
+    return next(event.at for event in events if event.kind == EventKind.FAULT_INJECTED)
+
+
 def find_last_injection(events: Iterable[Event]) -> Event:
     """Return the injection of the latest fault."""
     return find_last_event(events, EventKind.FAULT_INJECTED)

@@ -50,6 +50,7 @@ EpmdNodes = case catch erl_epmd:names() of
   {ok, Registered} -> ToBinaries([NodeName || {NodeName, _} <- Registered]);
   _ -> null
 end,
+Subtract = fun(Left, Right) when is_integer(Left), is_integer(Right) -> Left - Right; (_, _) -> null end,
 """
 
 # The functions that list the members and the running nodes differ between releases, so two of each are tried.
@@ -71,6 +72,8 @@ _RESULT = """\
     lists:usort(ListOrEmpty(rabbit_nodes, list_running, []) ++ ListOrEmpty(rabbit_nodes, all_running, []))
   ),
   alarms => length(rabbit_alarm:get_alarms()),
+  memory_before_alarm => Subtract(vm_memory_monitor:get_memory_limit(), vm_memory_monitor:get_process_memory()),
+  disk_before_alarm => Subtract(rabbit_disk_monitor:get_disk_free(), rabbit_disk_monitor:get_disk_free_limit()),
   partitions => ToBinaries(ListOrEmpty(rabbit_node_monitor, partitions, [])),
   files => ToBinaries(rabbit_config:config_files() ++ [application:get_env(rabbit, enabled_plugins_file, "")]),
   logs => ToBinaries(rabbit:log_locations()),

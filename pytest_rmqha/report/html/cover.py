@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY
 from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, Note
+from pytest_rmqha.report.at_risk import list_risk_rows
 from pytest_rmqha.report.causes import CauseText
 from pytest_rmqha.report.caveats import SENTENCES, count_caveats, describe_scope, list_assumptions, list_substitutions
 from pytest_rmqha.report.document import Document
@@ -106,6 +107,8 @@ def build_cover(doc: Document) -> Cover:
     client_rows = list_client_rows(doc.words, doc.manifest)
     budget = LINES - sum(_count_lines(sentence) for sentence in sentences)
     budget -= CLIENT_ROW_LINES * len(client_rows)
+    risk_rows = list_risk_rows(doc.words, doc.manifest)
+    budget -= sum(_count_lines(text) for _, text in risk_rows)
 
     for cover_list in lists:
         cover_list.lines = [1] * min(len(cover_list.texts), cover_list.least_entries)
@@ -123,7 +126,7 @@ def build_cover(doc: Document) -> Cover:
         sentences=sentences,
         figures=list(_list_figures(doc)),
         causes=causes,
-        facts=[*client_rows, *_list_facts(doc)],
+        facts=[*risk_rows, *client_rows, *_list_facts(doc)],
         lists=lists,
         is_crowded=is_crowded,
         has_room_for_contents=_count_used_lines(lists, is_crowded=is_crowded) + CONTENTS_LINES <= budget,
@@ -180,6 +183,8 @@ def _build_loss_figure(doc: Document) -> Figure:
     words = doc.words
     impact = doc.impact
     details = []
+    if impact.at_risk is not None and impact.lost == 0:
+        details.append(words("at_risk_total", n=f"{impact.at_risk:,}"))
     if impact.unverified:
         reasons = [experiment.why_undecided for experiment in impact.experiments if experiment.undecided]
         details.append(words("messages_undecided", n=f"{impact.unverified:,}", why=reasons[0]))

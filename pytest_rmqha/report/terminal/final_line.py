@@ -321,6 +321,8 @@ def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:
         text = "No confirmed message is known to be lost"
     else:
         text = "No confirmed message was lost"
+        if impact.at_risk is not None:
+            text += f" ({impact.at_risk:,} at risk)"
 
     if impact.unverified:
         text += f", but {impact.unverified} could not be verified"

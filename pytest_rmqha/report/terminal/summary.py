@@ -14,6 +14,7 @@ from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, format_table, measure_columns, wrap, wrap_all
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.waits import Precision
+from pytest_rmqha.report.at_risk import explain_at_risk
 from pytest_rmqha.report.campaign import sum_coverage
 from pytest_rmqha.report.causes import describe_cause, name_scenario
 from pytest_rmqha.report.caveats import list_note_lines
@@ -79,7 +80,7 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
     experiments = group_experiments(records)
 
     blocks = _format_causes(manifest, width)
-    blocks.append(_format_faults(experiments, width))
+    blocks.append(_format_faults(manifest, experiments, width))
     blocks += [format_rollout(record) for record in records if record.runbook and not record.upgrade]
     blocks.append(_format_campaign(manifest, width))
     if verbose and records:
@@ -135,15 +136,19 @@ def _format_ending(manifest: Manifest, document: Path | None, width: int) -> lis
     return [*wrap_all(remarks, width), sanitise(final_line)]
 
 
-def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
+def _format_faults(manifest: Manifest, experiments: Sequence[Experiment], width: int) -> list[str]:
     """Return the table of experiments. Their titles get the room that the other columns leave."""
     combined = _combine_faultless(experiments)
     if not combined:
         return []
 
-    has_ordinary = any(experiment.longer_ordinary_outage for experiment in combined)
-    headings = ["lost", "outage", "ordinary", "result"] if has_ordinary else ["lost", "outage", "result"]
-    figures = [_format_figures(experiment, with_ordinary=has_ordinary) for experiment in combined]
+    cells_by_heading = [_format_figures(experiment) for experiment in combined]
+    headings = list(cells_by_heading[0])
+    if all(experiment.at_risk is None for experiment in combined):
+        headings.remove("at risk")
+    if not any(experiment.longer_ordinary_outage for experiment in combined):
+        headings.remove("ordinary")
+    figures = [[cells[heading] for heading in headings] for cells in cells_by_heading]
     figures_width = sum(measure_columns([headings, *figures])) + len(headings) * len(COLUMN_SEPARATOR)
     title_width = max(width - figures_width, MIN_TITLE_WIDTH)
 
@@ -153,7 +158,9 @@ def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
         rows.append([first_line, *cells])
         rows += [[line, *[""] * len(headings)] for line in more_lines]
     lines = format_table(rows, right=range(1, len(headings)))
-    if has_ordinary:
+    if "at risk" in headings:
+        lines += wrap(f"at risk: {explain_at_risk(ENGLISH, manifest)}", width)
+    if "ordinary" in headings:
         lines += wrap(ORDINARY_LEGEND, width)
     if any(experiment.needed_repair for experiment in combined):
         lines.append(f"* {NO_RECOVERY}")
@@ -183,16 +190,21 @@ def _format_title(experiment: Experiment, width: int) -> list[str]:
     return wrap(title, width)
 
 
-def _format_figures(experiment: Experiment, *, with_ordinary: bool) -> list[str]:
+def _format_figures(experiment: Experiment) -> dict[str, str]:
+    """Return the experiment's cells by their headings."""
     result = name_outcome(experiment.outcome)
     if experiment.outcome not in SUCCESSFUL:
         result = result.upper()
     outage = "no recovery*" if experiment.needed_repair else format_outage(experiment.outage)
-    if not with_ordinary:
-        return [_format_lost(experiment), outage, result]
     wait = experiment.longer_ordinary_outage
     ordinary = PRECISION_SIGNS[wait.precision] + format_outage(wait.seconds) if wait else ""
-    return [_format_lost(experiment), outage, ordinary, result]
+    return {
+        "at risk": "-" if experiment.at_risk is None else str(experiment.at_risk),
+        "lost": _format_lost(experiment),
+        "outage": outage,
+        "ordinary": ordinary,
+        "result": result,
+    }
 
 
 def _format_lost(experiment: Experiment) -> str:

@@ -320,6 +320,8 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
         rows.append(("rmq.outage.seconds", round(record.measured.outage, 3)))
     if record.measured.needed_repair:
         rows.append(("rmq.outage.needed_repair", "true"))
+    if record.measured.at_risk is not None:
+        rows.append(("rmq.at_risk", record.measured.at_risk))
     waits = {"ordinary_outage": record.measured.ordinary_outage, "longest_delay": record.measured.longest_delay}
     for name, wait in waits.items():
         if wait is not None:

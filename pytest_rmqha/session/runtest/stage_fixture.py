@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Generator, Iterator
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -89,7 +90,11 @@ def _require_disks(item: pytest.Item, stack: ManagedStack) -> None:
 
 def _get_load(item: pytest.Item, function: object) -> Load | None:
     """Return the agreement's load if this test or experiment is declared to run under it."""
-    return item.config.stash[AGREEMENT].load if get_declaration(function).under_load else None
+    load = item.config.stash[AGREEMENT].load
+    declaration = get_declaration(function)
+    if load is None or not declaration.under_load:
+        return None
+    return replace(load, backlog=0) if declaration.places_backlog else load
 
 
 @pytest.hookimpl(wrapper=True)
@@ -279,8 +284,9 @@ def _add_ordinary_clients(item: pytest.Item, stage: Stage) -> None:
 
 
 def _apply_agreement(config: pytest.Config, stage: Stage) -> None:
-    """Give the stage the time limits and the losses that the user has agreed to."""
+    """Give the stage the time limits, the load and the losses that the user has agreed to."""
     stage.objectives = get_objectives(config)
+    stage.agreed_load = config.stash[AGREEMENT].load
     stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
     stage.recovery_points = config.stash[AGREEMENT].recovery_points
 

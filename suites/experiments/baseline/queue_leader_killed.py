@@ -223,7 +223,7 @@ def choose_victim(
         victim = max(candidates, key=lambda node: _rate_exposure(_choose_targets(node, kinds, replicas)))
     targets = _choose_targets(victim, kinds, replicas)
 
-    _restart_expiry_timers(victim, targets)
+    restart_expiry_timers(victim, targets)
 
     led_elsewhere = _poll(lambda: _request_leadership(victim, targets), lambda queues: not queues, seconds(20))
     return victim, [target for target in targets if target.queue not in led_elsewhere]
@@ -239,7 +239,7 @@ def _is_replicated(target: Target) -> bool:
     return len(target.queue.replicas.members) > 1
 
 
-def _restart_expiry_timers(via: Node, targets: Sequence[Target]) -> None:
+def restart_expiry_timers(via: Node, targets: Sequence[Target]) -> None:
     """Use each queue that expires when it is unused. Its timer has run since the definitions were imported."""
     for queue in collect_affected_queues(targets):
         if queue.setting("expires"):
@@ -305,7 +305,7 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
         served = _leave_backlog(stage, load, led, victim, service)
         return_at = clock.now() + ABSENCE
 
-    behind = _await_replicas(stage, replicas_before)
+    behind = await_synchronised(stage, replicas_before)
     _await_consumers_return(stage, return_at)
     if unserved := [target for target in lasting if target not in served]:
         load.resume_consumers(served)  # their backlog must not age beyond the absence
@@ -374,10 +374,13 @@ def _leave_backlog(
 
 
 def _choose_live_targets(stage: Stage, victim: Node, candidates: Sequence[Target]) -> list[Target]:
-    """Return the targets that get traffic during the kill. If none of them is replicated, add a test queue."""
+    """Return the targets that get traffic during the kill. If none of them is replicated, add a test queue.
+
+    A stream does not count, because no consumer can hold its messages, and so none would be at risk.
+    """
     # Dead-lettering is at-most-once while the receiving queue elects a leader: loading it then would fail by chance.
     suitable = [target for target in candidates if not target.forwards]
-    if any(_is_replicated(target) for target in suitable):
+    if any(_is_replicated(target) and target.queue.type != "stream" for target in suitable):
         return suitable
     return [*suitable, declare_test_queue(stage, victim)]
 
@@ -389,13 +392,14 @@ def _start_load(stage: Stage, victim: Node, targets: Sequence[Target], live: Seq
     load = QueueLoad(stage, all_targets)
     load.leave_backlog([target for target in targets if target.is_short_lived])
     load.start(live, victim)
+    load.workload.require_messages_at_risk()
     return load
 
 
 def _read_queues_before_kill(victim: Node, targets: Sequence[Target]) -> dict[Queue, Replicas]:
     """Return the replicas of each queue. Call it before a companion starts its load.
 
-    A queue's statistics take several round trips to every broker. These wait behind the companion's flood on the same
+    A queue's statistics take several round trips to every broker. These wait behind the companion's load on the same
     links, so that on a busy machine a request outlasts its timeout.
     """
     queues = dict.fromkeys(target.queue for target in targets)
@@ -478,7 +482,7 @@ def _await_leaders(
     return {queue: led_after.get(queue) for queue in queues}
 
 
-def _await_replicas(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue, str]:
+def await_synchronised(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue, str]:
     """Wait for the replicas to catch up. Return the queues that still lag, each with the reason."""
 
     def explain_lag(lagging: Mapping[Queue, str]) -> str:

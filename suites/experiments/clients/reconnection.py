@@ -14,7 +14,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from experiments.partitions.cuts import find_injection_time
+from experiments.events import find_injection_time
 from experiments.waits import poll_for_last_answer
 from pytest_rmqha.testing import (
     Budget,

@@ -7,8 +7,9 @@ HAProxy backend.
 
 from __future__ import annotations
 
+import contextlib
 import math
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from experiments.balancers.detection import (
@@ -20,21 +21,22 @@ from experiments.balancers.detection import (
 )
 from experiments.balancers.reaction import await_lasting_service
 from experiments.clients import default_publisher
-from experiments.events import find_last_event, list_down_events, list_events
+from experiments.events import find_injection_time, find_last_event, list_down_events, list_events
 from experiments.node_failure.failover import FAILOVER_WITHIN, Failover, await_failover, await_replicas
-from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
 from experiments.probes.definitions import NamesByKind, declare_everything, read_exports
 from experiments.waits import await_counter, makes_progress
+from experiments.workloads.backlog import LeaderBacklog, declare_backlog_queues
 from pytest_rmqha.client.events import TIMEOUTS
-from pytest_rmqha.scenarios.experiment import Companion, Steps
-from pytest_rmqha.scenarios.sharing import run_alone
+from pytest_rmqha.model.backlog import BURST
+from pytest_rmqha.scenarios.experiment import Companion
 from pytest_rmqha.testing import (
     ClientEventKind,
     Cluster,
     Connect,
     EventKind,
     Fault,
+    HarnessError,
     History,
     Node,
     NoVerdict,
@@ -59,7 +61,7 @@ RATE = 20
 PLAIN_PERSISTENT = 200  # messages that wait in the unreplicated queue, and in the one with two replicas
 DOWN_WITHIN = seconds(15)
 NEW_MIRROR_WITHIN = seconds(15)
-FLOOD = "flood"  # the publisher that sends at full speed, and its stream of messages
+BURST_STREAM = "burst"  # the publisher that keeps its window full, and its stream of messages
 ATTEMPTS_PER_OTHER_NODE = 12  # declarations for each other node on which RabbitMQ may place a mirror
 
 
@@ -67,65 +69,116 @@ ATTEMPTS_PER_OTHER_NODE = 12  # declarations for each other node on which Rabbit
 def kill_leader_node(stage: Stage) -> LeaderKilled:
     """Kill the leader's node under load, and observe queues, clients, balancers and definitions."""
     victim = stage.choose_broker_with_clients(get_victim(stage.cluster))
-    kill = killed(stage.cluster, victim)
-    return run_alone(stage.chaos, _observe_kill(stage, kill), kill)
+    load = LeaderLoad(stage, victim)
+
+    # The broker gets SIGKILL once the load runs, and the end of the block starts it again.
+    with load.running(), stage.chaos.inject(killed(stage.cluster, victim)):
+        load.during_fault()
+
+    return load.result
 
 
-def _observe_kill(stage: Stage, kill: Fault) -> Steps[LeaderKilled]:
-    """Take the steps around the kill. It may be that of another experiment, which saves the gate a boot."""
-    cluster = stage.cluster
-    victim = cluster.node(kill.targets[0])
-    keeper = cluster.others(victim)[0]
-    if stage.ordinary_clients:  # K12 needs them, whichever test happens to run this experiment
-        stage.ordinary_clients.declare()
-    queues = _declare_queues(stage, victim=victim, keeper=keeper)
-    workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere, rate=RATE)
-    servers = _find_servers(stage, victim)
-    non_amqp = {str(balancer): list_non_amqp_servers(stage, balancer, victim) for balancer in stage.balancers}
-    amqp_servers = {balancer: names - non_amqp[balancer] for balancer, names in servers.items()}
-    plugin_servers = {str(balancer): list_messaging_servers(stage, balancer, victim) for balancer in stage.balancers}
-    other_servers = {balancer: names - plugin_servers[balancer] for balancer, names in non_amqp.items()}
-    in_sync = cluster.replicas(queues.replicated).in_sync
-    two_replicas_before = cluster.replicas(queues.two_replicas) if queues.two_replicas else None
-    workload.prepare()
-    _leave_backlogs(workload, queues)
+class LeaderLoad:
+    """The steps before, during and after the kill. The kill may be another experiment's, which saves a boot."""
 
-    with workload.running():
-        clients_on_victim = stage.place_publishers(workload, queues.led_elsewhere, victim)
-        other_clients = _list_clients_elsewhere(cluster, workload, victim)
-        _start_flood(workload, queues.flooded, victim)
+    result: LeaderKilled
 
-        # The victim is killed, the function is called, and the victim is started again.
-        outage = yield lambda: _observe_outage(
-            stage, workload, queues, victim, amqp_servers, in_sync, clients_on_victim
+    def __init__(self, stage: Stage, victim: Node) -> None:
+        self._stage = stage
+        self._victim = victim
+        self._keeper = stage.cluster.others(victim)[0]
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        """Run live traffic, and give the victim a backlog, unacknowledged deliveries and unconfirmed publishes."""
+        self._prepare()
+        backlog = LeaderBacklog(self._workload, self._queues.backlogs, self._victim, self._keeper)
+        with self._workload.running(), backlog.at_risk():
+            self._before_fault()
+            yield
+            self._after_fault()
+        self.result = self._summarise()
+
+    def _prepare(self) -> None:
+        stage = self._stage
+        if stage.ordinary_clients:  # K12 needs them, whichever test happens to run this experiment
+            stage.ordinary_clients.declare()
+        queues = _declare_queues(stage, victim=self._victim, keeper=self._keeper)
+        self._queues = queues
+        self._workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere, rate=RATE)
+        self._servers = _find_servers(stage, self._victim)
+        self._in_sync = stage.cluster.replicas(queues.replicated).in_sync
+        self._two_replicas_before = stage.cluster.replicas(queues.two_replicas) if queues.two_replicas else None
+        self._workload.prepare()
+        _park_messages(self._workload, queues)
+
+    def _before_fault(self) -> None:
+        self._clients_on_victim = self._stage.place_publishers(self._workload, self._queues.led_elsewhere, self._victim)
+        self._other_clients = _list_clients_elsewhere(self._stage.cluster, self._workload, self._victim)
+        self._stage.chaos.on_strike.append(self._start_burst)  # the last listener, so that the kill follows at once
+
+    def _start_burst(self, _kill: Fault) -> None:
+        """Start a publisher on the victim that keeps its window of unconfirmed messages full for a few seconds."""
+        self._stage.chaos.on_strike.remove(self._start_burst)
+        with contextlib.suppress(HarnessError):  # K1 then lacks its evidence, but a shared kill must go on
+            self._workload.publish(
+                self._queues.backlogs[0],
+                stream=BURST_STREAM,
+                host=self._victim.address,
+                window=500,
+                rate=0,
+                limit=BURST,
+                reconnect=False,
+                timed=False,
+            )
+            what = "the first confirm of the burst"
+            await_counter(self._workload, BURST_STREAM, "confirmed", what=what, within=seconds(10), every=0.02)
+
+    def during_fault(self) -> None:
+        self._outage = _observe_outage(
+            self._stage,
+            self._workload,
+            self._queues,
+            self._victim,
+            self._servers.amqp,
+            self._in_sync,
+            self._clients_on_victim,
         )
 
-        flood_unanswered = _count_unanswered(workload, FLOOD)
-        workload.republish(FLOOD, host=workload.access.host)
-        unreplicated_counts = {str(node): cluster.settled_messages(queues.unreplicated, node) for node in cluster.nodes}
-        _consume_backlogs(workload, queues)
+    def _after_fault(self) -> None:
+        cluster = self._stage.cluster
+        self._burst_unanswered = _count_unanswered(self._workload, BURST_STREAM)
+        self._workload.republish(BURST_STREAM, host=self._workload.access.host)
+        unreplicated = self._queues.unreplicated
+        self._unreplicated_counts = {str(node): cluster.settled_messages(unreplicated, node) for node in cluster.nodes}
+        _consume_parked(self._workload, self._queues)
 
-    history = workload.history
-    return LeaderKilled(
-        **vars(outage),
-        victim=victim.name,
-        workload=workload,
-        other_leader_before=keeper.name,
-        two_replicas_before=two_replicas_before,
-        clients_on_victim=clients_on_victim,
-        flood_unanswered=flood_unanswered,
-        unreplicated_counts=unreplicated_counts,
-        history=omit_misrouted(stage, history),
-        misrouted=find_misrouted(stage, history),
-        plugin_ports_detection=find_slowest_detections(stage, plugin_servers, _measure_delays(stage, plugin_servers)),
-        other_ports_detection=find_slowest_detections(stage, other_servers, _measure_delays(stage, other_servers)),
-        others_stayed_up=only_victim_was_down(stage, servers),
-        clients_elsewhere=len(other_clients),
-        disconnected_elsewhere=_find_disconnected(stage, other_clients),
-        exports_after=read_exports(cluster),
-        flood=find_stream(history, FLOOD),
-        default_publisher=default_publisher.summarise(stage),
-    )
+    def _summarise(self) -> LeaderKilled:
+        stage = self._stage
+        servers = self._servers
+        history = self._workload.history
+        plugin_delays = _measure_delays(stage, servers.plugins)
+        other_delays = _measure_delays(stage, servers.others)
+        return LeaderKilled(
+            **vars(self._outage),
+            victim=self._victim.name,
+            workload=self._workload,
+            other_leader_before=self._keeper.name,
+            two_replicas_before=self._two_replicas_before,
+            clients_on_victim=self._clients_on_victim,
+            flood_unanswered=self._burst_unanswered,
+            unreplicated_counts=self._unreplicated_counts,
+            history=omit_misrouted(stage, history),
+            misrouted=find_misrouted(stage, history),
+            plugin_ports_detection=find_slowest_detections(stage, servers.plugins, plugin_delays),
+            other_ports_detection=find_slowest_detections(stage, servers.others, other_delays),
+            others_stayed_up=only_victim_was_down(stage, servers.all),
+            clients_elsewhere=len(self._other_clients),
+            disconnected_elsewhere=_find_disconnected(stage, self._other_clients),
+            exports_after=read_exports(stage.cluster),
+            flood=find_stream(history, BURST_STREAM),
+            default_publisher=default_publisher.summarise(stage),
+        )
 
 
 def _observe_outage(
@@ -181,9 +234,19 @@ class Queues:
     replicated: str  # led by the victim, and must get a new leader; mirrored if the release series has mirrors
     quorum: str  # led by the victim, and must get a new leader
     led_elsewhere: str  # led by the keeper; its clients on the victim must reconnect
-    flooded: str  # published to at full speed through the victim, so that confirms are outstanding at the kill
+    backlogs: tuple[str, ...]  # led by the victim, and have no consumer; the first also gets the burst
     two_replicas: str | None  # has its only mirror on the victim, and must get a new one; None without mirroring
     unreplicated: str  # exists only on the victim, and must return with its messages
+
+
+@dataclass(frozen=True, kw_only=True)
+class Servers:
+    """The victim's servers on each balancer."""
+
+    all: Mapping[str, frozenset[str]]
+    amqp: Mapping[str, frozenset[str]]
+    plugins: Mapping[str, frozenset[str]]  # for MQTT, STOMP and streams
+    others: Mapping[str, frozenset[str]]  # those that carry no messages
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -235,7 +298,11 @@ def _has_suitable_victim(stage: Stage, kill: Fault) -> bool:
     return victim != stage.cluster.nodes[-1] and victim in stage.find_serving_brokers()
 
 
-LEADER_KILL = Companion(experiment=kill_leader_node, steps=_observe_kill, accepts=_has_suitable_victim)
+def _share_kill(stage: Stage, kill: Fault) -> LeaderLoad:
+    return LeaderLoad(stage, stage.cluster.node(kill.targets[0]))
+
+
+LEADER_KILL = Companion(experiment=kill_leader_node, steps=_share_kill, accepts=_has_suitable_victim)
 
 
 def _measure_hand_over(stage: Stage) -> float:
@@ -251,23 +318,22 @@ def _declare_queues(stage: Stage, *, victim: Node, keeper: Node) -> Queues:
         replicated=stage.replicated("ha.load", home=victim),
         quorum=stage.quorum("quorum.load", home=victim),
         led_elsewhere=stage.replicated("ha.elsewhere", home=keeper),
-        flooded=stage.replicated("ha.flooded", home=keeper),
+        backlogs=declare_backlog_queues(stage, victim),
         two_replicas=_declare_with_mirror_on(victim, keeper, stage) if stage.series.has_mirrors else None,
         unreplicated=stage.cluster.declare("plain.durable", home=victim),
     )
 
 
-def _leave_backlogs(workload: Workload, queues: Queues) -> None:
+def _park_messages(workload: Workload, queues: Queues) -> None:
     """Publish the messages that wait without a consumer until the victim is back."""
     workload.publish_some(queues.unreplicated, PLAIN_PERSISTENT, stream="plain")
     if queues.two_replicas:
         workload.publish_some(queues.two_replicas, PLAIN_PERSISTENT, stream="two")
 
 
-def _consume_backlogs(workload: Workload, queues: Queues) -> None:
+def _consume_parked(workload: Workload, queues: Queues) -> None:
     """Start a consumer on each queue that has had none, so that the history accounts for its messages."""
     workload.consume(queues.unreplicated)
-    workload.consume(queues.flooded)
     if queues.two_replicas:
         workload.consume(queues.two_replicas)
 
@@ -299,12 +365,6 @@ def _declare_with_mirror_on(victim: Node, home: Node, stage: Stage) -> str:
         if victim.name in stage.cluster.replicas(name).members:
             return name
     raise NoVerdict(f"none of {attempts} queues with two replicas had its mirror placed on {victim}")
-
-
-def _start_flood(workload: Workload, queue: str, node: Node) -> None:
-    """Start a publisher with many unconfirmed messages, which is pinned to ``node`` and does not reconnect."""
-    workload.publish(queue, stream=FLOOD, host=node.address, window=500, rate=0, limit=100_000, reconnect=False)
-    await_counter(workload, FLOOD, "confirmed", what="the flooding publisher's first confirm", within=seconds(10))
 
 
 def _count_unanswered(workload: Workload, stream: str) -> int:
@@ -357,13 +417,21 @@ def _measure_delays(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dict
     return by_balancer
 
 
-def _find_servers(stage: Stage, victim: Node) -> dict[str, frozenset[str]]:
+def _find_servers(stage: Stage, victim: Node) -> Servers:
     """Return the victim's servers on each balancer. Raise NoVerdict if a balancer has none."""
     by_balancer = {str(balancer): balancer.servers_of(victim) for balancer in stage.balancers}
     lacking = [balancer for balancer, servers in by_balancer.items() if not servers]
     if lacking:
         raise UnsupportedSetting(f"no server at {victim.address} is configured on {' and '.join(lacking)}")
-    return by_balancer
+
+    non_amqp = {str(balancer): list_non_amqp_servers(stage, balancer, victim) for balancer in stage.balancers}
+    plugins = {str(balancer): list_messaging_servers(stage, balancer, victim) for balancer in stage.balancers}
+    return Servers(
+        all=by_balancer,
+        amqp={balancer: names - non_amqp[balancer] for balancer, names in by_balancer.items()},
+        plugins=plugins,
+        others={balancer: names - plugins[balancer] for balancer, names in non_amqp.items()},
+    )
 
 
 def only_victim_was_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> bool:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 from functools import cache
 
 from experiments.balancers.reaction import await_new_client, await_reaction
+from experiments.events import find_injection_time
 from experiments.partitions.split import SplitRepair, publish_on_each_side
 from experiments.waits import note_early_end, time_match
+from experiments.workloads.backlog import LeaderBacklog
+from experiments.workloads.user_backlog import UserBacklog, UserTraffic
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.model.expectations import PartitionOutcome, expect_partial_partition
@@ -19,8 +22,6 @@ from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.testing import (
     Budget,
     Cluster,
-    Event,
-    EventKind,
     History,
     Node,
     PortState,
@@ -56,14 +57,15 @@ class Isolation:
     confirmed_while_cut: int
     tick_time: float  # the longest that a running broker reported
     repair: str = ""  # why the run had to restart a broker afterwards, if it had to
+    user_traffic: UserTraffic = field(default_factory=UserTraffic)
 
     @property
     def through_the_vip(self) -> History:
-        """Return the history without the outages of the pinned publisher and its consumer."""
-        return self.history.without_waits_of("pinned", "c.pinned")
+        """Return the history without the outages of the pinned publisher."""
+        return self.history.without_waits_of("pinned")
 
 
-@experiment(seconds=24, faults=[isolated], under_load=True)
+@experiment(seconds=40, faults=[isolated], under_load=True, places_backlog=True)
 def isolate_broker_silently(stage: Stage) -> Isolation:
     """Isolate a broker silently. Publishers wait for their confirms until it has detected the cut and paused.
 
@@ -73,26 +75,33 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
     victim = stage.choose_broker_with_clients(stage.cluster.nodes[1])
     keeper, *others = stage.cluster.others(victim)
     tick_time = stage.cluster.tick_time()
-    workload = stage.workload_led_by(keeper, patience=confirm_timeout(tick_time))
-    pinned_queue = stage.replicated("ha.pinned", home=victim)
+    user_backlog = UserBacklog(stage, victim, "a partition", patience=confirm_timeout(tick_time))
     repair = SplitRepair(stage)
-    cut = repair.add_to(isolated(stage.cluster, stage.links, victim, silently=True))
+    cut = repair.add_to(isolated(stage.cluster, stage.links, victim, silently=True))  # Toxiproxy drops all data
 
-    with workload.running():
-        workload.pin_publisher(victim, pinned_queue)
-        clients = place_clients_on(stage, workload, victim)
-        with stage.chaos.inject(cut):
-            attempted_before, confirmed_before = workload.count_messages()
-            no_pause = rule_out_pause(stage.cluster, victim)
-            paused_after = await_pause(stage, victim, detection_budget(tick_time), no_pause)
-            attempted, confirmed = workload.count_messages()
-            if math.isfinite(paused_after):
-                await_clients_moved(stage, workload, clients, within=recovery_budget(tick_time))
-            elif stage.series.has_mirrors:
-                publish_on_each_side(workload, pinned_queue, (victim, keeper))
-            answered = all(node.answers() for node in (keeper, *others))
-        workload.stop(stream="pinned", within=22)
-        workload.consume(pinned_queue, role="c.pinned")
+    with user_backlog.at_risk():
+        workload = stage.workload_led_by(keeper, patience=confirm_timeout(tick_time))
+        pinned_queue = stage.replicated("ha.pinned", home=victim)
+        backlog = LeaderBacklog(workload, [pinned_queue, stage.quorum("quorum.backlog", home=victim)], victim, keeper)
+        stage.aim_ordinary_clients(victim)
+
+        with workload.running(), backlog.at_risk():
+            workload.pin_publisher(victim, pinned_queue)
+            clients = place_clients_on(stage, workload, victim)
+            with stage.chaos.inject(cut):
+                stage.connect_ordinary_publisher(keeper)  # its channel opens before any broker has noticed the cut
+                attempted_before, confirmed_before = workload.count_messages()
+                no_pause = rule_out_pause(stage.cluster, victim)
+                paused_after = await_pause(stage, victim, detection_budget(tick_time), no_pause)
+                attempted, confirmed = workload.count_messages()
+                if math.isfinite(paused_after):
+                    await_clients_moved(stage, workload, clients, within=recovery_budget(tick_time))
+                    stage.await_ordinary_publisher()
+                elif stage.series.has_mirrors:
+                    publish_on_each_side(workload, pinned_queue, (victim, keeper))
+                    user_backlog.publish_on_each_side((victim, keeper))
+                answered = all(node.answers() for node in (keeper, *others))
+            workload.stop(stream="pinned", within=22)
 
     return Isolation(
         history=workload.history,
@@ -102,6 +111,7 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
         confirmed_while_cut=confirmed - confirmed_before,
         tick_time=tick_time,
         repair=repair.reason,
+        user_traffic=user_backlog.traffic,
     )
 
 
@@ -155,11 +165,6 @@ def watch_paused(cluster: Cluster, within: Budget) -> frozenset[str]:
 
     await_match(poll, lambda at: at >= until, what="the effects of the partition", within=seconds(within.seconds + 30))
     return frozenset(paused)
-
-
-def find_injection_time(events: Iterable[Event]) -> float:
-    """Return when the scenario's first fault was injected."""
-    return next(event.at for event in events if event.kind == EventKind.FAULT_INJECTED)
 
 
 def detection_budget(tick_time: float) -> Budget:

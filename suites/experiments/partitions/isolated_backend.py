@@ -13,12 +13,13 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from experiments.balancers.reaction import await_reaction
-from experiments.events import list_down_events
-from experiments.partitions.cuts import find_injection_time
+from experiments.events import find_injection_time, list_down_events
+from experiments.workloads.backlog import LeaderBacklog
+from experiments.workloads.user_backlog import UserBacklog, UserTraffic
 from pytest_rmqha.testing import (
     Balancer,
     BudgetSpent,
@@ -38,6 +39,8 @@ from pytest_rmqha.testing import (
     seconds,
 )
 from pytest_rmqha.workload.workload import Counters
+
+Role = Literal["leader", "follower"]
 
 # Erlang expressions that name the leader of the metadata store, and make the leader hand over to another node.
 FIND_LEADER = "ra_leaderboard:lookup_leader(rabbitmq_metadata)."
@@ -67,32 +70,51 @@ class IsolatedBackend:
     others: tuple[str, ...]  # servers of healthy brokers that were marked DOWN
     attempted_while_cut: int  # by a publisher pinned to the victim, to a queue that it led
     confirmed_while_cut: int
+    user_traffic: UserTraffic = field(default_factory=UserTraffic)
 
     @property
     def through_the_vip(self) -> History:
-        """Return the history without the outages of the pinned publisher and its consumer."""
-        return self.history.without_waits_of("pinned", "c.pinned")
+        """Return the history without the outages of the pinned publisher."""
+        return self.history.without_waits_of("pinned")
 
 
-@experiment(seconds=13, faults=[isolated], under_load=True)
+@experiment(seconds=18, faults=[isolated], under_load=True, places_backlog=True)
 def isolate_metadata_leader_silently(stage: Stage) -> IsolatedBackend:
-    return isolate_backend(stage, "leader", silently=True)
+    """Isolate the leader of the metadata store, which also leads the user's queues."""
+    victim = choose_victim(stage, "leader")
+    with UserBacklog(stage, victim, "a partition").at_risk() as user_backlog:
+        isolation = _isolate(stage, victim, "leader", silently=True)
+    return replace(isolation, user_traffic=user_backlog.traffic)
 
 
-def isolate_backend(stage: Stage, role: Literal["leader", "follower"], *, silently: bool) -> IsolatedBackend:
+def isolate_backend(stage: Stage, role: Role, *, silently: bool) -> IsolatedBackend:
     """Isolate a broker with this role in the metadata store, wait for the balancers, and then connect new clients."""
+    return _isolate(stage, choose_victim(stage, role), role, silently=silently)
+
+
+def _isolate(stage: Stage, victim: Node, role: Role, *, silently: bool) -> IsolatedBackend:
     cluster = stage.cluster
-    victim = choose_victim(stage, role)
     keeper = cluster.others(victim)[0]
     workload = stage.workload(stage.quorum("quorum.load", home=keeper), patience=CONFIRM_TIMEOUT)
     pinned_queue = stage.quorum("quorum.pinned", home=victim)
+    backlog = LeaderBacklog(workload, [pinned_queue], victim, keeper)
+    cut = isolated(cluster, stage.links, victim, silently=silently)  # Toxiproxy drops all data, or closes the links
 
-    with workload.running():
+    # An ordinary publisher either opens its channel while its queue's leader is silent, or stays on a follower.
+    if silently:
+        stage.aim_ordinary_clients(victim)
+    else:
+        stage.connect_ordinary_publisher(victim)
+        stage.await_ordinary_publisher()
+
+    with workload.running(), backlog.at_risk():
         workload.pin_publisher(victim, pinned_queue)
         held = stage.place_publishers(workload, "quorum.load", victim, patience=CONFIRM_TIMEOUT)
         # Count now, because a silent cut is confirmed only seconds after it begins.
         attempted_before, confirmed_before = workload.count_messages()
-        with stage.chaos.inject(isolated(cluster, stage.links, victim, silently=silently)):
+        with stage.chaos.inject(cut):
+            if silently:
+                stage.connect_ordinary_publisher(keeper)
             cut_at = find_injection_time(stage.events)
             if stage.balancers:
                 drained_after = _await_drained(stage, victim, cut_at)
@@ -109,8 +131,9 @@ def isolate_backend(stage: Stage, role: Literal["leader", "follower"], *, silent
             waiting = _find_unconfirmed(newcomers, workload.progress)
             others = _find_others_down(stage, victim, cut_at)
             attempted, confirmed = workload.count_messages()
+            if silently:
+                stage.await_ordinary_publisher()
         workload.stop(stream="pinned", within=22)
-        workload.consume(pinned_queue, role="c.pinned")
 
     return IsolatedBackend(
         history=workload.history,
@@ -125,7 +148,7 @@ def isolate_backend(stage: Stage, role: Literal["leader", "follower"], *, silent
     )
 
 
-def choose_victim(stage: Stage, role: Literal["leader", "follower"]) -> Node:
+def choose_victim(stage: Stage, role: Role) -> Node:
     """Return a broker that clients reach, after giving it this role in the metadata store if necessary."""
     cluster = stage.cluster
     leader = move_metadata_leader_from(cluster.nodes[0], cluster)

@@ -6,8 +6,8 @@ If the cluster stays split, the run restarts the minority as an operator would, 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -68,6 +68,21 @@ class SplitRepair:
         if not self.stage.is_disposable or not self.stage.series.has_partition_strategies:
             return False
         return any(_never_pauses(node, self.stage.cluster) for node in self.stage.cluster.nodes)
+
+    @contextmanager
+    def inject(self, cut: Fault, workload: Workload, sides: Sequence[Node]) -> Iterator[None]:
+        """Keep the cut in effect during the block. If the cluster splits, show what that loses, and then repair it."""
+        if not self.may_split or not self.stage.series.has_mirrors:
+            with self.stage.chaos.inject(self.add_to(cut)):
+                yield
+            return
+
+        # A sound stack gets no such queue, because each mirrored queue exposes it to the races of a pause.
+        queue = self.stage.mirrored("ha.unread", home=sides[0])
+        with self.stage.chaos.inject(self.add_to(cut)):
+            yield
+            publish_on_each_side(workload, queue, sides)
+        workload.consume(queue, timed=False)
 
     def add_to(self, cut: Fault) -> Fault:
         """Return the cut with the repair as a part of its heal."""

@@ -81,6 +81,7 @@ def cut_power_under_load(
         load = QueueLoad(stage, targets)
         began = clock.now()
         targets_by_stream = load.publish_steadily(MAX_MESSAGES)
+        load.workload.require_messages_at_risk()
 
         with _cut_power(stage, load, fault, targets) as samples:
             cut_at = find_last_injection(stage.events).at

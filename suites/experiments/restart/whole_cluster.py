@@ -17,7 +17,7 @@ from experiments.events import find_last_event, list_events
 from experiments.probes.logins import probe_login
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
 from pytest_rmqha.model import releases
-from pytest_rmqha.scenarios.experiment import Companion, Steps
+from pytest_rmqha.scenarios.experiment import Companion
 from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.testing import (
     COLD_START,
@@ -36,6 +36,7 @@ from pytest_rmqha.testing import (
     Symptom,
     ToolFailed,
     Verdict,
+    Workload,
     check,
     check_time,
     clock,
@@ -74,7 +75,15 @@ class RestartLoad:
     stage: Stage
     transient: int = 0  # further messages in each parked queue, which only a quorum queue keeps
     sudden: bool = False  # whether the fault leaves the brokers no time to write
+    workload: Workload = field(init=False, repr=False)  # set once the load runs
     restart: ClusterRestart = field(init=False, repr=False)  # set once the load has ended
+
+    @property
+    def result(self) -> ClusterRestart:
+        return self.restart
+
+    def during_fault(self) -> None:
+        """Do nothing: a stopped cluster has nothing to observe."""
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -86,6 +95,8 @@ class RestartLoad:
         parked = (replicated, plain)
         workload = stage.workload_led_by(first)
         workload.prepare()
+        workload.require_messages_at_risk()
+        self.workload = workload
         if self.transient:
             stage.expect_loss("transient.*", reason="they are not written to disk")
         for queue in parked:
@@ -113,14 +124,22 @@ class RestartLoad:
 
 
 @contextmanager
-def stop_brokers_in_turn(stage: Stage, title: str | None = None) -> Iterator[None]:
+def stop_brokers_in_turn(
+    stage: Stage, title: str | None = None, *, after_first: Callable[[], None] = lambda: None
+) -> Iterator[None]:
     """Stop the brokers from the first to the last. The block must start them, and the cluster must then recover.
 
     If the block fails or is interrupted, the remaining brokers are started in the safe order, which is the reverse.
+    ``after_first`` is called while only the first broker is down.
     """
     nodes = stage.cluster.nodes
     stop_all = stopped_whole(stage.cluster, stop=nodes, start=nodes[::-1])
     start_in_reverse = plan_reverse_start(stage, nodes)
+
+    def stop_in_turn() -> None:
+        stopped_whole(stage.cluster, stop=nodes[:1], start=()).inject()
+        after_first()
+        stopped_whole(stage.cluster, stop=nodes[1:], start=()).inject()
 
     def restore() -> None:
         if nodes[-1].state() == ServiceState.RUNNING:  # do not wait for it: it may have paused without its peers
@@ -128,7 +147,7 @@ def stop_brokers_in_turn(stage: Stage, title: str | None = None) -> Iterator[Non
         else:
             start_in_reverse()
 
-    fault = replace(stop_all, title=title or stop_all.title, heal=restore)
+    fault = replace(stop_all, title=title or stop_all.title, inject=stop_in_turn, heal=restore)
     with stage.chaos.inject(fault), stage.chaos.healing(fault):
         yield
 
@@ -147,11 +166,8 @@ def kill_all_nodes(stage: Stage) -> ClusterRestart:
     return restart_under_load(stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True)
 
 
-def _observe_power_cut(stage: Stage, _cut: Fault) -> Steps[ClusterRestart]:
-    load = RestartLoad(stage, transient=TRANSIENT, sudden=True)
-    with load.running():
-        yield lambda: None  # a stopped cluster has nothing to observe
-    return load.restart
+def _share_power_cut(stage: Stage, _cut: Fault) -> RestartLoad:
+    return RestartLoad(stage, transient=TRANSIENT, sudden=True)
 
 
 def _is_power_cut_fair(stage: Stage, _cut: Fault) -> bool:
@@ -166,7 +182,7 @@ def _is_power_cut_fair(stage: Stage, _cut: Fault) -> bool:
     return all(node.evaluate(CLASSIC_QUEUE_VERSION).strip() == "1" for node in stage.cluster.nodes)
 
 
-CLUSTER_KILL = Companion(experiment=kill_all_nodes, steps=_observe_power_cut, accepts=_is_power_cut_fair)
+CLUSTER_KILL = Companion(experiment=kill_all_nodes, steps=_share_power_cut, accepts=_is_power_cut_fair)
 
 
 def _measure_recovery(events: Sequence[Event]) -> float:

@@ -15,6 +15,11 @@ TIMEOUT = 30
 POLICY_KEYS = ("pattern", "definition", "priority", "apply-to")
 
 
+def get_look_alike_prefix(stage: Stage) -> str:
+    """Return how their vhosts' names begin. The ordinary clients and the stated load have vhosts beside them."""
+    return f"{stage.cluster.vhost}.like."
+
+
 def declare_look_alikes(stage: Stage, inventory: Inventory) -> Iterator[Note]:
     """Declare one queue of each kind, with its exchanges, bindings, policies and dead-letter queues.
 
@@ -33,7 +38,7 @@ def declare_look_alikes(stage: Stage, inventory: Inventory) -> Iterator[Note]:
 
     for vhost in sorted(vhosts):
         suffix = vhost or "assumed"
-        test_vhost = f"{stage.cluster.vhost}.{suffix}"
+        test_vhost = get_look_alike_prefix(stage) + suffix
         api.put_vhost(test_vhost)
         api.put_permissions(test_vhost, "rmqha-admin")
         _copy_policies(api, inventory, vhost, test_vhost)

@@ -16,7 +16,9 @@ from typing import Any
 from experiments.waits import makes_progress
 from experiments.workloads.queue_loss import QueueLoss
 from experiments.workloads.user_queues import plan_load
-from pytest_rmqha.model.queues.plan import MESSAGE_BYTES, Inventory, Target, make_plan
+from pytest_rmqha.execution.safety import choose_loss_symptom
+from pytest_rmqha.model.backlog import USER_HELD
+from pytest_rmqha.model.queues.plan import MAX_BACKLOG, MESSAGE_BYTES, REDELIVERIES, Inventory, Target, make_plan
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.stack.node import count_unacknowledged
 from pytest_rmqha.testing import (
@@ -35,6 +37,7 @@ from pytest_rmqha.testing import (
     matches_in_time,
     seconds,
 )
+from pytest_rmqha.workload.session_wire import SessionWire
 from pytest_rmqha.workload.workload import HOLDS, Counters
 
 # The roles of publishers.
@@ -56,6 +59,7 @@ TRICKLE = 10  # to a queue that has been filled
 TOTAL_RATE = 240  # to all queues together
 
 FILLING = 1000  # the messages with which a queue is filled
+LONGEST_EXPERIMENT = 600  # seconds for which messages may wait, with the slowest boots
 MAX_FILLED = 10  # the most queues that are filled
 READY_WITHIN = seconds(20)
 LIMITS = ("message-ttl", "expires", "max-length", "max-length-bytes")
@@ -86,6 +90,17 @@ def keeps_all(queue: Queue) -> bool:
     if queue.type == "stream" or queue.auto_delete:
         return False
     return all(queue.limit(key) == float("inf") for key in LIMITS)
+
+
+def outlasts_experiments(queue: Queue, extra: float = 0.0) -> bool:
+    """Return whether the queue and its messages stay for as long as an experiment can take, plus ``extra`` seconds."""
+    shortest_timer = min(queue.limit("message-ttl"), queue.limit("expires")) / 1000
+    return not queue.auto_delete and shortest_timer >= LONGEST_EXPERIMENT + extra
+
+
+def _has_room_for_held(queue: Queue) -> bool:
+    can_requeue = queue.limit("delivery-limit") >= REDELIVERIES
+    return outlasts_experiments(queue) and can_requeue and queue.capacity(MESSAGE_BYTES) >= 2 * MAX_BACKLOG
 
 
 def to_target(entry: Mapping[str, Any]) -> Target:
@@ -127,20 +142,27 @@ class QueueLoad:
     - ``fill``, for a backlog that keeps growing.
     - ``publish_steadily``, for traffic without a consumer.
     - ``overfill``, to exceed a length limit.
+    - ``publish``, for anything else.
 
     ``collect`` then drains the queues, and accounts for every message.
     """
 
-    def __init__(self, stage: Stage, targets: Sequence[Target], standard: Sequence[str] = ()) -> None:
+    def __init__(
+        self, stage: Stage, targets: Sequence[Target], standard: Sequence[str] = (), *, session: str = ""
+    ) -> None:
         """Prepare a workload, without starting a client.
 
-        ``standard`` names those of the targets that get the workload's own publisher and consumer.
+        ``standard`` names those of the targets that get the workload's own publisher and consumer. With the name of a
+        ``session``, it has a ledger of its own, and can run beside another workload.
         """
         self.stage = stage
         self.targets = targets
         self.readable = _list_readable(targets)  # the queues that collect() drains
 
         self.workload = stage.workload(*standard, holds=lambda names: bool(self._find_nonempty(names)), broker=None)
+        if session:
+            self.workload.wire = SessionWire(self.workload.wire, session)
+            stage.clean_up.callback(self.end_session)
         self.workload.prepare()
         self.workload.check_loss = self._check_loss
         self._live: Sequence[Target] = ()
@@ -148,26 +170,41 @@ class QueueLoad:
         self._deleted: set[Queue] = set()
         self._uses_statistics = True  # whether a queue's statistics count as evidence that it has messages
 
+    def end_session(self) -> None:
+        """Stop every client, and discard the ledger."""
+        with contextlib.suppress(HarnessError):  # a client that is gone has stopped too
+            self.workload.wire.ask("reset", within=30)
+
     def start(self, targets: Sequence[Target], victim: Node) -> None:
-        """Start live traffic. A consumer on the victim holds the first messages of each queue unacknowledged."""
+        """Start live traffic. A consumer on the victim holds the first messages of each queue unacknowledged.
+
+        These are many in a queue that has room for them, and whose timers cannot run out before they are redelivered.
+        """
         self._live = targets
         redelivering = _omit_streams(targets)
-        self._start_holders(redelivering, LIVE_HOLDER, host=victim.address)
+        roomy = [target for target in redelivering if _has_room_for_held(target.queue)]
+        self._start_holders([target for target in redelivering if target not in roomy], LIVE_HOLDER, victim.address)
+        share = USER_HELD // max(1, len(roomy))
+        self._start_holders(roomy, LIVE_HOLDER, victim.address, count=share)
+        for target in roomy:
+            self.publish(target, LIVE, limit=share, window=100, timed=False)
+        self.await_backlog(roomy, LIVE)
+
         for target in targets:
-            self._publish(target, LIVE, rate=min(RATE, TOTAL_RATE // len(targets)))
+            self.publish(target, LIVE, rate=min(RATE, TOTAL_RATE // len(targets)))
         self._await_roles(redelivering, LIVE_HOLDER, state="held", what="a consumer that holds unacknowledged messages")
         self._subscribe(targets, CONSUMER)
 
     def is_served(self, targets: Collection[Target], within: Budget, *, deliveries: bool) -> bool:
         """Return whether the live traffic of these queues gets new confirms and, if required, ``deliveries``."""
-        streams = [self._name_client(target, LIVE) for target in self._live if target in targets]
+        streams = [self.name_client(target, LIVE) for target in self._live if target in targets]
         return makes_progress(self.workload, within, deliveries=deliveries, streams=streams)
 
     def omit_waits(self, history: History, targets: Sequence[Target]) -> History:
         """Return the history without the stalls of these queues' live traffic."""
         clients = []
         for target in targets:
-            clients += [self._name_client(target, role) for role in (LIVE, CONSUMER, LIVE_HOLDER)]
+            clients += [self.name_client(target, role) for role in (LIVE, CONSUMER, LIVE_HOLDER)]
         return history.without_waits_of(*clients)
 
     def stop(self) -> None:
@@ -183,8 +220,8 @@ class QueueLoad:
         redelivering = _omit_streams(targets)
         self._start_holders(redelivering, BACKLOG_HOLDER, host=host)
         for target in targets:
-            self._publish(target, BACKLOG, limit=target.backlog, window=50, host=host)
-        self._await_backlog(targets)
+            self.publish(target, BACKLOG, limit=target.backlog, window=50, host=host)
+        self.await_backlog(targets)
         self._stop_clients(redelivering, BACKLOG_HOLDER)
 
         # One failover can return a message twice. Do so on purpose, or a delivery limit of 1 would fail by chance.
@@ -193,7 +230,7 @@ class QueueLoad:
     def resume_consumers(self, targets: Sequence[Target]) -> None:
         """Start to drain these queues ahead of ``collect``."""
         for target in _omit_streams(targets):
-            self._consume(target.queue, self._name_client(target, EARLY_READER), timed=False)
+            self._consume(target.queue, self.name_client(target, EARLY_READER), timed=False)
 
     def _requeue_again(self, targets: Sequence[Target], host: str | None) -> None:
         """Take the first messages of each queue, and disconnect without acknowledging them."""
@@ -202,10 +239,10 @@ class QueueLoad:
             self._await_roles(targets, BACKLOG_HOLDER, state="held", what="a second delivery")
         self._stop_clients(targets, BACKLOG_HOLDER)
 
-    def collect(self) -> tuple[History, tuple[Messages, ...]]:
+    def collect(self, settle: Budget = seconds(20)) -> tuple[History, tuple[Messages, ...]]:
         """Drain each queue and its dead-letter queues. Return the live traffic's history, and all messages."""
         existing = self.read_back(self.readable)
-        self.workload.collect()
+        self.workload.collect(settle=settle)
         self.mark_unread()
 
         history = self.workload.history
@@ -214,8 +251,8 @@ class QueueLoad:
         for target in self.targets:
             messages = Messages(
                 target=target,
-                live=streams.get(self._name_client(target, LIVE)),
-                backlog=streams.get(self._name_client(target, BACKLOG)),
+                live=streams.get(self.name_client(target, LIVE)),
+                backlog=streams.get(self.name_client(target, BACKLOG)),
                 was_deleted=(target.queue.vhost, target.queue.name) not in existing,
             )
             outcomes.append(messages)
@@ -225,42 +262,42 @@ class QueueLoad:
     def fill(self, targets: Sequence[Target], through: Sequence[Node] = ()) -> None:
         """Publish a backlog to each queue and keep adding to it slowly, also directly ``through`` these brokers."""
         for target in targets:
-            self._publish(target, BACKLOG, limit=FILLING, window=100)
-            self._publish(target, LIVE, rate=TRICKLE)
+            self.publish(target, BACKLOG, limit=FILLING, window=100)
+            self.publish(target, LIVE, rate=TRICKLE)
             for number, node in enumerate(through):
-                self._publish(target, f"{LIVE}.{number}", rate=TRICKLE, host=node.address)
-        self._await_backlog(targets)
+                self.publish(target, f"{LIVE}.{number}", rate=TRICKLE, host=node.address)
+        self.await_backlog(targets)
 
     def fill_once(self, targets: Sequence[Target]) -> None:
         """Publish a backlog to each queue, and nothing more."""
         for target in targets:
-            self._publish(target, BACKLOG, limit=FILLING, window=100)
-        self._await_backlog(targets)
+            self.publish(target, BACKLOG, limit=FILLING, window=100)
+        self.await_backlog(targets)
 
     def keep_publishing(self, targets: Sequence[Target]) -> None:
         """Publish slowly to each queue until ``stop_publishing``, and wait for the first confirms."""
         for target in targets:
-            self._publish(target, LIVE, rate=TRICKLE)
-        if streams := [self._name_client(target, LIVE) for target in targets]:
+            self.publish(target, LIVE, rate=TRICKLE)
+        if streams := [self.name_client(target, LIVE) for target in targets]:
             self.workload.await_progress(within=READY_WITHIN, deliveries=False, streams=streams)
 
     def stop_publishing(self, targets: Sequence[Target]) -> None:
         for target in targets:
-            self.workload.stop(stream=self._name_client(target, LIVE))
+            self.workload.stop(stream=self.name_client(target, LIVE))
 
     def publish_steadily(self, limit: int) -> dict[str, Target]:
         """Publish up to ``limit`` messages to each queue, without a consumer. Return the queues by stream name."""
         for target in self.targets:
             rate = min(STEADY_RATE, TOTAL_RATE // len(self.targets))
-            self._publish(target, LIVE, rate=rate, limit=limit, patience=4)
-        return {self._name_client(target, LIVE): target for target in self.targets}
+            self.publish(target, LIVE, rate=rate, limit=limit, patience=4)
+        return {self.name_client(target, LIVE): target for target in self.targets}
 
     def overfill(self, target: Target, role: str, count: int, size: int) -> None:
         """Publish ``count`` messages of ``size`` bytes without a consumer, as a stream named after ``role``."""
         # Statistics may show the full queue only after it is drained. Without a fault, no dead session holds messages.
         self._uses_statistics = False
-        self._publish(target, role, limit=count, window=100, body=size)
-        self._await_backlog([target], role)
+        self.publish(target, role, limit=count, window=100, body=size)
+        self.await_backlog([target], role)
 
     def is_publishing(self, within: Budget) -> bool:
         """Return whether every continuous publisher gets a new confirm, and the standard consumers a new delivery."""
@@ -297,8 +334,8 @@ class QueueLoad:
         """
         targets = [target for target in self.targets if target.queue.type == "stream" and target.queue in queues]
         for target in targets:
-            self._publish(target, END_MARKER, limit=1)
-        self._await_backlog(targets, END_MARKER)
+            self.publish(target, END_MARKER, limit=1)
+        self.await_backlog(targets, END_MARKER)
 
     def mark_unread(self) -> None:
         """Keep missing messages from counting as lost where their queue may still hold them."""
@@ -309,51 +346,53 @@ class QueueLoad:
         """Return the stream names of the live traffic and the backlog of these queues."""
         names = set()
         for target in targets:
-            names.add(self._name_client(target, LIVE))
-            names.add(self._name_client(target, BACKLOG))
+            names.add(self.name_client(target, LIVE))
+            names.add(self.name_client(target, BACKLOG))
         return names
 
     def _check_loss(self, history: History) -> Verdict:
         """Check for lost messages. Unlike the default check, name the queues and the lines that define them."""
         published = [stream for stream in history.streams if stream.name in self._targets_by_stream]
         streams = [(self._targets_by_stream[stream.name], stream) for stream in published]
-        return QueueLoss(self.stage.stack).check(history, streams, "during the experiment", self._deleted)
+        loss = QueueLoss(self.stage.stack, choose_loss_symptom(self.stage))
+        return loss.check(history, streams, "during the experiment", self._deleted)
 
-    def _await_backlog(self, targets: Sequence[Target], role: str = BACKLOG) -> None:
+    def await_backlog(self, targets: Sequence[Target], role: str = BACKLOG, within: Budget = seconds(60)) -> None:
         """Wait until each publisher with this role has finished. Raise NoVerdict on a timeout."""
         await_match(
             lambda: self.workload.status()["streams"],
-            lambda streams: not any(streams[self._name_client(target, role)]["alive"] for target in targets),
+            lambda streams: not any(streams[self.name_client(target, role)]["alive"] for target in targets),
             what="the broker to answer every message of the backlog",
-            within=seconds(60),
+            within=within,
             every=0.05,
             error=NoVerdict,
         )
 
-    def _name_client(self, target: Target, role: str) -> str:
+    def name_client(self, target: Target, role: str) -> str:
         """Return a name such as ``live.0``. It has a number, so that message sizes do not depend on queue names."""
         return f"{role}.{self.targets.index(target)}"
 
-    def _publish(self, target: Target, role: str, **options: Any) -> None:
+    def publish(self, target: Target, role: str, **options: Any) -> None:
+        """Start a publisher on the target's route, with the options of ``Workload.publish``."""
         route = target.route
         options |= {"exchange": route.exchange, "routing_key": route.key, "headers": dict(route.headers)}
-        stream = self._name_client(target, role)
+        stream = self.name_client(target, role)
         self._targets_by_stream[stream] = target
         options.setdefault("body", MESSAGE_BYTES)
         self.workload.publish(target.queue.name, stream=stream, vhost=target.queue.vhost, **options)
 
     def _subscribe(self, targets: Sequence[Target], role: str, **options: Any) -> None:
         for target in targets:
-            self._consume(target.queue, self._name_client(target, role), **options)
+            self._consume(target.queue, self.name_client(target, role), **options)
         self._await_roles(targets, role, state="connected", what="a consumer")
 
-    def _start_holders(self, targets: Sequence[Target], role: str, **options: Any) -> None:
+    def _start_holders(self, targets: Sequence[Target], role: str, host: str | None, count: int = HOLDS) -> None:
         """Connect a consumer to each queue that acknowledges nothing, and does not reconnect."""
-        self._subscribe(targets, role, hold=True, prefetch=HOLDS, reconnect=False, **options)
+        self._subscribe(targets, role, hold=True, prefetch=count, reconnect=False, host=host)
 
     def _stop_clients(self, targets: Sequence[Target], role: str) -> None:
         for target in targets:
-            self.workload.stop(role=self._name_client(target, role))
+            self.workload.stop(role=self.name_client(target, role))
 
     def _consume(self, queue: Queue, role: str, **options: Any) -> None:
         if queue.type == "stream":
@@ -366,7 +405,7 @@ class QueueLoad:
         def describe_pending() -> str:
             roles = self.workload.status()["roles"]
             return ", ".join(
-                str(target.queue) for target in targets if not roles[self._name_client(target, role)][state]
+                str(target.queue) for target in targets if not roles[self.name_client(target, role)][state]
             )
 
         what = f"{what} on each queue"
@@ -399,7 +438,7 @@ class QueueLoad:
         """Return whether the last message that ``read_back`` published to a stream has arrived."""
         for target in self.targets:
             if target.queue == queue:
-                _, delivered = self.workload.progress().get(self._name_client(target, END_MARKER), (0, 0))
+                _, delivered = self.workload.progress().get(self.name_client(target, END_MARKER), (0, 0))
                 if delivered:
                     return True
         return False

@@ -20,7 +20,7 @@ from typing import Any
 from urllib.parse import quote
 
 from experiments.baseline.declared_resources import list_section, self_deleting_queues
-from experiments.workloads.look_alikes import declare_look_alikes
+from experiments.workloads.look_alikes import declare_look_alikes, get_look_alike_prefix
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.execution.host_names import list_host_names
 from pytest_rmqha.model.queues.assumed import EXPLANATION, assumed_definitions
@@ -323,7 +323,7 @@ def _read_section(stage: Stage, section: str, wanted: Callable[[Entry], bool] | 
 def _get_loadable_filter(stage: Stage) -> Callable[[Entry], bool]:
     """Return the test for the objects that a scenario may load: the user's, or on servers their look-alikes."""
     if not stage.is_disposable:
-        return lambda entry: entry["vhost"].startswith(f"{stage.cluster.vhost}.")
+        return lambda entry: entry["vhost"].startswith(get_look_alike_prefix(stage))
     return _belongs_to_user
 
 

@@ -24,7 +24,7 @@ def test_mirror_scenarios_need_a_mirroring_policy(tmp_path, policies):
 
     result = run_in_checkout(tmp_path, "suites/", f"--rmq-deployment={export.parent}", "--rmq-plan", "-v")
 
-    assert ("deselected S2 S10 (2 tests): requires a policy that mirrors queues" in result.out) == (not policies)
+    assert ("deselected S10: requires a policy that mirrors queues" in result.out) == (not policies)
     assert ("S10  a queue with ha-mode" in result.out) == bool(policies)
 
 

@@ -27,7 +27,7 @@ def plan(compose: Path, *options: str) -> tuple[set[str], str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("line", "extra_ids"), [("3.10", {"S2", "S10", "P2", "P3"}), ("4.3", {"P3", "P16"})])
+@pytest.mark.parametrize(("line", "extra_ids"), [("3.10", {"S10", "P2", "P3"}), ("4.3", {"P3", "P16"})])
 def test_five_brokers_run_the_same_promises_as_three(line: str, extra_ids: set[str]) -> None:
     runs, output = plan(EXAMPLE / "compose.yaml", f"--rmq-config={EXAMPLE / 'config'}", f"--rmq-version={line}")
 
@@ -45,7 +45,7 @@ def test_majority_scenarios_run_on_four_brokers_but_not_on_two(tmp_path: Path, b
 
     runs, output = plan(tmp_path / "some.yaml", "--rmq-profile=nightly")
 
-    scenario_ids = WITH_A_MAJORITY | {"S2", "S10", "P2", "P3"}
+    scenario_ids = WITH_A_MAJORITY | {"S10", "P2", "P3"}
     assert runs & scenario_ids == (scenario_ids if brokers == 4 else set())
     assert runs >= {"V1", "V2", "V4", "V6"}, "no broker dies there"
     assert ("so that a majority remains when one fails (some has 2)" in output) == (brokers == 2)

@@ -115,7 +115,7 @@ def test_it(rmq_observe, case, reader):
 WITH_COMPANION = """
 def steps(stage, fault):
     act(stage, "companion")
-    yield
+    return Mock(running=contextlib.nullcontext)
 
 def alone(stage):
     act(stage, "companion")

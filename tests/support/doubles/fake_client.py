@@ -10,7 +10,7 @@ from pytest_rmqha.client.meter import Meter
 from pytest_rmqha.client.session import PROTOCOL, REQUIRED_FIELDS
 from pytest_rmqha.errors import ToolFailed
 
-VERBS = ("hello", "open", "reset", "stop", "progress", "drain", "dump", "release")
+VERBS = ("hello", "open", "reset", "stop", "progress", "drain", "dump", "release", "unacknowledged")
 CONNECTING = ("declare", "publish", "republish", "consume", "idle", "probe", "get")
 
 
@@ -96,6 +96,8 @@ class FakeClient:
             self.counts.setdefault(stream, {"confirmed": 0, "delivered": 0})
         if verb == "progress":
             return {"ok": True, "streams": self._advance_streams()}
+        if verb == "unacknowledged":
+            return {"ok": True, "streams": self.ledger.describe_unacknowledged()}
         if verb == "drain":
             missing = self.missing.pop(0) if len(self.missing) > 1 else self.missing[0]
             return {"ok": True, "missing": missing, "queues": ["q"] if missing else []}

@@ -77,7 +77,8 @@ def make_facts(name="mq1", **changes):
     cluster = {"identity": identity, "members": NODES, "running": NODES, "alarms": 0, "khepri": False}
     node = {"pid": 100, "erlang_nodes": ["rabbit"], "ports": [5672, 15672, 25672], "cluster_ports": [4369, 25672]}
     node["amqp_ports"] = [5672]
-    return empty | cluster | node | changes
+    room = {"memory_before_alarm": 10**9, "disk_before_alarm": 10**10}
+    return empty | cluster | node | room | changes
 
 
 def format_facts(facts):

@@ -259,6 +259,7 @@ class FakeSite:
     def inspect(self, **options):
         """Return the inspection, after checking that it has changed nothing."""
         defaults = {"confirm": "orders", "allow_clients": False, "also_affect": None, "no_reboot": False}
+        defaults["agreement"] = None
         settings = SimpleNamespace(**{"servers": self.folder, "series": Series("3.10")} | defaults | options)
         servers = {name: Server(survey.survey_host(self.connect(name)), []) for name in self.hosts}
         try:

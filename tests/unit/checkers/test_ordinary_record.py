@@ -22,6 +22,7 @@ from pytest_rmqha.checkers.ordinary import (
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.model import known_hangs
+from pytest_rmqha.model.known_hangs import SILENT_LEADER
 from pytest_rmqha.model.known_risks import HELD_MESSAGES, UNNOTICED_CONNECTION_LOSS
 from pytest_rmqha.model.waits import Precision, WaitLength
 from pytest_rmqha.workload.history import History, Interval, TrafficGap
@@ -181,3 +182,27 @@ def test_wait_without_an_end_outranks_a_longer_one_and_a_wait_before_the_fault_i
 
     assert measure_outage(record) == WaitLength(16, Precision.AT_LEAST)
     assert measure_outage(record, PUBLISHER) == WaitLength(30)
+
+
+@pytest.mark.parametrize(
+    ("tick_time", "changes", "cuts_off", "is_explained"),
+    [
+        (60, {}, ("rmq2",), True),
+        (8, {}, ("rmq2",), False),
+        (60, {"is_over": False}, ("rmq2",), False),
+        (60, {"was_served": True}, ("rmq2",), False),
+        (60, {}, (), False),
+    ],
+)
+def test_tick_time_explains_only_a_new_channels_wait_for_a_leader_that_is_cut_off(
+    tick_time, changes, cuts_off, is_explained
+):
+    cut = Strike(title="cut", start=4, healed=38, gone=40, hits_leader=True, cuts_off=cuts_off)
+    observed = {"opened": 8, "start": 8, "end": 38.4, "is_over": True, "was_served": False, "nacks": 0}
+    hang = Hang(role=PUBLISHER, **observed | changes)
+    record = OrdinaryRecord(
+        history=History(()), heartbeat=60, strikes=(cut,), hangs=(hang,), version="4.3.6", tick_time=tick_time
+    )
+
+    assert (list_risks(record) == [SILENT_LEADER.risk]) is is_explained
+    assert bool(check_ordinary_clients(record)) is not is_explained

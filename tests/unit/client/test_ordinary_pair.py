@@ -119,7 +119,7 @@ def test_channel_does_not_hang_while_no_new_one_is_served(broker, session):
     time.sleep(5 * LIMIT)
     dump = end(session)
 
-    probes = next(stream for stream in dump["streams"] if stream["name"] == ordinary.PROBES)
+    probes = next(stream for stream in dump["streams"] if stream["name"] == f"probes of {PUBLISHER}")
     assert probes["attempted"] > 1
     assert dump["hangs"] == []
 

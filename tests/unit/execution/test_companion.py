@@ -18,10 +18,28 @@ from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.scenarios.experiment import Companion
-from pytest_rmqha.scenarios.sharing import run_alone
 from tests.support.doubles.fake_publishing import publish
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 from tests.support.leases import open_lease
+
+
+class PhaseSteps:
+    """Steps that tell their pair of each phase."""
+
+    def __init__(self, pair, stage):
+        self.pair = pair
+        self.stage = stage
+
+    @contextlib.contextmanager
+    def running(self):
+        publish(self.stage, lost=self.pair.lost)
+        self.pair.enter("before")
+        yield
+        self.pair.enter("after")
+        self.result = f"observed {self.observation} the fault"
+
+    def during_fault(self):
+        self.observation = self.pair.enter("during")
 
 
 class Pair:
@@ -54,11 +72,7 @@ class Pair:
         return phase
 
     def steps(self, stage, _fault):
-        publish(stage, lost=self.lost)
-        self.enter("before")
-        observation = yield partial(self.enter, "during")
-        self.enter("after")
-        return f"observed {observation} the fault"
+        return PhaseSteps(self, stage)
 
     @contextlib.contextmanager
     def lead(self):
@@ -101,14 +115,10 @@ def test_companion_observes_the_fault_with_clients_of_its_own(pair):
     assert not pair.stack.needs_rebuild
 
 
-def test_steps_observe_the_same_when_they_run_alone(pair):
-    fault = pair.make_fault()
+def test_load_of_a_withdrawn_companion_is_aborted_instead_of_finished(pair):
+    pair.run(omit="during")
 
-    with open_lease(pair.stack) as stage:
-        result = run_alone(stage.chaos, pair.steps(stage, fault), fault)
-
-    assert result == "observed during the fault"
-    assert pair.states == {"before": False, "during": True, "after": False}
+    assert pair.states == {"before": False}
 
 
 def test_companion_joins_only_the_first_fault_that_it_accepts(pair):

@@ -16,6 +16,7 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution import overload, stated_load
 from pytest_rmqha.execution.stated_load import carry_load, describe_shortfall, judge_load
+from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.topology import DEFAULT_SERVICES
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Cluster
@@ -61,7 +62,8 @@ def stage(server, monkeypatch):
     command = [sys.executable, "-m", "pytest_rmqha.client"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
         stack = SimpleNamespace(wire=PipeWire(client), front="127.0.0.1", load_password="secret", timeline=Timeline())
-        yield Stage("test", stack, Cluster(nodes, stack.timeline, "rmqha.test"), None, 0.0)
+        stack.entry_proxies = ()
+        yield Stage("test", stack, Cluster(nodes, stack.timeline, "rmqha.test"), Chaos(stack.timeline), 0.0)
 
 
 @pytest.mark.slow

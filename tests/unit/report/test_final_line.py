@@ -52,6 +52,12 @@ def render_final_lines(*records: ScenarioRecord, **fields: Any) -> str:
     )
 
 
+def test_safe_run_says_how_many_messages_were_at_risk() -> None:
+    kill = replace(KILL, measured=replace(KILL.measured, at_risk=5460))
+
+    assert "No confirmed message was lost (5,460 at risk)." in render_final_lines(kill)
+
+
 def test_passing_run_is_safe_and_shows_its_worst_figures() -> None:
     shares = record("S2", outage=90.0, lost=500, experiment="restarts")
     assert render_final_lines(KILL, COLD, SHOWN, shares) == (

@@ -14,7 +14,7 @@ from pytest_rmqha.checkers.ordinary import NO_HANG, NO_LOSS, SERVED, check_ordin
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import ordinary, stall
 from pytest_rmqha.client.session import Session
-from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
+from pytest_rmqha.client.stall import CONSUMER, DIRECT_PUBLISHER, PUBLISHER
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.objectives import BROKER_KILL, Objectives
 from pytest_rmqha.scenarios import ordinary_clients
@@ -54,6 +54,7 @@ def clients(broker, session, monkeypatch):
     cluster.any_answering().version = "4.3.6"
     cluster.any_answering().api.consumers.return_value = 1
     cluster.clients.return_value = {}
+    cluster.tick_time.return_value = 60.0
     stack = Mock(timeline=Timeline(), entry_proxies=[Mock(service="lb1")])
     wire = SimpleNamespace(ask=lambda verb, within=30, **arguments: session.do(verb, arguments))
     access = Access("127.0.0.1", "user", "password", vhost="v", port=broker.port)
@@ -191,3 +192,40 @@ def test_faults_are_described_by_what_they_mean_to_the_clients(clients):
     assert [strike.hits_entry_point for strike in strikes] == [True, False, False, False]
     assert [strike.hits_leader for strike in strikes] == [False, False, True, True]
     assert [strike.cuts_off for strike in strikes] == [(), (), ("rmq2",), ()]
+
+
+@pytest.fixture
+def direct_broker(clients):
+    start(clients)
+    return Mock(service="rmq2", address="127.0.0.1")
+
+
+def test_direct_publisher_that_is_served_passes(clients, direct_broker):
+    clients.add_direct_publisher(direct_broker)
+
+    assert clients.await_direct_publisher()
+    record = clients.collect((), (), has_recovered=True)
+
+    assert check_ordinary_clients(record) == []
+    assert all(span.name != DIRECT_PUBLISHER for span in record.history.activity), "its waits are no outage"
+
+
+def test_hang_of_the_direct_publisher_names_its_broker(clients, broker, direct_broker):
+    broker.wedged.add((f"{DIRECT_PUBLISHER} in v", 1))
+    clients.add_direct_publisher(direct_broker)
+
+    (verdict,) = check_ordinary_clients(clients.collect((), (), has_recovered=True))
+
+    assert (verdict.checker, verdict.outcome) == (NO_HANG, Outcome.BROKEN)
+    assert "an ordinary direct publisher on rmq2 hung" in verdict.reason
+
+
+def test_direct_publisher_that_never_connects_is_no_evidence(clients, direct_broker, monkeypatch):
+    monkeypatch.setattr(ordinary_clients, "PROBING", 0.1)
+    direct_broker.address = "127.0.0.2"  # the server listens on 127.0.0.1 only
+    clients.add_direct_publisher(direct_broker)
+
+    (verdict,) = check_ordinary_clients(clients.collect((), (), has_recovered=True))
+
+    assert (verdict.checker, verdict.outcome) == (SERVED, Outcome.UNDECIDED)
+    assert "could not connect to rmq2" in verdict.reason

@@ -104,7 +104,7 @@ def test_new_leader_is_awaited_while_one_queue_may_get_it(experiments, world, st
 def test_returning_mirror_is_awaited_while_it_may_catch_up(experiments, stage, evidence, waited, consumers, expected):
     queue = Queue.from_api(evidence.add_lagging_queue(consumers=consumers))
 
-    behind = experiments("baseline.queue_leader_killed")._await_replicas(stage, {queue: queue.replicas})
+    behind = experiments("baseline.queue_leader_killed").await_synchronised(stage, {queue: queue.replicas})
 
     assert waited() == expected
     assert behind[queue].startswith(f"was not synchronised on {B}")

@@ -76,9 +76,10 @@ def restart_cluster(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[...
         experiments = suite("test_4_whole_cluster" if is_test else "experiments.restart.whole_cluster")
         actions = world.containers.done
         errors = [error] if error else []
+        load = MagicMock(confirm_late_messages=lambda: actions.append("confirm"))
         stage = stage_of(world, version)
         stage.chaos = Chaos(Timeline())
-        monkeypatch.setattr(experiments, "RestartLoad", MagicMock())
+        monkeypatch.setattr(experiments, "WrongOrderLoad" if is_test else "RestartLoad", MagicMock(return_value=load))
 
         def watch(node: Any, *_: Any) -> Any:
             actions.append(f"watch {node}")
@@ -100,7 +101,7 @@ def restart_cluster(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[...
                 "build_checkers",
             ):
                 monkeypatch.setattr(experiments, checking, MagicMock())
-            getattr(experiments, name)(stage, MagicMock(), MagicMock())
+            getattr(experiments, name)(stage, MagicMock(), MagicMock(), MagicMock())
         else:
             monkeypatch.setattr(experiments, "configured_name", lambda _node: "")
             getattr(experiments, name)(stage)
@@ -160,8 +161,9 @@ def test_first_stopped_broker_waits_alone_and_the_last_one_is_up_before_the_rest
 
     actions, title = restart_cluster("test_the_first_stopped_node_waits_for_the_last_one_and_all_join", world, version)
 
-    assert actions == [*STOPPED[:size], "start 1", "watch 1", *started.split(", ")]
-    assert title == f"cluster stopped in the order {', '.join('12345'[:size])}; node 1 started alone, then {then}"
+    assert actions == ["stop 1", "confirm", *STOPPED[1:size], "start 1", "watch 1", *started.split(", ")]
+    stop_order = ", ".join("12345"[:size])
+    assert title == f"wrong order: cluster stopped in the order {stop_order}; node 1 started alone, then {then}"
 
 
 @pytest.mark.parametrize(
@@ -173,7 +175,7 @@ def test_aborted_restart_in_the_wrong_order_restores_the_cluster_in_the_safe_ord
     with pytest.raises(raised):
         restart_cluster("test_the_first_stopped_node_waits_for_the_last_one_and_all_join", world, "3.10", error)
 
-    assert world.containers.done[3:] == ["start rmq1", "watch rmq1", "start rmq3", "watch rmq3", "start rmq2"]
+    assert world.containers.done[4:] == ["start rmq1", "watch rmq1", "start rmq3", "watch rmq3", "start rmq2"]
 
 
 def test_interrupted_stop_is_undone_without_a_wait_for_the_last_broker(restart_cluster, monkeypatch):
@@ -183,7 +185,7 @@ def test_interrupted_stop_is_undone_without_a_wait_for_the_last_broker(restart_c
     with pytest.raises(KeyboardInterrupt):
         restart_cluster("test_the_first_stopped_node_waits_for_the_last_one_and_all_join", world, "3.10")
 
-    assert world.containers.done == ["stop rmq1", "stop rmq2", "start rmq2", "start rmq1"]
+    assert world.containers.done == ["stop rmq1", "confirm", "stop rmq2", "start rmq2", "start rmq1"]
 
 
 def test_five_brokers_and_the_vip_report_the_same_cluster_name(suite: Any) -> None:

@@ -29,6 +29,7 @@ def stage():
 def test_stopped_leader_is_the_broker_with_clients(stage, monkeypatch):
     chapter = importlib.import_module("test_1_node_failure")
     monkeypatch.setattr(type(stage.cluster), "replicas", MagicMock())
+    monkeypatch.setattr(chapter, "LeaderBacklog", MagicMock())
 
     with pytest.raises(FaultReached, match="rmq1 stopped"):
         chapter.test_stopping_the_leader_hands_its_queues_over_without_loss(stage, None, None)

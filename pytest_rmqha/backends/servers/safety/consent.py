@@ -20,6 +20,7 @@ from pytest_rmqha.backends.servers.safety.footprint import name_address, name_in
 from pytest_rmqha.backends.servers.safety.foreign_queues import will_not_synchronise
 from pytest_rmqha.backends.servers.safety.foreign_state import ForeignState, read_foreign_state
 from pytest_rmqha.backends.servers.safety.policy import FaultPolicy
+from pytest_rmqha.backends.servers.safety.room import describe_backlog, list_shortages
 from pytest_rmqha.backends.servers.safety.traffic import Traffic, read_traffic
 from pytest_rmqha.backends.servers.safety.transient_objects import name_exchange
 from pytest_rmqha.backends.servers.server import Server
@@ -27,12 +28,14 @@ from pytest_rmqha.backends.servers.survey import on_each
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.escaping import format_items
 from pytest_rmqha.base.waiting import watch_for
+from pytest_rmqha.config.agreement.reader import read_load
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.settings.settings import Settings
+from pytest_rmqha.workload.load import Load
 
 UNCHANGED = "Nothing was changed"
 STOP_CLIENTS = f"stop them, or add --allow-clients for the faults of one member at a time. {UNCHANGED}"
@@ -52,6 +55,7 @@ class Inspection:
     state: ForeignState
     expectations: Expectations
     traffic: Traffic
+    load: Load
     router_id: int | None
     unexplained: tuple[str, ...]
 
@@ -80,6 +84,8 @@ def inspect_servers(
     _require_confirmed_cluster(policy)
     _require_no_traces(hosts, settings)
     _require_healthy_stack(policy)
+    load = _read_agreed_load(settings)
+    _require_room(policy, load)
     traffic = read_traffic(first_broker.evaluate)
     if not settings.allow_clients:
         _require_no_connections(policy, traffic)
@@ -105,6 +111,7 @@ def inspect_servers(
         state=state,
         expectations=expectations,
         traffic=traffic,
+        load=load,
         router_id=_find_router_id(policy),
         unexplained=tuple(_list_unexplained_addresses(policy)),
     )
@@ -149,6 +156,22 @@ def _require_healthy_stack(policy: FaultPolicy) -> None:
     problems = [*_list_broker_problems(policy), *_list_balancer_problems(policy)]
     if problems:
         raise UserInputError("servers", "; ".join(problems), "a healthy stack", f"repair it. {UNCHANGED}")
+
+
+def _read_agreed_load(settings: Settings) -> Load:
+    stated = read_load(settings.agreement) if settings.agreement else None
+    return stated or Load()
+
+
+def _require_room(policy: FaultPolicy, load: Load) -> None:
+    shortages = list(list_shortages(policy.brokers, load))
+    if not shortages:
+        return
+    remedy = "free memory or disk space on these hosts, or test a copy with rmqha verify"
+    if load != Load():
+        remedy = f"state a smaller load in the agreement, {remedy}"
+    expected = f"room for the test's messages: {describe_backlog(load)}"
+    raise UserInputError("servers", "; ".join(shortages), expected, f"{remedy}. {UNCHANGED}")
 
 
 def _list_broker_problems(policy: FaultPolicy) -> Iterator[str]:

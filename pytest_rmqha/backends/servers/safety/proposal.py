@@ -9,6 +9,7 @@ from pytest_rmqha.backends.servers import firewall
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.safety.consent import Inspection
 from pytest_rmqha.backends.servers.safety.policy import FaultPolicy
+from pytest_rmqha.backends.servers.safety.room import describe_backlog
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.base.waiting import with_grace
@@ -49,6 +50,7 @@ def _describe_run(inspection: Inspection, permitted: Mapping[Server, Sequence[Fa
         yield f"  {host}: {_describe_programs(host)}"
     yield f"  The load client runs on {inspection.load_host.ssh}."
     yield from _describe_vip(inspection.policy)
+    yield f"  In the run's own virtual hosts, {describe_backlog(inspection.load)}."
     yield ""
 
     yield "Faults:"

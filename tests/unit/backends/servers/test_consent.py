@@ -32,6 +32,31 @@ def test_confirmed_cluster_may_be_tested(site):
     assert site.inspect(allow_clients=True).cluster == "orders"
 
 
+def test_dry_run_states_the_bytes_of_the_backlog(site, tmp_path):
+    agreement = tmp_path / "agreement.yaml"
+    agreement.write_text("load: {backlog: 10000, message_size: 2000}")
+
+    summary = propose(site.inspect(confirm=None, agreement=agreement)).summary
+
+    assert "a backlog of up to 29 MB waits, for which a broker may need 164 MB" in summary
+
+
+def test_agreed_backlog_that_could_raise_an_alarm_is_refused(site, tmp_path):
+    agreement = tmp_path / "agreement.yaml"
+    agreement.write_text("load: {backlog: 400000, message_size: 400}")
+
+    refusal = get_refusal(site, agreement=agreement)
+
+    assert "mq1 has 1,000 MB left before its memory alarm" in refusal
+    assert "state a smaller load in the agreement" in refusal
+
+
+def test_broker_without_a_disk_alarm_has_room(site):
+    site.hosts["mq3"].facts["disk_before_alarm"] = None
+
+    assert site.inspect().cluster == "orders"
+
+
 def test_wrong_name_is_refused(site):
     assert "got 'Orders'; expected the name of their cluster" in get_refusal(site, confirm="Orders")
 
@@ -43,6 +68,8 @@ def test_wrong_name_is_refused(site):
         ({"running": NODES[1:]}, "mq3 does not see rabbit@mq1"),
         ({"partitions": NODES[:1]}, "mq3 is partitioned from rabbit@mq1"),
         ({"alarms": 1}, "mq3 sees a resource alarm"),
+        ({"memory_before_alarm": 50_000_000}, "mq3 has 50 MB left before its memory alarm"),
+        ({"disk_before_alarm": 50_000_000}, "mq3 has 50 MB left before its disk alarm"),
         ({"users": ["rmqha-admin"]}, "the user rmqha-admin"),
         ({"vhosts": ["rmqha.g4"]}, "the virtual host rmqha.g4"),
     ],

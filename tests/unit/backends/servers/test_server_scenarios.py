@@ -154,7 +154,7 @@ def test_one_look_alike_is_declared_per_kind_and_never_federated(stage):
     notes = [*declare(stage, Inventory(queues, policies=policies))]
 
     policy, definitions = (call.args for call in api.ask.call_args_list)
-    assert policy[1:3] == ("policies/rmqha.g4.%2F/ha%2Fall", {"pattern": "", "definition": {"ha-mode": "all"}})
+    assert policy[1:3] == ("policies/rmqha.g4.like.%2F/ha%2Fall", {"pattern": "", "definition": {"ha-mode": "all"}})
     assert OWN_PATH.fullmatch(policy[1]) and OWN_PATH.fullmatch(definitions[1])
     assert sorted(queue["arguments"]["x-queue-type"] for queue in definitions[2]["queues"]) == ["classic", "quorum"]
     assert sum("represented by a look-alike" in str(note) for note in notes) == 2

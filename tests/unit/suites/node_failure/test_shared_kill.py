@@ -10,14 +10,21 @@ from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoVerdict
 
 CONFIRMED_AT = 100.0
+SUMMARIES = ("omit_misrouted", "find_misrouted", "_find_disconnected", "read_exports", "find_stream")
 
 
 @pytest.fixture
 def leader_killed(monkeypatch):
     """Return the experiment's module, without the steps that need a cluster."""
     module = importlib.import_module("experiments.node_failure.leader_killed")
-    steps = ("_declare_queues", "_start_flood", "default_publisher", "unreplicated_queues", "declare_everything")
-    for name in (*steps, "_await_reconnected", "await_lasting_service"):
+    steps = (
+        "_declare_queues",
+        "LeaderBacklog",
+        "default_publisher",
+        "unreplicated_queues",
+        "declare_everything",
+    )
+    for name in (*steps, "_await_reconnected", "await_lasting_service", *SUMMARIES):
         monkeypatch.setattr(module, name, MagicMock())
     return module
 
@@ -37,8 +44,10 @@ def observe(leader_killed, monkeypatch):
         monkeypatch.setattr(leader_killed, "await_replicas", await_replicas)
         events = [MagicMock(kind=kind, at=CONFIRMED_AT) for kind in (EventKind.FAULT_INJECTED, EventKind.FAULT_SEEN)]
         stage = MagicMock(events=events, started=0.0, is_companion=hand_over > 0)
-        observe_outage = next(leader_killed.LEADER_KILL.steps(stage, MagicMock()))
-        return stage, observe_outage()
+        steps = leader_killed.LEADER_KILL.steps(stage, MagicMock())
+        with steps.running():
+            steps.during_fault()
+        return stage, steps.result
 
     return run
 

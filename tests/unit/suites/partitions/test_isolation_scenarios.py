@@ -27,6 +27,20 @@ def suite():
     return importlib.import_module
 
 
+@pytest.fixture(autouse=True)
+def _without_backlogs(suite, monkeypatch):
+    """Leave out the clients of the backlogs, which have tests of their own."""
+
+    def make_backlog(_workload, queues, *_brokers):
+        return SimpleNamespace(queues=queues, at_risk=contextlib.nullcontext)
+
+    experiments = [suite(f"experiments.partitions.{name}") for name in ("cuts", "isolated_backend")]
+    for module in (*experiments, suite("test_3_partitions")):
+        monkeypatch.setattr(module, "LeaderBacklog", make_backlog)
+    for module in experiments:
+        monkeypatch.setattr(module, "UserBacklog", MagicMock())
+
+
 @pytest.fixture
 def chapter(suite, monkeypatch):
     """Provide the partition tests, without their checks of the history."""
@@ -148,7 +162,7 @@ def test_broker_that_does_not_pause_leaves_messages_on_each_side(isolate, suite,
 
     publishes = workload.publish_some.call_args_list
     assert [call.kwargs["host"] for call in publishes] == [world.nodes[2].address, world.nodes[0].address]
-    assert workload.consume.call_args.args[0] == publishes[0].args[0]
+    assert publishes[0].args[0] == publishes[1].args[0]
 
 
 def test_partial_partition_affects_the_only_broker_with_clients(chapter, world, monkeypatch):
@@ -159,7 +173,8 @@ def test_partial_partition_affects_the_only_broker_with_clients(chapter, world, 
     chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
 
     assert stage.injected == ["link rmq3–rmq1 cleanly cut"]
-    stage.quorum.assert_called_once_with("quorum.load", home=world.nodes[1])
+    homes = {call.args[0]: call.kwargs["home"] for call in stage.quorum.call_args_list}
+    assert homes == {"quorum.load": world.nodes[1], "quorum.backlog": world.nodes[0]}
 
 
 def test_partial_partition_must_pause_exactly_its_two_brokers(chapter, world, monkeypatch):
@@ -182,6 +197,22 @@ def test_backend_is_chosen_by_its_role_in_the_metadata_store(suite, world, monke
 
     assert module.isolate_backend(stage, role, silently=silently).victim == victim
     assert stage.injected == [f"{victim} {'silently' if silently else 'cleanly'} cut off from its peers"]
+
+
+@pytest.mark.parametrize(("silently", "leads_queue", "has_publisher"), [(True, ["rmq2"], "rmq1"), (False, [], "rmq2")])
+def test_ordinary_publisher_meets_a_silent_leader_or_stays_on_an_isolated_follower(
+    suite, world, monkeypatch, silently, leads_queue, has_publisher
+):
+    module = suite("experiments.partitions.isolated_backend")
+    monkeypatch.setattr(module, "_find_unconfirmed", lambda *_: ())
+    stage = make_stage(world, "{rabbitmq_metadata,rabbit@host2}", "4.3")
+    connections = []
+    stage.connect_ordinary_publisher = lambda node: connections.append((str(node), bool(stage.injected)))
+
+    module.isolate_backend(stage, "leader", silently=silently)
+
+    assert connections == [(has_publisher, silently)], "only a silent cut precedes the channel"
+    assert [str(call.args[0]) for call in stage.aim_ordinary_clients.call_args_list] == leads_queue
 
 
 @pytest.mark.parametrize(("drained_after", "state"), [(None, "was never marked DOWN"), (6.4, "went DOWN after 6.4 s")])

@@ -41,15 +41,14 @@ def test_recovery_is_immediate_without_a_stall_after_the_heal() -> None:
     assert measure_stall_after(History(streams=()), HEALED) == 0
 
 
-def test_pinned_publisher_and_its_consumer_do_not_count_as_vip_clients(partitions: Any) -> None:
+def test_pinned_publisher_does_not_count_as_a_client_of_the_vip(partitions: Any) -> None:
     gaps = (
         TrafficGap("pinned", "publish", 1, 9),
-        TrafficGap("c.pinned", "deliver", 2, 40),
         TrafficGap("c.ha.load", "deliver", 3, 4),
     )
     isolation = partitions.Isolation(History(streams=(), gaps=gaps), 5.0, True, 0, 0, 8.0)
 
-    assert isolation.through_the_vip.gaps == gaps[2:]
+    assert isolation.through_the_vip.gaps == gaps[1:]
 
 
 @pytest.mark.parametrize(("tick_time", "held", "patience"), [(8, 30, 20), (60, 95, 85), (120, 170, 160)])

@@ -163,6 +163,7 @@ def make_load(checks, target, api):
 
 def test_check_of_the_lease_names_the_queue_and_its_line():
     load = make_load(*prepare(queue("q", max_length=5000, overflow="reject-publish-dlx")), None)
+    load.stage.chaos = SimpleNamespace(confirmed=())
     load.overfill(load.targets[0], "backlog", 5500, 64)
 
     verdict = load.workload.check_loss(History((stream(5500, lost=500),)))

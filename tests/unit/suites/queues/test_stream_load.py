@@ -28,7 +28,7 @@ def load(module):
     stage = MagicMock()
     stage.cluster.any_answering().api.queues.return_value = [{"vhost": "shop", "name": n} for n in ("log", "orders")]
     load = module.QueueLoad(stage, [LOG, ORDERS])
-    load._await_backlog = load._await_roles = Mock()
+    load.await_backlog = load._await_roles = Mock()
     return load
 
 

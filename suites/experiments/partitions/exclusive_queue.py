@@ -1,0 +1,81 @@
+"""Isolates the broker of an exclusive queue, and finds out what its consumer has been left with afterwards."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from experiments.events import find_injection_time
+from experiments.waits import await_connected, await_delivered, count_delivered
+from pytest_rmqha.client.events import DISCONNECTS
+from pytest_rmqha.model.known_risks import SILENTLY_DELETED_QUEUE
+from pytest_rmqha.model.releases import EXCLUSIVE_QUEUES_OUTLAST_PARTITIONS
+from pytest_rmqha.testing import (
+    KNOWN_RISK,
+    Note,
+    Series,
+    Stage,
+    experiment,
+    find_clients,
+    isolated,
+    matches_in_time,
+    seconds,
+    watch_for,
+)
+
+QUEUE = "exclusive"
+OWNER = "owner"
+MESSAGES = 10
+ISOLATED_FOR = 6  # seconds; the majority may first have to elect a leader of the metadata store
+CAUGHT_UP_AFTER = 4  # seconds after the heal, by which the broker has learnt of a deletion
+DELIVERED_WITHIN = seconds(5)
+
+
+@dataclass(frozen=True, kw_only=True)
+class ExclusiveConsumer:
+    """The state of the consumer and its queue after the partition."""
+
+    has_queue: bool
+    is_served: bool  # whether it received the messages that were published then
+    was_told: bool  # whether it was cancelled or disconnected
+
+    @property
+    def is_stranded(self) -> bool:
+        return not self.is_served and not self.was_told
+
+    def list_known_risks(self, series: Series) -> list[Note]:
+        """Return the risk of the published bug, if its symptom was observed on a release series that has it."""
+        has_bug = EXCLUSIVE_QUEUES_OUTLAST_PARTITIONS.is_missing_from(series.name)
+        if has_bug and self.is_stranded and not self.has_queue:
+            return [Note(KNOWN_RISK, SILENTLY_DELETED_QUEUE)]
+        return []
+
+
+@experiment(seconds=14, faults=[isolated])
+def isolate_exclusive_queue(stage: Stage) -> ExclusiveConsumer:
+    keeper, victim, *_ = stage.cluster.nodes
+    workload = stage.workload()
+    workload.prepare()
+    workload.consume(QUEUE, role=OWNER, host=victim.address, owns_queue=True, reconnect=False, timed=False)
+    await_connected(workload, OWNER)
+    workload.publish_some(QUEUE, MESSAGES, stream="before", host=keeper.address, timed=False)
+    await_delivered(workload, "before", MESSAGES, what="the messages before the partition", within=DELIVERED_WITHIN)
+
+    with stage.chaos.inject(isolated(stage.cluster, stage.links, victim)):
+        watch_for(ISOLATED_FOR, "the majority's reaction to the lost broker")
+    watch_for(CAUGHT_UP_AFTER, "the broker's reaction to what it has missed")
+
+    workload.publish_some(QUEUE, MESSAGES, stream="after", host=keeper.address, timed=False)
+    is_served = matches_in_time(
+        lambda: count_delivered(workload, "after"),
+        lambda delivered: delivered == MESSAGES,
+        what="the messages after the partition",
+        within=DELIVERED_WITHIN,
+    )
+    cut_at = find_injection_time(stage.events)
+    consumer = ExclusiveConsumer(
+        has_queue=any(queue["name"] == QUEUE for queue in keeper.api.queues(stage.cluster.vhost)),
+        is_served=is_served,
+        was_told=any(OWNER in find_clients(stage.events, kind, since=cut_at) for kind in DISCONNECTS),
+    )
+    workload.collect()
+    return consumer

@@ -1,0 +1,34 @@
+"""A published bug is named only for its symptom, and only on a release that has it."""
+
+import importlib
+
+import pytest
+
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.testing import check
+
+
+@pytest.mark.parametrize(
+    ("series", "observed", "is_known"),
+    [
+        ("4.0", {}, True),
+        ("4.2", {}, False),
+        ("4.0", {"has_queue": True}, False),
+        ("4.0", {"was_told": True}, False),
+        ("4.0", {"is_served": True}, False),
+    ],
+)
+def test_silently_deleted_queue_is_a_known_risk_before_its_fix(series, observed, is_known):
+    module = importlib.import_module("experiments.partitions.exclusive_queue")
+    consumer = module.ExclusiveConsumer(**{"has_queue": False, "is_served": False, "was_told": False} | observed)
+
+    assert bool(consumer.list_known_risks(Series(series))) is is_known
+
+
+@pytest.mark.parametrize(("version", "is_advised"), [("3.8.9", True), ("3.8.12", False), ("3.10.8", False)])
+def test_upgrade_is_advised_only_before_the_fix(version, is_advised):
+    module = importlib.import_module("experiments.published_bugs")
+
+    verdict = module.advise_upgrade(check("kept", False, "lost"), version, fixed_in="3.8.12", issue=2749)
+
+    assert ("Upgrade to 3.8.12" in verdict.fix) is is_advised

@@ -778,7 +778,7 @@ def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rm
 @pytest.mark.rmq_requires("khepri")
 @pytest.mark.rmq_scenario(
     "P18",
-    title="the consumer of an exclusive queue is served or told after its broker was isolated",
+    title="the consumer of an exclusive queue is served or notified after its broker was isolated",
     situation="broker of an exclusive queue isolated",
 )
 @observes(isolate_exclusive_queue)
@@ -790,6 +790,6 @@ def test_consumer_of_exclusive_queue_is_served_or_told_after_isolation(rmq_obser
     known_risks = consumer.list_known_risks(rmq_series)
     rmq_note(*known_risks)
     queue = "exists" if consumer.has_queue else "is gone"
-    outcome = "was neither served nor told" if consumer.is_stranded else "was served or told"
+    outcome = "was neither served nor notified" if consumer.is_stranded else "was served or notified"
     reason = f"after the partition, the exclusive queue {queue}, and its consumer {outcome}"
     judge(check("exclusive_consumer_is_served_or_told", not consumer.is_stranded or bool(known_risks), reason))

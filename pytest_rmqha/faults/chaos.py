@@ -82,7 +82,7 @@ class Chaos:
         """The log lines that the faults so far are known to cause, including faults that were only partly injected."""
 
         self.on_strike: list[Callable[[Fault], None]] = []
-        """These are told of each fault that strikes a stack without another.
+        """These receive each fault that is injected while no other is active.
 
         They are called just before the injection or, if the fault stops the cluster, once it has done so.
         """

@@ -15,7 +15,7 @@ HELD_MESSAGES = (
 )
 
 SILENTLY_DELETED_QUEUE = (
-    "an exclusive queue was deleted while its broker was isolated, and its consumer was never told "
+    "an exclusive queue was deleted while its broker was isolated, and its consumer was never notified "
     "(rabbitmq-server 12949, fixed in 4.2.0). Such a consumer must check from time to time that its queue exists"
 )
 

@@ -47,7 +47,7 @@ class LeaderBacklog:
             self._fill()
             self._start_clients()
             yield self
-        except Exception:
+        except Exception:  # any error is raised again, once the queues have consumers
             with contextlib.suppress(Exception):  # what is missing can then still be told from what is queued
                 self._start_readers()
             raise

@@ -111,7 +111,7 @@ class UserBacklog:
                     self._start_publishers(load)
                     yield self
                     self._await_recovery(load)
-                except Exception:
+                except Exception:  # any error is raised again, once the publishers have stopped
                     _abort(load)
                     raise
                 load.collect(settle=self._allow_for_backlog(20))

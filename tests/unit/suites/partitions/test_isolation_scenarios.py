@@ -10,6 +10,7 @@ import pytest
 
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.workload.history import History
 from tests.support.doubles.fakes import Answer, World
@@ -199,19 +200,32 @@ def test_backend_is_chosen_by_its_role_in_the_metadata_store(suite, world, monke
     assert stage.injected == [f"{victim} {'silently' if silently else 'cleanly'} cut off from its peers"]
 
 
-@pytest.mark.parametrize(("silently", "leads_queue", "has_publisher"), [(True, ["rmq2"], "rmq1"), (False, [], "rmq2")])
+@pytest.mark.parametrize(
+    ("silently", "leads_queue", "expected_steps"),
+    [(True, ["rmq2"], ["cut", "channel on rmq1", "confirmed"]), (False, [], ["channel on rmq2", "cut", "confirmed"])],
+)
 def test_ordinary_publisher_meets_a_silent_leader_or_stays_on_an_isolated_follower(
-    suite, world, monkeypatch, silently, leads_queue, has_publisher
+    suite, world, monkeypatch, silently, leads_queue, expected_steps
 ):
     module = suite("experiments.partitions.isolated_backend")
     monkeypatch.setattr(module, "_find_unconfirmed", lambda *_: ())
     stage = make_stage(world, "{rabbitmq_metadata,rabbit@host2}", "4.3")
-    connections = []
-    stage.connect_ordinary_publisher = lambda node: connections.append((str(node), bool(stage.injected)))
+    steps = []
+    cut = Fault("a cut", inject=lambda: steps.append("cut"), heal=list, in_effect=bool, is_gone=bool)
+    monkeypatch.setattr(module, "isolated", lambda *_, **__: cut)
+    stage.connect_ordinary_publisher = lambda node: steps.append(f"channel on {node}")
+
+    @contextlib.contextmanager
+    def inject(fault):
+        fault.inject()
+        steps.append("confirmed")
+        yield
+
+    stage.chaos.inject = inject
 
     module.isolate_backend(stage, "leader", silently=silently)
 
-    assert connections == [(has_publisher, silently)], "only a silent cut precedes the channel"
+    assert steps == expected_steps
     assert [str(call.args[0]) for call in stage.aim_ordinary_clients.call_args_list] == leads_queue
 
 

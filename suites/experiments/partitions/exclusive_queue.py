@@ -9,8 +9,10 @@ from experiments.waits import await_connected, await_delivered, count_delivered
 from pytest_rmqha.client.events import DISCONNECTS
 from pytest_rmqha.model.known_risks import SILENTLY_DELETED_QUEUE
 from pytest_rmqha.model.releases import EXCLUSIVE_QUEUES_OUTLAST_PARTITIONS
+from pytest_rmqha.stack.dead_ends import has_noticed_isolation
 from pytest_rmqha.testing import (
     KNOWN_RISK,
+    Node,
     Note,
     Series,
     Stage,
@@ -18,6 +20,7 @@ from pytest_rmqha.testing import (
     find_clients,
     isolated,
     matches_in_time,
+    require,
     seconds,
     watch_for,
 )
@@ -25,8 +28,10 @@ from pytest_rmqha.testing import (
 QUEUE = "exclusive"
 OWNER = "owner"
 MESSAGES = 10
-ISOLATED_FOR = 6  # seconds; the majority may first have to elect a leader of the metadata store
-CAUGHT_UP_AFTER = 4  # seconds after the heal, by which the broker has learnt of a deletion
+LANDMARK = "declared.during.cut"
+"""The metadata store applies changes in order, so a broker that knows this queue knows every earlier deletion."""
+REACTION = 6  # seconds; the majority may first have to elect a leader of the metadata store
+NOTICED_WITHIN = seconds(20)
 DELIVERED_WITHIN = seconds(5)
 
 
@@ -61,8 +66,10 @@ def isolate_exclusive_queue(stage: Stage) -> ExclusiveConsumer:
     await_delivered(workload, "before", MESSAGES, what="the messages before the partition", within=DELIVERED_WITHIN)
 
     with stage.chaos.inject(isolated(stage.cluster, stage.links, victim)):
-        watch_for(ISOLATED_FOR, "the majority's reaction to the lost broker")
-    watch_for(CAUGHT_UP_AFTER, "the broker's reaction to what it has missed")
+        _await_majority_alone(stage, victim)
+        watch_for(REACTION, "the majority's reaction to the lost broker")
+        stage.cluster.declare(LANDMARK, home=keeper)
+    _await_caught_up(stage, victim)
 
     workload.publish_some(QUEUE, MESSAGES, stream="after", host=keeper.address, timed=False)
     is_served = matches_in_time(
@@ -79,3 +86,23 @@ def isolate_exclusive_queue(stage: Stage) -> ExclusiveConsumer:
     )
     workload.collect()
     return consumer
+
+
+def _await_majority_alone(stage: Stage, victim: Node) -> None:
+    has_noticed = matches_in_time(
+        lambda: has_noticed_isolation(stage.cluster, victim),
+        bool,
+        what=f"both sides to notice that {victim} is isolated",
+        within=NOTICED_WITHIN,
+    )
+    require(has_noticed, f"the brokers did not notice that {victim} was isolated")
+
+
+def _await_caught_up(stage: Stage, victim: Node) -> None:
+    has_caught_up = matches_in_time(
+        lambda: [queue["name"] for queue in victim.api.queues(stage.cluster.vhost)],
+        lambda names: LANDMARK in names,
+        what=f"{victim} to learn what it has missed",
+        within=NOTICED_WITHIN,
+    )
+    require(has_caught_up, f"{victim} did not learn of a queue that was declared during its isolation")

@@ -16,12 +16,11 @@ from pytest_rmqha.config.diagnosis.tracked_checks import (
     list_statements,
 )
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, Bind, read_binds
+from pytest_rmqha.config.keepalived.election import read_advertisement_interval
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4
 from pytest_rmqha.config.source.deployment import ImageFile
 from pytest_rmqha.model.objectives import BALANCER_FAILOVER, Objectives
 
-MISSED_ADVERTS = 3
-"""A backup waits for this many intervals, and for a skew of up to one more (RFC 5798, Master_Down_Interval)."""
 _ENABLED = ("", "true", "on", "yes")
 
 
@@ -179,17 +178,22 @@ def notices_dead_haproxy_late(match: Match) -> bool:
     return is_late and not may_stop_keepalived(check.code) and not match.text.startswith("timeout")
 
 
-def _outlasts_failover_limit(match: Match, intervals: int) -> bool:
-    seconds = intervals * _parse_number(match.text.split()[1], default=1)
-    return seconds >= Objectives()(BALANCER_FAILOVER, "failover") and certainty.concerns_tested_vip(match)
+def _outlasts_failover_limit(match: Match, *, skew: int) -> bool:
+    """Return whether a tested instance with this line waits too long, with a skew of this many intervals."""
+    for instance in certainty.list_tested_instances(match.context):
+        has_line = any(match.is_at(setting.line) for setting in instance.values.values())
+        seconds = (instance.missed_advertisements + skew) * read_advertisement_interval(instance)
+        if has_line and seconds >= Objectives()(BALANCER_FAILOVER, "failover"):
+            return True
+    return False
 
 
 def takes_over_late(match: Match) -> bool:
-    return _outlasts_failover_limit(match, MISSED_ADVERTS)
+    return _outlasts_failover_limit(match, skew=0)
 
 
 def may_take_over_late(match: Match) -> bool:
-    return _outlasts_failover_limit(match, MISSED_ADVERTS + 1)
+    return _outlasts_failover_limit(match, skew=1)
 
 
 def has_tested_vip(match: Match) -> bool:

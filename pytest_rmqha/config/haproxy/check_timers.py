@@ -25,11 +25,18 @@ class CheckTimers:
     timeout: float
     fall: int
     rise: int
+    connect_timeout: float = 0.0  # precedes ``timeout``; 0 if that covers the whole check
+    spread: float = 0.0  # the share by which ``spread-checks`` can lengthen an interval
+
+    @property
+    def check_cycle(self) -> float:
+        """The longest time until a health check that begins from now on has a result."""
+        return self.interval * (1 + self.spread) + self.connect_timeout + self.timeout
 
     @property
     def cycle(self) -> float:
-        """The longest time until a check that begins from now on has a result."""
-        return max(self.interval, self.agent_interval) + self.timeout
+        """The same, also for an agent check."""
+        return max(self.check_cycle, self.agent_interval * (1 + self.spread) + self.timeout)
 
     @property
     def slowest_detection(self) -> float:
@@ -41,9 +48,10 @@ def read_check_timers(sections: Iterable[Section]) -> dict[str, CheckTimers]:
     """Return the timers of each "backend/server" that has a health check, or that tracks another's."""
     timers = {}
     tracked_servers = {}
+    sections = list(sections)
+    spread = _read_spread(sections)
     for section in sections:
-        stated_timeout = section.find_last("timeout", "check")
-        timeout = parse_duration(get_word(stated_timeout.words, 2)) if stated_timeout else None
+        timeout = _read_timeout(section, "check")
         for server in section.servers:
             if not server.is_checked:
                 continue
@@ -58,6 +66,8 @@ def read_check_timers(sections: Iterable[Section]) -> dict[str, CheckTimers]:
                 timeout=timeout or interval,
                 fall=int(fall) if fall.isdecimal() else DEFAULT_FALL,
                 rise=int(rise) if rise.isdecimal() else DEFAULT_RISE,
+                connect_timeout=min(_read_timeout(section, "connect") or interval, interval) if timeout else 0.0,
+                spread=spread,
             )
             for name in section.qualify_names(server):
                 timers[name] = server_timers
@@ -65,6 +75,19 @@ def read_check_timers(sections: Iterable[Section]) -> dict[str, CheckTimers]:
                     backend = name.partition("/")[0]
                     tracked_servers[name] = tracked if "/" in tracked else f"{backend}/{tracked}"
     return {name: timers.get(_follow_tracking(name, tracked_servers), own) for name, own in timers.items()}
+
+
+def _read_timeout(section: Section, name: str) -> float | None:
+    directive = section.find_last("timeout", name)
+    return parse_duration(get_word(directive.words, 2)) if directive else None
+
+
+def _read_spread(sections: Iterable[Section]) -> float:
+    for section in sections:
+        directive = section.find_last("spread-checks") if section.kind == "global" else None
+        if directive and get_word(directive.words, 1).isdecimal():
+            return int(directive.words[1]) / 100
+    return 0.0
 
 
 def _follow_tracking(server: str, tracked_servers: Mapping[str, str]) -> str:

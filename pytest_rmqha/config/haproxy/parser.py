@@ -262,8 +262,9 @@ class BackendServer:
 
     @property
     def is_checked(self) -> bool:
+        """Return whether a dead host is marked DOWN. An agent that cannot be reached changes nothing."""
         has_own_check = self.find_last("check", "no-check") == "check"
-        return has_own_check or "track" in self.options or "agent-check" in self.options
+        return has_own_check or "track" in self.options
 
     @property
     def is_disabled(self) -> bool:

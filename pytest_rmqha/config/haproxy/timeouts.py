@@ -49,13 +49,13 @@ def _select_timeout_sections(sections: Sequence[Section], ports: Collection[int]
 def _list_applicable_timeouts(section: Section, proxies: Sequence[Section]) -> Iterator[IdleTimeout]:
     """Yield the timeouts that apply to the connections of ``section``.
 
-    ``timeout tunnel`` replaces the other two on an established TCP connection (HAProxy manual).
+    ``timeout tunnel`` replaces the other two on an established TCP connection (HAProxy manual), unless it is 0.
     """
     backends = [proxy for proxy in proxies if proxy.is_backend and proxy.name in list_backends(section)]
     delegates_to_backends = section.side == "frontend" and bool(backends)
     server_side = backends if delegates_to_backends else [section]
 
-    if all(proxy.find_last("timeout", "tunnel") for proxy in server_side):
+    if all(_has_tunnel_timeout(proxy) for proxy in server_side):
         for proxy in server_side:
             yield from _read_timeouts(proxy, "tunnel")
     elif section.side == "frontend":
@@ -64,6 +64,11 @@ def _list_applicable_timeouts(section: Section, proxies: Sequence[Section]) -> I
         yield from _read_timeouts(section, "server")
     else:
         yield from _read_timeouts(section, "client", "server")
+
+
+def _has_tunnel_timeout(section: Section) -> bool:
+    directive = section.find_last("timeout", "tunnel")
+    return directive is not None and parse_duration(get_word(directive.words, 2)) != 0
 
 
 def _read_timeouts(section: Section, *names: str) -> Iterator[IdleTimeout]:

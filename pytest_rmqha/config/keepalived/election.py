@@ -7,9 +7,6 @@ from collections.abc import Mapping
 from pytest_rmqha.config.keepalived.rise_time import NUMBER
 from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance
 
-MISSED_ADVERTISEMENTS = 4
-"""A VRRP backup takes over after three advertisement intervals and a skew of less than one."""
-
 
 def compute_election_times(balancers: Mapping[str, Vrrp], vip: str) -> dict[str, float]:
     """Return these seconds for each balancer that declares the VIP.
@@ -24,10 +21,19 @@ def compute_election_times(balancers: Mapping[str, Vrrp], vip: str) -> dict[str,
 
     times = {}
     for service, instance in instances.items():
-        times[service] = MISSED_ADVERTISEMENTS * read_advertisement_interval(instance)
+        times[service] = compute_takeover_time(instance)
         if any(instance.preempts(peer) for peer in instances.values()):
-            times[service] += _read_seconds(instance, "preempt_delay", default=0.0)
+            times[service] += read_preemption_delay(instance)
     return times
+
+
+def compute_takeover_time(instance: VrrpInstance) -> float:
+    """Return the longest wait for a silent holder: the missed advertisements, and a skew of less than one more."""
+    return (instance.missed_advertisements + 1) * read_advertisement_interval(instance)
+
+
+def read_preemption_delay(instance: VrrpInstance) -> float:
+    return _read_seconds(instance, "preempt_delay", default=0.0) if instance.can_delay_preemption else 0.0
 
 
 def read_advertisement_interval(instance: VrrpInstance) -> float:

@@ -13,6 +13,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
+from itertools import pairwise
 from typing import NamedTuple
 
 from pytest_rmqha.config.keepalived.parser import LoadedFiles, ReadLine, Statement, parse_statements, read
@@ -24,7 +25,11 @@ CHECK_BLOCKS = ("vrrp_script", "vrrp_track_process")
 TRACKING_BLOCKS = ("track_script", "track_process")
 DEFAULT_PRIORITY = 100
 OWNER_PRIORITY = "255"
-"""The priority of the address owner, which weights do not change."""
+"""The priority of the address owner, which weights do not change. It is the default with ``state MASTER``."""
+DEFAULT_MISSED_ADVERTISEMENTS = 3
+"""A backup waits for this many intervals, and for a skew of up to one more (RFC 5798, Master_Down_Interval)."""
+DOWN_TIMER = "down_timer_adverts"
+OFF = ("off", "no", "false")
 SIGNED_NUMBER = re.compile(r"[+-]?\d+")  # -20
 SCRIPT_ACCOUNT = "keepalived_script"
 """The user as whom keepalived runs its scripts if none is set, provided that the host has it."""
@@ -83,14 +88,28 @@ class VrrpInstance:
     """The line, if any, that makes the holder drop packets sent to the VIP."""
     is_complete: bool = True
     """Whether all included files are available."""
+    is_strict: bool = False
 
     def get_value(self, keyword: str, default: str = "") -> str:
         return self.values[keyword].value if keyword in self.values else default
 
     @property
     def priority(self) -> int:
+        if _is_address_owner(self.values):
+            return int(OWNER_PRIORITY)
         value = self.get_value("priority")
         return int(value) if value.isdecimal() else DEFAULT_PRIORITY
+
+    @property
+    def missed_advertisements(self) -> int:
+        """Return how many advertisements it must miss before it takes over. Strict mode allows only the default."""
+        value = self.get_value(DOWN_TIMER)
+        return int(value) if value.isdecimal() and not self.is_strict else DEFAULT_MISSED_ADVERTISEMENTS
+
+    @property
+    def can_delay_preemption(self) -> bool:
+        """Return whether ``preempt_delay`` applies. keepalived clears it in strict mode and with ``state MASTER``."""
+        return not self.is_strict and self.get_value("state") != MASTER
 
     @property
     def source(self) -> str:
@@ -240,6 +259,11 @@ def _build_instance(body: Sequence[Statement], statements: Sequence[Statement], 
         if not statement.inner_blocks or statement.inner_blocks == ("authentication",):
             values[statement.keyword] = VrrpSetting(statement.line, statement.argument)
 
+    for statement in statements:
+        if statement.keyword == f"vrrp_{DOWN_TIMER}":
+            values.setdefault(DOWN_TIMER, VrrpSetting(statement.line, statement.argument))
+    strict_line = _find_strict_line(values, statements)
+
     advertised = _keep_first_family(_list_addresses(body, "virtual_ipaddress"))
     is_ipv6 = any(_is_ipv6(address) for address in advertised)
     version = values["version"].value if "version" in values else _find_default_version(statements, is_ipv6)
@@ -249,11 +273,12 @@ def _build_instance(body: Sequence[Statement], statements: Sequence[Statement], 
         values=values,
         peers=frozenset(_list_addresses(body, "unicast_peer")),
         vips=advertised.union(_list_addresses(body, "virtual_ipaddress_excluded")),
-        tracked=_find_tracked_checks(name, body, statements, is_complete),
+        tracked=_find_tracked_checks(name, body, statements, is_complete, is_owner=_is_address_owner(values)),
         version=version,
         advertised=advertised,
-        no_accept_line=_find_no_accept(values, _find_line("vrrp_strict", statements), version),
+        no_accept_line=_find_no_accept(values, strict_line, version),
         is_complete=is_complete,
+        is_strict=strict_line is not None and not is_off_in_newer_versions(strict_line),
     )
 
 
@@ -278,14 +303,26 @@ def _find_default_version(statements: Iterable[Statement], is_ipv6: bool) -> str
     return family_default
 
 
+def _find_strict_line(values: Mapping[str, VrrpSetting], statements: Iterable[Statement]) -> ReadLine | None:
+    """Return the line that puts the instance in strict mode, in at least some versions of keepalived."""
+    if strict_mode := values.get("strict_mode"):  # overrides the global vrrp_strict
+        return None if strict_mode.value.lower() in OFF else strict_mode.line
+    return _find_line("vrrp_strict", statements)
+
+
+def is_off_in_newer_versions(line: ReadLine) -> bool:
+    """Return whether the line is ``vrrp_strict false``. Before 2.3.0, keepalived ignores the value."""
+    words = line.text.replace("{", " ").replace("}", " ").lower().split()
+    return any(keyword == "vrrp_strict" and value in OFF for keyword, value in pairwise(words))
+
+
 def _find_no_accept(values: Mapping[str, VrrpSetting], strict_line: ReadLine | None, version: str) -> ReadLine | None:
     """Return the ``no_accept`` or strict mode line that makes a non-owner drop packets (vrrp_complete_instance)."""
     if _is_address_owner(values):
         return None
 
-    if strict_mode := values.get("strict_mode"):  # overrides the global vrrp_strict
-        is_off = strict_mode.value.lower() in ("off", "no", "false")
-        strict_line = None if is_off else strict_mode.line
+    if strict_line and is_off_in_newer_versions(strict_line) and "no_accept" in values:
+        return values["no_accept"].line
     accepts_despite_strict_mode = "accept" in values and version == "3"
     if strict_line and not accepts_despite_strict_mode:
         return strict_line
@@ -293,7 +330,7 @@ def _find_no_accept(values: Mapping[str, VrrpSetting], strict_line: ReadLine | N
 
 
 def _is_address_owner(values: Mapping[str, VrrpSetting]) -> bool:
-    """Return whether the instance has priority 255, which is the default with ``state MASTER``."""
+    """Return whether the instance has priority 255."""
     priority = values.get("priority")
     if priority and priority.value:
         return priority.value == OWNER_PRIORITY
@@ -310,13 +347,13 @@ def normalise_address(word: str) -> str:
 
 
 def _find_tracked_checks(
-    name: str, body: Sequence[Statement], statements: Sequence[Statement], is_complete: bool
+    name: str, body: Sequence[Statement], statements: Sequence[Statement], is_complete: bool, *, is_owner: bool
 ) -> TrackedChecks:
     """Return an instance's checks. ``body`` holds its own statements, and ``statements`` those of the entire file."""
     group = find_sync_group(name, statements)
     # An included file that is not available might define any check.
     unknown = _find_undefined_checks((*body, *group), statements) if is_complete else {}
-    reason = _explain_ignored_weights(name, body, group)
+    reason = _explain_ignored_weights(name, group, is_owner=is_owner)
 
     weights = _find_weights(group, statements, skip=unknown)
     ignored = {}
@@ -329,13 +366,9 @@ def _find_tracked_checks(
     return TrackedChecks(weights=weights, ignored=ignored, unknown=unknown, names=names, is_in_sync_group=bool(group))
 
 
-def _explain_ignored_weights(name: str, body: Sequence[Statement], group: Sequence[Statement]) -> str | None:
+def _explain_ignored_weights(name: str, group: Sequence[Statement], *, is_owner: bool) -> str | None:
     """Return why keepalived ignores the instance's weighted checks, or None if it uses them."""
-    priority = ""
-    for statement in body:
-        if statement.keyword == "priority" and not statement.inner_blocks and len(statement.words) > 1:
-            priority = statement.argument
-    if priority == OWNER_PRIORITY:
+    if is_owner:
         return f"it has a weight, and {name} has priority {OWNER_PRIORITY}"
 
     allows_weights = any(statement.keyword in ("sync_group_tracking_weight", "global_tracking") for statement in group)

@@ -15,8 +15,9 @@ from typing import NamedTuple
 
 from pytest_rmqha.config.rabbitmq.broker_environment import PREFIX, find_effective_assignment, read_compose_arguments
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
+from pytest_rmqha.config.rabbitmq.erlang_expressions import UNKNOWN_VALUE
 from pytest_rmqha.config.rabbitmq.erlang_settings import get_erlang_variable, parse_erlang_settings
-from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError
+from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError, UnsupportedTermError
 from pytest_rmqha.config.source.comments import strip_cuttlefish_comment
 from pytest_rmqha.config.source.config_file import (
     ConfigFile,
@@ -209,6 +210,8 @@ class _SettingsReader:
             self.values = {key: setting for key, setting in self.values.items() if get_erlang_variable(key) != variable}
             for key, value, line in entries:
                 self.values[key] = BrokerSetting(key=key, value=value, file=file, line=line)
+                if UNKNOWN_VALUE in value:
+                    self.unparsed.append(LineProblem(file, line, f"only the broker can evaluate the value of {key}"))
 
 
 def read_arguments(files: MemberFiles) -> Iterator[BrokerSetting]:
@@ -263,6 +266,17 @@ def _find_variable_listener(files: MemberFiles) -> BrokerSetting | None:
     if port:
         return BrokerSetting(key=BY_VARIABLES, value=port.value, file=port.file, line=port.line)
     return None
+
+
+def has_computed_structure(file: ConfigFile) -> bool:
+    """Return whether this is a file of Erlang terms that may be valid, but whose settings we cannot list."""
+    if not file.target.endswith(".config"):
+        return False
+    try:
+        parse_erlang_settings(file.text)
+    except ErlangSyntaxError as error:
+        return isinstance(error, UnsupportedTermError)
+    return False
 
 
 def is_settings_file(file: ConfigFile) -> bool:

@@ -12,15 +12,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cache, lru_cache
 from typing import NamedTuple
 
+from pytest_rmqha.config.rabbitmq.erlang_expressions import parse_expressions
 from pytest_rmqha.config.rabbitmq.erlang_terms import (
     ATOM,
     LIST,
     NUMBER,
     STRING,
     TUPLE,
+    UNKNOWN,
     ErlangSyntaxError,
     Term,
-    parse_terms,
+    UnsupportedTermError,
 )
 
 KEY_PREFIXES: Mapping[str, str] = {
@@ -67,17 +69,21 @@ class ErlangVariable(NamedTuple):
 def parse_erlang_settings(text: str) -> tuple[ErlangVariable, ...]:
     """Return each variable, such as ``rabbit.tcp_listeners``, with its settings, in file order.
 
-    Raise ErlangSyntaxError if RabbitMQ would also reject the text.
+    A value that only the broker can evaluate is ``UNKNOWN_VALUE``. Raise ErlangSyntaxError if RabbitMQ would also
+    reject the text.
     """
-    terms = parse_terms(text)
+    terms = parse_expressions(text)
     if len(terms) > 1:
         raise ErlangSyntaxError(terms[1].line, _WRONG_STRUCTURE)
+    if terms:
+        _refuse_unknown(terms[0])
     if not terms or terms[0].kind != LIST:
         raise ErlangSyntaxError(1, _WRONG_STRUCTURE)
 
     variables = []
     for application in terms[0].parts:
         name, settings = _split_pair(application)
+        _refuse_unknown(settings)
         if settings.kind != LIST:
             raise ErlangSyntaxError(settings.line, _WRONG_STRUCTURE)
         for setting in settings.parts:
@@ -100,7 +106,13 @@ def get_erlang_variable(key: str) -> str:
     return f"rabbit.{variable}"
 
 
+def _refuse_unknown(term: Term) -> None:
+    if term.kind == UNKNOWN:
+        raise UnsupportedTermError(term.line, "an expression decides which settings there are")
+
+
 def _split_pair(term: Term) -> tuple[Term, Term]:
+    _refuse_unknown(term)
     if not _is_pair(term):
         raise ErlangSyntaxError(term.line, _WRONG_STRUCTURE)
     return term.parts[0], term.parts[1]

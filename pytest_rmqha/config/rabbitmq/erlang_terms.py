@@ -1,4 +1,4 @@
-"""Parses Erlang terms as ``file:consult/1`` does, for rabbitmq.config and advanced.config.
+"""Parses Erlang terms as ``file:consult/1`` does, for rabbitmq.config and enabled_plugins.
 
 Atoms, strings, binaries, numbers, tuples, lists, maps and ``fun M:F/A`` are supported.
 Sizes in binaries are ignored.
@@ -23,6 +23,7 @@ TUPLE = "tuple"
 LIST = "list"
 MAP = "map"
 FUN = "fun"
+UNKNOWN = "unknown"  # an expression that only the broker can evaluate
 
 _BLANK = "\x00-\x20\x80-\xa0"
 _ESCAPE = r"\\(?:x\{[0-9a-fA-F]+\}|x[0-9a-fA-F]{2}|[0-7]{1,3}|\^.|.)"
@@ -43,7 +44,7 @@ _TOKEN = re.compile(
 """Matches one token. The group names its kind: ``16#ff`` is based, ``$a`` a char, ``'a b'`` quoted, ``{`` a mark."""
 _ESCAPED = re.compile(_ESCAPE, re.DOTALL)
 _NAMED = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "d": "\x7f", "e": "\x1b", "f": "\f", "s": " ", "v": "\v"}
-_NOUNS = {"atom": "a word", "quoted": "a word", "string": "a string"}
+_NOUNS = {"atom": "a word", "variable": "a word with a capital letter", "quoted": "a word", "string": "a string"}
 _UNSUPPORTED = ("(", "~", '"""')  # parentheses, sigils and triple-quoted strings
 _CLOSED_BY = {"{": ("}", TUPLE), "[": ("]", LIST), "#{": ("}", MAP), "<<": (">>", BINARY)}
 
@@ -72,7 +73,7 @@ class Term:
 
 
 @dataclass(frozen=True)
-class _Token:
+class Token:
     kind: str  # a group name of _TOKEN, or "" at the end of the file
     text: str
     line: int
@@ -84,37 +85,34 @@ class _Token:
 
 def parse_terms(text: str) -> list[Term]:
     """Parse a sequence of terms, each ending with a full stop."""
+    return TermReader(tokenise(text)).read_all()
+
+
+def tokenise(text: str, further_token: re.Pattern[str] | None = None) -> Iterator[Token]:
+    """Yield the tokens of terms, and those that ``further_token`` matches."""
     if len(text) > MAX_LENGTH:
         raise UnsupportedTermError(0, f"more than {MAX_LENGTH // 1_000_000} MB of Erlang terms")
-    reader = _TermReader(_tokenise(text))
-    terms = []
-    while reader.next.kind:
-        terms.append(reader.read_term(0))
-        reader.take("end", "a full stop")
-    return terms
-
-
-def _tokenise(text: str) -> Iterator[_Token]:
     position = 0
     line = 1
     while position < len(text):
-        match = _TOKEN.match(text, position)
+        match = further_token.match(text, position) if further_token else None
+        match = match or _TOKEN.match(text, position)
         if match is None:
             error = UnsupportedTermError if text.startswith(_UNSUPPORTED, position) else ErlangSyntaxError
             raise error(line, f"unexpected character {text[position]}")
         if match.lastgroup != "gap":
-            yield _Token(str(match.lastgroup), match[0], line)
+            yield Token(str(match.lastgroup), match[0], line)
         line += match[0].count("\n")
         position = match.end()
-    yield _Token("", "the end of the file", line)
+    yield Token("", "the end of the file", line)
 
 
-class _TermReader:
-    def __init__(self, tokens: Iterator[_Token]) -> None:
+class TermReader:
+    def __init__(self, tokens: Iterator[Token]) -> None:
         self.tokens = tokens
         self.next = next(tokens)
 
-    def take(self, kind: str = "", wanted: str = "", text: str = "") -> _Token:
+    def take(self, kind: str = "", wanted: str = "", text: str = "") -> Token:
         """Consume the next token, which must have the given kind or text."""
         token = self.next
         if (kind and token.kind != kind) or (text and token.text != text):
@@ -123,18 +121,36 @@ class _TermReader:
         self.next = next(self.tokens, token)
         return token
 
-    def read_term(self, depth: int) -> Term:
+    def read_all(self) -> list[Term]:
+        terms = []
+        while self.next.kind:
+            terms.append(self.read_term(0))
+            self.take("end", "a full stop")
+        return terms
+
+    def limit_depth(self, depth: int) -> None:
         if depth > MAX_DEPTH:
             raise UnsupportedTermError(self.next.line, f"lists and tuples are nested more than {MAX_DEPTH} levels deep")
+
+    def read_term(self, depth: int) -> Term:
+        return self.read_operand(depth)
+
+    def read_segment(self, depth: int) -> Term:
+        return self.read_operand(depth)
+
+    def read_operand(self, depth: int) -> Term:
+        self.limit_depth(depth)
         token = self.take()
         if token.kind == "mark" and token.text in _CLOSED_BY:
             return self._read_parts(token, depth + 1)
         if token.text in ("-", "+"):
-            number = self.read_term(depth + 1)
+            number = self.read_operand(depth + 1)
+            if number.kind == UNKNOWN:
+                return number
             if number.kind == NUMBER:
                 return Term(NUMBER, token.line, token.text.replace("+", "") + number.text)
-        elif token.text == "fun" and self.next.kind in ("atom", "quoted"):
-            return self._read_fun(token)
+        elif token.text == "fun" and (self.next.kind in ("atom", "quoted") or self.next.text == "("):
+            return self.read_fun(token)
         elif token.kind == "atom":
             return Term(ATOM, token.line, token.text)
         elif token.kind == "quoted":
@@ -145,13 +161,13 @@ class _TermReader:
             return Term(NUMBER, token.line, _format_number(token))
         raise ErlangSyntaxError(token.line, f"expected a term before {token}")
 
-    def _read_string(self, first: _Token) -> Term:
+    def _read_string(self, first: Token) -> Term:
         pieces = [first.text[1:-1]]
         while self.next.kind == "string":  # "a" "b" is one string
             pieces.append(self.take().text[1:-1])
         return Term(STRING, first.line, _unescape("".join(pieces)))
 
-    def _read_fun(self, keyword: _Token) -> Term:
+    def read_fun(self, keyword: Token) -> Term:
         """Read the rest of a term such as ``fun logger_filters:progress/2``."""
         module = self._take_atom("a module")
         self.take("mark", text=":")
@@ -160,17 +176,17 @@ class _TermReader:
         arity = self.take("integer", "an arity")
         return Term(FUN, keyword.line, f"fun {module.text}:{function.text}/{arity.text}")
 
-    def _take_atom(self, wanted: str) -> _Token:
+    def _take_atom(self, wanted: str) -> Token:
         return self.take("quoted" if self.next.kind == "quoted" else "atom", wanted)
 
-    def _read_parts(self, opened: _Token, depth: int) -> Term:
+    def _read_parts(self, opened: Token, depth: int) -> Term:
         closing, kind = _CLOSED_BY[opened.text]
         parts: list[Term] = []
         while self.next.text != closing or self.next.kind != "mark":
             if parts:
                 separator = "|" if kind == LIST and self.next.text == "|" else ","
                 self.take("mark", f"a comma or {closing}", text=separator)
-            part = self.read_term(depth)
+            part = self.read_segment(depth) if kind == BINARY else self.read_term(depth)
             if kind == MAP:
                 self.take("mark", text="=>")
                 part = Term(TUPLE, part.line, parts=(part, self.read_term(depth)))
@@ -180,6 +196,9 @@ class _TermReader:
                     self.take("integer" if self.next.kind == "integer" else "atom", "a size or a type")
             parts.append(part)
         self.take()
+        unknown_parts = [part for part in parts if part.kind == UNKNOWN]
+        if kind == BINARY and unknown_parts:
+            return unknown_parts[0]
         if kind == BINARY:
             return Term(BINARY, opened.line, "".join(_decode_segment(part) for part in parts))
         return Term(kind, opened.line, parts=tuple(parts))
@@ -193,7 +212,7 @@ def _decode_segment(part: Term) -> str:
     return chr(int(part.text) % 256)
 
 
-def _format_number(token: _Token) -> str:
+def _format_number(token: Token) -> str:
     """Format a number such as ``16#ff``, ``$a`` or ``1_000`` in decimal, as rabbitmq.conf has it."""
     if token.kind == "char":
         return str(ord(_unescape(token.text[1:])))

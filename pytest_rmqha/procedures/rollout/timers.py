@@ -7,9 +7,10 @@ from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.config.haproxy.check_timers import read_check_timers
 from pytest_rmqha.config.haproxy.parser import read_balancer_sections
-from pytest_rmqha.config.keepalived.election import MISSED_ADVERTISEMENTS
+from pytest_rmqha.config.keepalived.election import compute_takeover_time, read_preemption_delay
 from pytest_rmqha.config.keepalived.parser import parse_statements, read
 from pytest_rmqha.config.keepalived.rise_time import NUMBER
+from pytest_rmqha.config.keepalived.vrrp import read_vrrp
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile, get_member
 
@@ -20,7 +21,8 @@ def time_health_checks(*configurations: Configuration) -> float:
     for files in _list_balancers(configurations):
         sections = read_balancer_sections(files, get_member(files).environment)
         for timers in read_check_timers(sections).values():
-            times.append(max(timers.fall, timers.rise) * timers.interval + timers.timeout)
+            further_checks = max(timers.fall, timers.rise) - 1
+            times.append(timers.check_cycle + further_checks * timers.interval * (1 + timers.spread))
     return max(times, default=0.0)
 
 
@@ -36,19 +38,17 @@ def _list_balancers(configurations: Sequence[Configuration]) -> Iterator[Sequenc
 
 
 def _time_keepalived(files: Sequence[ConfigFile]) -> float:
-    """Return an upper bound for a check and a takeover, from the largest value of each keyword in any block."""
-    reading = read(files)
-    if not reading.files:
+    """Return an upper bound for a check and a takeover. The check has the largest value of each keyword."""
+    vrrp = read_vrrp(files)
+    if vrrp is None:
         return 0.0
 
     largest: dict[str, float] = defaultdict(float)
-    for statement in parse_statements(reading.lines):
+    for statement in parse_statements(read(files).lines):
         if NUMBER.fullmatch(statement.argument):
             largest[statement.keyword] = max(largest[statement.keyword], float(statement.argument))
 
-    # Both intervals default to one second.
     check_interval = largest["interval"] or 1
-    advertisement_interval = largest["advert_int"] or 1
     check = check_interval * max(largest["fall"], largest["rise"], 1) + largest["timeout"]
-    takeover = MISSED_ADVERTISEMENTS * advertisement_interval + largest["preempt_delay"]
-    return check + takeover
+    takeovers = [compute_takeover_time(instance) + read_preemption_delay(instance) for instance in vrrp.instances]
+    return check + max(takeovers, default=0.0)

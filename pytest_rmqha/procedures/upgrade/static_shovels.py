@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.site_settings import locate_line
-from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError, Term, parse_terms
+from pytest_rmqha.config.rabbitmq.erlang_expressions import parse_expressions
+from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError, Term
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.stack.node import Node
 
@@ -60,7 +61,7 @@ def find_unreadable_files(configuration: Configuration) -> list[Location]:
     for files in configuration.brokers.values():
         for file in filter(_may_define_shovels, files):
             try:
-                parse_terms(file.text)
+                parse_expressions(file.text)
             except ErlangSyntaxError as error:
                 locations.append(locate_line(file, error.line, error.why, fix=REWRITE_TERM))
     return list(dict.fromkeys(locations))
@@ -80,7 +81,7 @@ def _iter_shovels(file: ConfigFile) -> Iterator[tuple[str, Term]]:
     if not file.target.endswith(".config"):
         return
     try:
-        terms = parse_terms(file.text)
+        terms = parse_expressions(file.text)
     except ErlangSyntaxError:  # find_unreadable_files reports it
         return
     for applications in terms:

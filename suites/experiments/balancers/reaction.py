@@ -81,7 +81,7 @@ def watch_survivors(stage: Stage, servers: set[str], since: float) -> Survivors:
     for balancer in stage.balancers:
         for server, timers in read_timers(stage, balancer).items():
             if f"{balancer}/{server}" in servers:
-                checked_at = max(checked_at, since + timers.interval + timers.timeout)
+                checked_at = max(checked_at, since + timers.check_cycle)
     down: set[str] = set()
 
     def has_finished() -> bool:

@@ -64,11 +64,13 @@ SHORTEST_WATCH = 12.0  # seconds for three 2 s advertisements, the skew time and
 LONGEST_WATCH = 90.0
 # Seconds added to the time that keepalived's timers need for an election.
 SLACK = 5.0
-ADVERTISEMENTS = 4  # three missed advertisements, and the skew time, which is less than one more
 
 # Matches "advert_int 0.5" and "interval 2", but not "garp_interval 2".
-TIMER = re.compile(r"(?<![\w-])(vrrp_startup_delay|preempt_delay|advert_int|interval|rise)\s+(\d+(?:\.\d+)?)(?![\w.])")
-TIMER_DEFAULTS = {"advert_int": 1.0, "interval": 1.0, "rise": 1.0}
+TIMER = re.compile(
+    r"(?<![\w-])(?:vrrp_)?(startup_delay|preempt_delay|down_timer_adverts|advert_int|interval|rise)"
+    r"\s+(\d+(?:\.\d+)?)(?![\w.])"
+)
+TIMER_DEFAULTS = {"down_timer_adverts": 3.0, "advert_int": 1.0, "interval": 1.0, "rise": 1.0}
 # Matches both of keepalived's forms: "# text" and "! text".
 COMMENT = re.compile(r"(?:^|\s)[#!].*")
 
@@ -436,6 +438,7 @@ def preemption_window(lines: Iterable[str]) -> float:
     for line in lines:
         for key, value in TIMER.findall(COMMENT.sub("", line)):
             timers[key] = max(float(value), timers.get(key, 0.0))
-    delays = timers.get("vrrp_startup_delay", 0.0) + timers.get("preempt_delay", 0.0)
-    election = ADVERTISEMENTS * timers["advert_int"] + timers["interval"] * timers["rise"] + SLACK
+    delays = timers.get("startup_delay", 0.0) + timers.get("preempt_delay", 0.0)
+    advertisements = timers["down_timer_adverts"] + 1  # the skew time is less than one more
+    election = advertisements * timers["advert_int"] + timers["interval"] * timers["rise"] + SLACK
     return delays + max(election, SHORTEST_WATCH)

@@ -84,9 +84,13 @@ def write_pair(folder, changes, files=FILES):
     return folder
 
 
-def list_balancer_findings(folder):
+def list_all_findings(folder):
     request = fix_request.read_request(fix_request.build_parser().parse_args([str(folder)]))
-    findings = list_findings(request.files, request.settings.series)
+    return list_findings(request.files, request.settings.series)
+
+
+def list_balancer_findings(folder):
+    findings = list_all_findings(folder)
     # This risk concerns a broker that loses its disk, and holds for every variant of the pair.
     findings = [finding for finding in findings if finding.rule != "haproxy.no-membership-check"]
     return [finding for finding in findings if finding.rule.startswith(("haproxy.", "keepalived."))]

@@ -29,6 +29,10 @@ def read_balancer(*settings):
         ((), {"lb1": 4, "lb2": 4}),
         (("advert_int 2",), {"lb1": 8, "lb2": 8}),
         (("preempt_delay 30",), {"lb1": 34, "lb2": 4}),
+        (("advert_int 4", "down_timer_adverts 1"), {"lb1": 8, "lb2": 8}),
+        (("down_timer_adverts 10",), {"lb1": 11, "lb2": 11}),
+        (("down_timer_adverts 10", "preempt_delay 30", "strict_mode"), {"lb1": 4, "lb2": 4}),
+        (("preempt_delay 30", "state MASTER"), {"lb1": 4, "lb2": 4}),
         (("preempt_delay 30", "nopreempt"), {"lb1": 4, "lb2": 4}),
     ],
 )

@@ -31,7 +31,13 @@ from pytest_rmqha.config.editing.lines import (
 )
 from pytest_rmqha.config.haproxy.binds import read_binds
 from pytest_rmqha.config.keepalived.parser import ReadLine, Statement
-from pytest_rmqha.config.keepalived.vrrp import MASTER, OWNER_PRIORITY, VrrpInstance, normalise_address
+from pytest_rmqha.config.keepalived.vrrp import (
+    DEFAULT_MISSED_ADVERTISEMENTS,
+    MASTER,
+    OWNER_PRIORITY,
+    VrrpInstance,
+    normalise_address,
+)
 from pytest_rmqha.config.loading.configuration import Configuration
 
 NEW_CHECK = "haproxy_answers"
@@ -300,7 +306,8 @@ def check_more_often(match: Match, _: Configuration) -> Iterator[Change]:
 def advertise_every_second(match: Match, _: Configuration) -> Iterator[Change]:
     statement = _find_statement(match)
     if match.is_certain or statement.outer_name not in list_foreign_instances(match.context):
-        yield _set_value(statement.line, "advert_int", 1)
+        value = 1 if statement.keyword == "advert_int" else DEFAULT_MISSED_ADVERTISEMENTS
+        yield _set_value(statement.line, statement.keyword, value)
 
 
 @edit("Announce the VIP every 5 s, so that clients find its holder after a split brain.")

@@ -16,12 +16,13 @@ from pytest_rmqha.config.diagnosis.examples import (
     rabbitmq_conf,
     text_file,
 )
-from pytest_rmqha.config.diagnosis.rule import FIRST, Place, finder_rule
+from pytest_rmqha.config.diagnosis.rule import FIRST, Match, Place, finder_rule
 from pytest_rmqha.config.diagnosis.rules.release_series import get_version
 from pytest_rmqha.config.rabbitmq.broker_settings import find_quoted_values
 from pytest_rmqha.config.source.comments import is_cuttlefish
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.model import releases
+from pytest_rmqha.model.severity import Severity
 
 INSPECTION = "file inspection"
 ENCODINGS: Mapping[bytes, str] = {
@@ -75,12 +76,20 @@ def find_templates(context: Context) -> Iterator[Place]:
                 break
 
 
+def _stops_haproxy(match: Match) -> bool:
+    """Return whether HAProxy loads the file. It refuses a mark even before a comment or on an empty line."""
+    is_haproxys = match.file is not None and match.file.target.endswith(".cfg")
+    return is_haproxys and match.context.haproxy is not None
+
+
 @finder_rule(
     id="files.byte-order-mark",
     title="A file begins with a byte order mark",
     warns=True,
     rank=FIRST,
     source=INSPECTION,
+    severity=Severity.NO_START,
+    defect_if=_stops_haproxy,
     message="the program reads a byte order mark (BOM) as part of the first word",
     fix="Save the file as UTF-8 without BOM.",
     example=Example(before=rabbitmq_conf("\ufeffheartbeat = 20"), after=rabbitmq_conf("heartbeat = 20")),

@@ -1,10 +1,11 @@
-"""Rules for HAProxy's HTTP health checks that are certain to fail against RabbitMQ."""
+"""Rules for HAProxy's HTTP health checks that always fail against RabbitMQ, or always pass."""
 
 from __future__ import annotations
 
 import itertools
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 
 from pytest_rmqha.config.diagnosis import haproxy_evidence as evidence
 from pytest_rmqha.config.diagnosis.context import Context
@@ -25,20 +26,40 @@ from pytest_rmqha.model.severity import Severity
 
 SOURCE = "HAProxy manual, option httpchk"
 UNAUTHORIZED = 401
+DEFAULT_METHOD = "OPTIONS"
+"""RabbitMQ answers it without a login."""
 
 _API_PATH = re.compile(r"(/[^/?]+)*?/api/")
 """Matches ``/api/``, also after a path prefix as in ``/rabbitmq/api/``."""
 _PUBLIC_PATH = re.compile(
-    r"/api/(?:auth|version|health/checks/(?:below-node-connection-limit|is-in-service|reached-target-cluster-size|"
+    r"/api/(?:index\.html|auth|version|health/checks/(?:below-node-connection-limit|is-in-service|reached-target-cluster-size|"
     r"ready-to-serve-clients))\b"
 )
 """Matches paths that need no login, such as ``/api/version``: no ``is_authorized`` in their rabbit_mgmt_wm_*.erl."""
+_TESTING_PATH = re.compile(r"/api/(?:health/checks|healthchecks|aliveness-test)/")
+"""Matches the endpoints that test something, such as ``/api/health/checks/alarms``."""
 _MATCH_KINDS = ("status", "rstatus", "string", "rstring", "hdr", "fhdr")
 _STATUS_RANGE = re.compile(r"(\d+)(?:-(\d+))?", re.ASCII)
 """Matches each item of ``200,300-399``."""
 
 _CHECKED_BY_MANAGEMENT = f"{SERVER_LINE} port 15672"
 _CHECK_ALARMS = "option httpchk GET /api/health/checks/local-alarms"
+_LOGIN = 'http-check send hdr Authorization "Basic ${CHECK_LOGIN}"'
+
+
+@dataclass(frozen=True, kw_only=True)
+class _ApiRequest:
+    """The last request of a backend's health check to the management API."""
+
+    file: ConfigFile
+    section: Section
+    number: int
+    method: str
+    path: str
+    has_credentials: bool
+
+    def locate(self, detail: str) -> Place:
+        return Place(file=self.file, number=self.number, text=self.path, detail=detail)
 
 
 @finder_rule(
@@ -53,25 +74,39 @@ _CHECK_ALARMS = "option httpchk GET /api/health/checks/local-alarms"
     fix="Send an Authorization header for a user with the tag monitoring.",
     example=Example(
         before=haproxy_cfg(_CHECK_ALARMS, server=_CHECKED_BY_MANAGEMENT),
-        after=haproxy_cfg(
-            _CHECK_ALARMS, 'http-check send hdr Authorization "Basic ${CHECK_LOGIN}"', server=_CHECKED_BY_MANAGEMENT
-        ),
+        after=haproxy_cfg(_CHECK_ALARMS, _LOGIN, server=_CHECKED_BY_MANAGEMENT),
     ),
 )
 def find_checks_without_login(context: Context) -> Iterator[Place]:
-    # Other services also have an /api/.
-    ports = {*DEFAULT_MANAGEMENT_PORTS, *context.stack.management_ports}
-    for file, section, httpchk in _find_http_checks(context):
-        directives = [httpchk, *section.find_all("http-check")]
-        if not _checks_port(section, directives, ports):
-            continue
-        request = _find_last_api_request(directives)
-        if request is None or _sends_credentials(directives) or _tolerates_401(section):
-            continue
-        number, path = request
-        if not _PUBLIC_PATH.search(path):
-            detail = f"httpchk requests {path} without credentials, so RabbitMQ answers 401 and every server is DOWN"
-            yield Place(file=file, number=number, text=path, detail=detail)
+    for request in _list_api_requests(context):
+        is_public = request.method == DEFAULT_METHOD or _PUBLIC_PATH.search(request.path)
+        if not is_public and not request.has_credentials and not _tolerates_401(request.section):
+            problem = f"httpchk requests {request.path} without credentials"
+            yield request.locate(f"{problem}, so RabbitMQ answers 401 and every server is DOWN")
+
+
+@finder_rule(
+    id="haproxy.check-without-method",
+    title="HAProxy's health check never runs the test that it names",
+    pattern=r"\s*(option\s+httpchk|http-check\s+send)\b",
+    source=SOURCE,
+    severity=Severity.OUTAGE,
+    risk_if=evidence.is_in_use,
+    depends_on="whether a broker that fails that test has to be taken out of service",
+    message="without a method HAProxy sends OPTIONS, which RabbitMQ answers with 200 without running the test",
+    fix=(
+        "Once the same GET request succeeds on every broker, name that method, and send an Authorization header for a "
+        "user with the tag monitoring, unless the path is /api/health/checks/alarms, which fails on every broker."
+    ),
+    example=Example(
+        before=haproxy_cfg("option httpchk /api/health/checks/local-alarms", server=_CHECKED_BY_MANAGEMENT),
+        after=haproxy_cfg(_CHECK_ALARMS, _LOGIN, server=_CHECKED_BY_MANAGEMENT),
+    ),
+)
+def find_checks_without_method(context: Context) -> Iterator[Place]:
+    for request in _list_api_requests(context):
+        if request.method == DEFAULT_METHOD and _TESTING_PATH.search(request.path):
+            yield request.locate(f"httpchk sends OPTIONS to {request.path}, which answers 200 without running its test")
 
 
 @finder_rule(
@@ -139,13 +174,42 @@ def _checks_port(section: Section, directives: Sequence[Directive], ports: Itera
     return mentions_port(lines, ports)
 
 
-def _find_last_api_request(directives: Sequence[Directive]) -> tuple[int, str] | None:
-    """Return the line number and path of the last request to the management API."""
+def _list_api_requests(context: Context) -> Iterator[_ApiRequest]:
+    # Other services also have an /api/.
+    ports = {*DEFAULT_MANAGEMENT_PORTS, *context.stack.management_ports}
+    for file, section, httpchk in _find_http_checks(context):
+        directives = [httpchk, *section.find_all("http-check")]
+        request = _find_last_api_request(directives)
+        if request is not None and _checks_port(section, directives, ports):
+            directive, path = request
+            yield _ApiRequest(
+                file=file,
+                section=section,
+                number=directive.number,
+                method=_find_method(httpchk, section),
+                path=path,
+                has_credentials=_sends_credentials(directives),
+            )
+
+
+def _find_last_api_request(directives: Sequence[Directive]) -> tuple[Directive, str] | None:
+    """Return the line and the path of the last request to the management API."""
     for directive in reversed(directives):
         for word in reversed(directive.words):
             if _API_PATH.match(word):
-                return directive.number, word
+                return directive, word
     return None
+
+
+def _find_method(httpchk: Directive, section: Section) -> str:
+    """Return the method of the last request. ``option httpchk`` with a single argument names only the path."""
+    send = section.find_last("http-check", "send")
+    if send and (method := find_option_value(send.words, "meth")):
+        return method
+    match httpchk.words:
+        case [_, _, method, _, *_]:
+            return method
+    return DEFAULT_METHOD
 
 
 def _sends_credentials(directives: Sequence[Directive]) -> bool:

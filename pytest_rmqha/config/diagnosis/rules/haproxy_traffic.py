@@ -366,7 +366,7 @@ rule(
 rule(
     id="haproxy.retries-off",
     title="HAProxy never retries a failed connection",
-    pattern=r"\s*(retries\s+0|no\s+option\s+redispatch)\b",
+    pattern=r"\s*(retries\s+0|no\s+option\s+redispatch|option\s+redispatch\s+0)\b",
     rank=2,
     symptoms=[Symptom.SESSIONS, Symptom.NOT_RETRIED],
     severity=Severity.OUTAGE,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis import certainty
 from pytest_rmqha.config.diagnosis import keepalived_evidence as evidence
@@ -43,7 +44,7 @@ from pytest_rmqha.config.diagnosis.tracked_checks import (
     list_statements,
 )
 from pytest_rmqha.config.diagnosis.values import measure_keepalived_checks, measure_too_high, measure_too_low
-from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT, VrrpInstance
+from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT, VrrpInstance, is_off_in_newer_versions
 from pytest_rmqha.config.lint.vrrp import KEEPALIVED_MANUAL
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.severity import Severity
@@ -87,6 +88,7 @@ _TRACKED_NAME = (
 _WEIGHT = r"(\s*|.*\s)weight\s+[+-]?0*[1-9]"  # weight -20, but not weight 0
 _WEIGHT_VALUE = re.compile(r"weight\s+([+-]?\d+)")  # captures -20
 SLOW_ADVERTS = r"\s*advert_int\s+(?!0*1(\.0*)?(\s|$))0*[1-9]"  # advert_int above 1
+_LONG_DOWN_TIMER = r"\s*(vrrp_)?down_timer_adverts\s+(?!0*[1-3](\s|$))\d"  # down_timer_adverts above 3
 _UNQUOTED_WORD = re.compile(r"""[^\s"']+""")  # each of the three words in: script "/bin/sh check.sh"
 
 
@@ -109,7 +111,10 @@ def find_dropped_traffic(context: Context) -> Iterator[Place]:
     for instance in context.instances:
         if line := instance.no_accept_line:
             keyword = line.text.split()[0]
-            yield Place.at_line(line, f"{keyword} makes {instance.name} drop packets that clients send to its VIPs")
+            place = Place.at_line(line, f"{keyword} makes {instance.name} drop packets that clients send to its VIPs")
+            if is_off_in_newer_versions(line):
+                place = replace(place, depends_on="whether keepalived is older than 2.3.0, and so ignores the value")
+            yield place
 
 
 @rule(
@@ -545,15 +550,15 @@ def detects_failure_late(line: str, context: Context) -> bool:
 rule(
     id="keepalived.slow-takeover",
     title="The standby is slow to take over the VIP",
-    pattern=SLOW_ADVERTS,
+    pattern=f"{SLOW_ADVERTS}|{_LONG_DOWN_TIMER}",
     rank=2,
     symptoms=[Symptom.TAKE_OVER, Symptom.STALL],
     severity=Severity.OUTAGE,
     defect_if=evidence.takes_over_late,
     risk_if=evidence.may_take_over_late,
     depends_on="how quickly the clients reconnect",
-    message="the backup takes over only after three of these intervals",
-    fix="Set advert_int 1 on both balancers.",
+    message="the backup takes over only after it has missed down_timer_adverts (by default three) advertisements",
+    fix="Set advert_int 1 on both balancers, and down_timer_adverts to 3 at most.",
     edit=edits.advertise_every_second,
     values=measure_too_high,
     example=Example(before=on_both_balancers("advert_int 10"), after=on_both_balancers("advert_int 1")),

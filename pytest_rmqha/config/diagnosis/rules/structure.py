@@ -20,12 +20,15 @@ from pytest_rmqha.config.diagnosis.examples import (
 )
 from pytest_rmqha.config.diagnosis.rule import FIRST, Place, always, describe_unread, finder_rule
 from pytest_rmqha.config.diagnosis.rules.characters import is_template
+from pytest_rmqha.config.diagnosis.rules.release_series import get_version
 from pytest_rmqha.config.haproxy.structure import find_undefined_backends, find_unmatched_conditions, list_certain_lines
 from pytest_rmqha.config.keepalived.braces import find_unmatched_braces
 from pytest_rmqha.config.lint.vrrp import KEEPALIVED_MANUAL
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
+from pytest_rmqha.config.rabbitmq.erlang_expressions import parse_expressions
 from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError, UnsupportedTermError, parse_terms
 from pytest_rmqha.config.source.config_file import ConfigFile, LineProblem, find_file
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.severity import Severity
 
 _PUNCTUATION = re.compile(r"[^\w\s]+")
@@ -116,9 +119,11 @@ def find_lines_without_setting(context: Context) -> Iterator[Place]:
 def find_invalid_terms(context: Context) -> Iterator[Place]:
     if not context.member.is_broker:
         return
+    has_only_terms = releases.EVALUATED_ADVANCED_CONFIG.is_missing_from(get_version(context))
     for file in _list_term_files(context):
+        parse = parse_expressions if file.name == "advanced.config" and not has_only_terms else parse_terms
         try:
-            parse_terms(file.text)
+            parse(file.text)
         except UnsupportedTermError:
             continue
         except ErlangSyntaxError as error:

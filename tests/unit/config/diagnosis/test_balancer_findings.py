@@ -1,5 +1,7 @@
 """Of a balancer's files, the plan states what is proven as a defect, and what is only likely as a risk."""
 
+from pathlib import Path
+
 import pytest
 import yaml
 
@@ -9,6 +11,7 @@ from tests.support.inputs.balancer_pair import (
     HAPROXY,
     HAPROXY_TEXT,
     WEST,
+    list_all_findings,
     list_balancer_findings,
     on_both,
     summarise_findings,
@@ -32,6 +35,15 @@ RESOLVERS = [
 
 def in_amqp(*lines):
     return [(HAPROXY, BIND, "\n    ".join([BIND, *lines]))]
+
+
+def check_by_http(*lines):
+    amqp_check = "option tcp-check\n    tcp-check send-binary 414d515000000901\n    tcp-check expect binary 01"
+    return [(HAPROXY, amqp_check, "\n    ".join(lines)), (HAPROXY, "5672 check", "5672 check port 15672")]
+
+
+def in_global_defs(line):
+    return on_both("vrrp_script", f"global_defs {{\n{line}\n}}\nvrrp_script")
 
 
 def on_failure(command):
@@ -66,6 +78,17 @@ def build_project(image="haproxy:2.8", *, has_fixed_addresses=False):
         ([(EAST, "198.18.5.100/24", "198.18.5.100/24\n198.18.5.101/24")], "risk address-mismatch"),
         (in_amqp("timeout client 90s"), "risk short-idle-timeout"),
         (in_amqp("timeout tunnel 9s"), "defect short-tunnel-timeout"),
+        (in_amqp("timeout client 10s", "timeout tunnel 0"), "defect short-idle-timeout"),
+        (in_amqp("timeout client 10s", "timeout tunnel 1h"), None),
+        (in_amqp("option redispatch 0"), "risk retries-off"),
+        (in_amqp("option redispatch -1"), None),
+        ([(HAPROXY, "mq3:5672 check", "mq3:5672 agent-check agent-port 9777")], "defect unchecked-server"),
+        (check_by_http("option httpchk GET /api/health/checks/local-alarms"), "defect check-without-login"),
+        (check_by_http("option httpchk /api/health/checks/local-alarms"), "risk check-without-method"),
+        (check_by_http("option httpchk", "http-check send uri /api/aliveness-test/a"), "risk check-without-method"),
+        (check_by_http("option httpchk", "http-check send meth GET uri /api/overview"), "defect check-without-login"),
+        (check_by_http("option httpchk /api/overview"), None),
+        (check_by_http("option httpchk GET /api/index.html"), None),
         (in_amqp("timeout connect 1m"), "risk long-connect-timeout"),
         (in_amqp("maxconn 20"), "risk low-maxconn"),
         (in_amqp("default-server maxconn 20"), "risk low-maxconn"),
@@ -109,6 +132,12 @@ def build_project(image="haproxy:2.8", *, has_fixed_addresses=False):
         (on_both("nopreempt", "nopreempt\nadvert_int 5"), "defect slow-takeover"),
         (on_both("nopreempt", "nopreempt\nadvert_int 3"), "risk slow-takeover"),
         (on_both("nopreempt", "nopreempt\nadvert_int 2"), None),
+        (on_both("nopreempt", "nopreempt\nadvert_int 4\ndown_timer_adverts 1"), None),
+        (on_both("nopreempt", "nopreempt\ndown_timer_adverts 20"), "defect slow-takeover"),
+        (in_global_defs("vrrp_down_timer_adverts 20"), "defect slow-takeover"),
+        (in_global_defs("vrrp_strict"), "defect drops-vip-traffic"),
+        (in_global_defs("vrrp_strict false"), "risk drops-vip-traffic"),
+        ([*on_both("nopreempt", ""), (EAST, "priority 150", ""), (EAST, "BACKUP", "MASTER")], "defect preemption"),
         ([(EAST, "nopreempt", "nopreempt\nno_accept")], "defect drops-vip-traffic"),
         ([STOP_HAPROXY], "defect notify-command-stops-haproxy"),
         (SECOND_VIP, "defect instance-without-check"),
@@ -169,6 +198,17 @@ def test_last_advert_is_no_remedy_if_the_partner_sends_none(tmp_path):
     changes = [(EAST, "garp_master_refresh 5", "higher_prio_send_advert")]
 
     assert summarise_findings(write_pair(tmp_path, changes)) == {"defect no-garp-refresh"}
+
+
+def test_byte_order_mark_is_a_defect_where_haproxy_reads_it(tmp_path):
+    folder = write_pair(tmp_path, [(HAPROXY, "global", "\ufeffglobal"), (EAST, "vrrp_script", "\ufeff\nvrrp_script")])
+
+    findings = [finding for finding in list_all_findings(folder) if finding.rule == "files.byte-order-mark"]
+
+    assert {Path(finding.file).name: finding.kind for finding in findings} == {
+        "haproxy.cfg": "defect",
+        "keepalived.conf": None,
+    }
 
 
 def test_risk_says_what_it_depends_on(tmp_path):

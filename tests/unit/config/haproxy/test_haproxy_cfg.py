@@ -106,8 +106,8 @@ CHECKED = "backend web\n  option httpchk {}\n  server rmq1 192.0.2.1:15672 check
     [
         (CHECKED.format("GET /api/health/checks/alarms"), 2),
         (CHECKED.format("") + "  http-check send meth GET uri /api/aliveness-test/%2F\n", 4),
-        ("defaults\n  option httpchk /api/overview\n" + CHECKED.replace("  option httpchk {}\n", ""), 2),
-        ("defaults\n  option httpchk /api/overview\n" + CHECKED.replace("httpchk {}", "tcp-check"), 0),
+        ("defaults\n  option httpchk GET /api/overview\n" + CHECKED.replace("  option httpchk {}\n", ""), 2),
+        ("defaults\n  option httpchk GET /api/overview\n" + CHECKED.replace("httpchk {}", "tcp-check"), 0),
         (CHECKED.format("GET /"), 0),
         (CHECKED.format("GET /api/health/checks/ready-to-serve-clients"), 0),
         (CHECKED.format(r"GET /api/overview HTTP/1.1\r\nAuthorization:\ Basic\ ${CHECK}"), 0),

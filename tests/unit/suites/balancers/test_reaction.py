@@ -70,7 +70,7 @@ def test_servers_on_their_way_up_or_down_are_read():
     assert parse_changing(page) == {"mq/b", "mq/c"}
 
 
-@pytest.mark.parametrize(("changes_for", "expected"), [(0, 7), (14, 18)])
+@pytest.mark.parametrize(("changes_for", "expected"), [(0, 12), (14, 18)])
 def test_fault_outlasts_the_checks_of_haproxy_and_keepalived(experiments, stage, clock, changes_for, expected):
     page = stage.balancers[0].page
     page.changing = lambda: frozenset(["amqp/rmq2"] if clock.now() < KILLED_AT + changes_for else [])
@@ -220,7 +220,7 @@ def test_survivor_on_its_way_down_is_awaited(experiments, stage, clock, changes_
     assert (survivors.down, survivors.has_settled) == (down, has_settled)
 
 
-@pytest.mark.parametrize(("frozen_for", "expected"), [(0, 7), (8, 0)])
+@pytest.mark.parametrize(("frozen_for", "expected"), [(0, 12), (13, 0)])
 def test_freeze_is_prolonged_only_until_survivors_are_checked(experiments, stage, clock, frozen_for, expected):
     experiments("balancers.reaction").watch_survivors(stage, {"lb1/amqp/rmq1"}, KILLED_AT - frozen_for)
 

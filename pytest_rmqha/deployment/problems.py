@@ -67,4 +67,5 @@ class SeveralProblems(UserInputError):
         overridable = any(error.overridable for error in [first, *others[:MAX_SHOWN]])
         super().__init__(first.what, first.got, first.allowed, remedy, overridable=overridable)
         self.errors = tuple(errors)
+        self.locations = first.locations
         self.advice = (advice,) if advice else ()

@@ -10,6 +10,8 @@ WAITS = "clients_are_served_in_time"
 """One name for all checks of how long the load's clients waited. Chance decides which one an outage delays most."""
 MADE_FOR = "made_for"
 """The entry that records the size of the stack."""
+BOUND_ROUTES = "bound_routes"
+"""The entry that records the dead-letter routes which lead to a queue, and the queues that use them."""
 # These stand for a host in the subject of an effect.
 BROKER = "BROKER"
 BALANCER = "BALANCER"
@@ -127,6 +129,8 @@ class Baseline:
     """The ``size`` that the list records."""
     size: dict[str, int] = field(default_factory=dict)
     """How many brokers, balancers, servers and files the stack has."""
+    unlisted_routes: tuple[str, ...] = ()
+    """The names of the stack's bound dead-letter routes that the list does not record."""
     parts: tuple[str, ...] = ()
     """All that a defect could have as its ``part``."""
     members: tuple[MemberNames, ...] = ()

@@ -155,6 +155,8 @@ IMAGE_KEEPS_SETTINGS = SeriesChange("3.9")
 SAFE_DEAD_LETTERING = SeriesChange("3.10")
 CLUSTER_SIZE_HINT = SeriesChange("3.10")
 """Late patches of 3.8 and 3.9 have it too (rabbitmq-server 3635)."""
+EVALUATED_ADVANCED_CONFIG = SeriesChange("3.10")
+"""From 3.10.6, advanced.config may have expressions (rabbit_prelaunch_file.erl)."""
 NO_DEFAULT_USER = SeriesChange("3.10")
 """No default user or vhost is created, even if it is the management plugin that loads definitions."""
 
@@ -210,6 +212,8 @@ BOM_ACCEPTED = SeriesChange("4.3")
 AMQP_1_0_PROXY_REMOVED = SeriesChange("4.3")
 """A cluster that had the plugin of 3.x must have been restarted since ``rabbitmq_4.0.0`` was enabled."""
 MNESIA_REMOVED = SeriesChange("4.3")
+CLASSIC_ARGUMENTS_REFUSED = SeriesChange("4.3")
+"""By default, a queue cannot be declared with a master locator, nor at all with ``x-queue-version`` 1."""
 TRANSIENT_QUEUES_REFUSED = SeriesChange("4.3")
 DISCONNECTED_CONSUMER_TIMEOUT = SeriesChange("4.3")
 EXPORT_WITHOUT_INTERNAL_EXCHANGES = SeriesChange("4.3")

@@ -6,6 +6,10 @@
 # source:  the program's documentation or source code
 # note:    what that says, and the versions and values to which the defect is limited
 
+definitions.binding-without-queue:
+  source: imports into RabbitMQ 3.10.8, 4.0.5 and 4.3.6
+  note: The first drops the binding silently, and the others refuse the file. It is a risk if a set-up step was not read.
+
 definitions.classic-queue:
   stacks: {one-proxy: G3}
   source: RabbitMQ 4.0.1 release notes
@@ -127,6 +131,14 @@ haproxy.address-in-heading:
   source: HAProxy 1.6 to 2.7, the configuration parser
   note: A defect only if the image's tag states the version.
 
+definitions.unbound-dead-letter-route:
+  source: rabbitmq.com/docs/dlx
+  note: It is a defect only if the deployed files or the agreement show that the route had a binding.
+
+files.byte-order-mark:
+  source: haproxy -c of HAProxy 2.6 and 3.2
+  note: Both refuse a mark, also before a comment or on an empty line. For other programs it is a warning.
+
 haproxy.bind-misses-vip:
   mutants: [H20]
 
@@ -136,7 +148,7 @@ haproxy.broken-structure:
 
 haproxy.check-without-login:
   source: RabbitMQ 3.10.8 and 4.3.5, rabbit_mgmt_wm_*.erl
-  note: The endpoints without is_authorized are exempt.
+  note: The endpoints without is_authorized, /api/index.html and the method OPTIONS are exempt.
 
 haproxy.closed-server-port:
   source: rabbitmq.com/docs/networking

@@ -39,7 +39,7 @@ class Installer:
         api = stack.cluster.any_answering().api
         try:
             for file in configuration.definitions:
-                import_file(api, file, stack.timeline)
+                import_file(api, file, stack.timeline, configuration.find_leftovers(file, stack.series.name))
         except (DefinitionsRejected, UnsupportedSetting) as error:
             return str(error.locations[0])
         self.admit_harness()

@@ -9,6 +9,8 @@ from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers.broker_image import describe_broker_image
 from pytest_rmqha.backends.containers.project import reads_log_file
 from pytest_rmqha.backends.containers.restart_loop import MAX_RESTARTS, is_start_script
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.deployment import (
     BalancerImageNote,
     BrokerImageNote,
@@ -20,10 +22,12 @@ from pytest_rmqha.config.source.deployment import (
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.describe import Description, describe
 from pytest_rmqha.model.expectations.series import parse_version
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import BY_SCRIPT, HAPROXY
 from pytest_rmqha.settings.image_spec import image_specs
 from pytest_rmqha.settings.settings import Settings
 
+MAX_LEFTOVERS = 10
 OPTIONS = {"broker": "--rmq-image", "balancer": "--rmq-balancer-image"}
 IMAGE_NOTES: dict[str, type[str]] = {"broker": BrokerImageNote, "balancer": BalancerImageNote}
 
@@ -44,6 +48,7 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
     elif is_other_series and deployment.version:
         substitutions.append(f"RabbitMQ {series} replaces the deployment's version, {deployment.version}.")
 
+    substitutions += _describe_leftovers(Configuration.of_deployment(deployment), series)
     substitutions += _describe_images(deployment, settings)
     substitutions += map(UsualSubstitution, _list_additions(deployment))
     return replace(
@@ -52,6 +57,13 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
         assumptions=tuple(assumptions),
         substitutions=tuple(substitutions),
     )
+
+
+def _describe_leftovers(files: Configuration, series: str) -> Iterator[str]:
+    for file in files.definitions:
+        if keys := list(files.find_leftovers(file, series).describe(read_definitions(file))):
+            listed = format_list(keys, MAX_LEFTOVERS, "; ")
+            yield f"The copy lacks what RabbitMQ {series} cannot import from {file.origin.name}: {listed}."
 
 
 def _list_obsolete_kinds(deployment: Deployment, settings: Settings) -> tuple[type[str], ...]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import date
 from itertools import product
@@ -17,7 +17,7 @@ from pytest_rmqha.config.diagnosis.rule import Match
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.diagnosis.stack_check import make_warning
 from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
-from pytest_rmqha.config.diagnosis.stack_findings import anchor, list_stated_matches
+from pytest_rmqha.config.diagnosis.stack_findings import anchor, list_bound_routes, list_stated_matches
 from pytest_rmqha.config.diagnosis.values import read_values
 from pytest_rmqha.config.haproxy.check_timers import read_check_timers
 from pytest_rmqha.config.haproxy.parser import find_amqp_sections
@@ -44,13 +44,23 @@ class _Occurrence(NamedTuple):
 
 
 def build_baseline(
-    files: Configuration, series: Series, findings: Sequence[Finding], terms: AgreementTerms, day: date
+    files: Configuration,
+    series: Series,
+    findings: Sequence[Finding],
+    terms: AgreementTerms,
+    day: date,
+    formerly_bound: Collection[str] = (),
 ) -> Baseline:
     """Return all that a comparison needs from the files and the agreement. ``findings`` are those of the plan."""
     facts = replace(TopologyFacts.of_topology(files.topology), configuration=files)
     stack = StackContext(list(files.members.values()), series, facts)
     balancers = [Context(stack, member) for member in files.balancers.values()]
-    occurrences = list(dict.fromkeys(_list_occurrences(files, series, findings))) if files.own else []
+    occurrences = []
+    routes = []
+    if files.own:
+        matches = list_stated_matches(files, series, lossy=terms.lossy_queues, formerly_bound=formerly_bound)
+        occurrences = list(dict.fromkeys(_list_occurrences(files, matches, findings)))
+        routes = list_bound_routes(files)
     return Baseline(
         day=day.isoformat(),
         entries=terms.known_failures,
@@ -58,6 +68,7 @@ def build_baseline(
         deviations=tuple(map(_to_entry, terms.deviations)),
         defects=tuple(dict.fromkeys(_count_hosts(occurrences, files))),
         size=count_stack(files, balancers),
+        unlisted_routes=tuple(name for name in routes if name not in terms.bound_routes),
         parts=tuple(sorted(list_parts(files, balancers))),
         members=tuple(_name_members(files)),
         longest_timer=max(_list_timers(balancers), default=0.0),
@@ -74,10 +85,12 @@ def _to_entry(deviation: Deviation) -> KnownFailure:
     )
 
 
-def _list_occurrences(files: Configuration, series: Series, findings: Sequence[Finding]) -> Iterator[_Occurrence]:
+def _list_occurrences(
+    files: Configuration, stated: Iterable[tuple[Match, FindingKind | None]], findings: Sequence[Finding]
+) -> Iterator[_Occurrence]:
     """Yield the findings for each member, part and value, and then the lines that are only suspect."""
     matches: dict[Finding, list[tuple[Match, FindingKind | None]]] = defaultdict(list)
-    for match, kind in list_stated_matches(files, series):
+    for match, kind in stated:
         anchored = anchor(match)
         matches[make_warning(anchored)].append((anchored, kind))
 

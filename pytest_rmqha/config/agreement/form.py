@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from pytest_rmqha.model.budgets import BUDGETS
-from pytest_rmqha.model.known_failures import MADE_FOR
+from pytest_rmqha.model.known_failures import BOUND_ROUTES, MADE_FOR
 from pytest_rmqha.model.objectives import SITUATIONS
 
 # The top-level keys. Each holds a list of entries, except for the load.
@@ -49,6 +49,7 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
         "subjects": "the queues, ports, VIPs or roles that have the defect",
         "effects": "the checks that fail because of it",
         MADE_FOR: "what the stack had when the list was made; a stack that has less fails the check",
+        BOUND_ROUTES: "the dead-letter routes that led to a queue, and their queues; cutting one fails the check",
         "rule": "id of the rule that finds the defect in the files",
         "scenario": "id of the scenario that fails",
         "test": "one test of that scenario; without it, all of them",
@@ -182,8 +183,9 @@ def _build_known_schema() -> dict[str, Any]:
         [],
         subjects={"type": "array", "items": {"anyOf": [TEXT, subject]}},
         effects={"type": "array", "items": effect},
+        bound_routes={"type": "array", "items": TEXT},
     )
-    forms = [[MADE_FOR], ["cause", "subjects"], ["cause", "effects"]]
+    forms = [[MADE_FOR], [BOUND_ROUTES], ["cause", "subjects"], ["cause", "effects"]]
     forms += [[*form, *KNOWN_FAILURE_TERMS] for form in KNOWN_FAILURE_FORMS]
     return entry | {"anyOf": [{"required": form} for form in forms]}
 

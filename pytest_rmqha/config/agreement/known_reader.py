@@ -23,7 +23,15 @@ from pytest_rmqha.config.agreement.form import (
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.source.quantities import advise_on_comma
 from pytest_rmqha.config.source.yaml_reader import get_line
-from pytest_rmqha.model.known_failures import MADE_FOR, NO_EXTENT, PLACEHOLDER, Extent, FailureKey, KnownFailure
+from pytest_rmqha.model.known_failures import (
+    BOUND_ROUTES,
+    MADE_FOR,
+    NO_EXTENT,
+    PLACEHOLDER,
+    Extent,
+    FailureKey,
+    KnownFailure,
+)
 
 NUMBER = re.compile(r"[0-9]{1,15}(\.[0-9]+)?(e-[0-9]+)?")  # 50, 0.05 or 5.0e-05
 COUNT = re.compile(r"[0-9]{1,9}")  # 3
@@ -44,13 +52,22 @@ class KnownFailuresReader(FieldReader):
                 made_for = self._read_size(self._read_mapping(node, [MADE_FOR], WHAT)[MADE_FOR])
             elif "cause" in entry:
                 nodes_by_cause.setdefault(self._read_cause_id(entry["cause"]), []).append(node)
-            else:
+            elif BOUND_ROUTES not in entry:
                 singles.append(node)
 
         failures = self._read_singles(singles)
         for cause, nodes in nodes_by_cause.items():
             failures += self._read_cause(cause, nodes)
         return tuple(dict.fromkeys(failures)), made_for
+
+    def read_bound_routes(self, sections: Fields) -> frozenset[str]:
+        """Return the names in all such entries, because each draft adds those that are new."""
+        names: set[str] = set()
+        for node in self._read_list(sections, KNOWN_FAILURES):
+            if BOUND_ROUTES in self._read_mapping(node, FIELDS[KNOWN_FAILURES], WHAT):
+                entry = self._read_mapping(node, [BOUND_ROUTES], WHAT)
+                names.update(self._read_text(name, "route") for name in self._read_list(entry, BOUND_ROUTES))
+        return frozenset(names)
 
     def _read_size(self, node: yaml.Node) -> dict[str, int]:
         if not isinstance(node, yaml.MappingNode) or not node.value:

@@ -50,6 +50,8 @@ def read_load(file: Path) -> Load | None:
 
 
 class _AgreementReader(FieldReader):
+    max_bytes = 5 * MEGABYTE  # a draft has up to 200 bytes for each defective queue
+
     def read(self, file: Path) -> AgreementTerms:
         raw = self._read_bytes(file)
         root = self._parse_yaml(raw)
@@ -57,7 +59,8 @@ class _AgreementReader(FieldReader):
             raise self._make_error(1, "the file", "nothing", ", ".join(KEYS), "add an entry, or omit --rmq-agreement")
 
         sections = self._read_mapping(root, KEYS, "the file")
-        known_failures, made_for = KnownFailuresReader(self.name, self.scenarios).read(sections)
+        known_reader = KnownFailuresReader(self.name, self.scenarios)
+        known_failures, made_for = known_reader.read(sections)
         return AgreementTerms(
             objectives=self._read_objectives(sections),
             deviations=self._read_deviations(sections),
@@ -69,6 +72,7 @@ class _AgreementReader(FieldReader):
             recovery_points=self._read_recovery_points(sections),
             known_failures=known_failures,
             made_for=made_for,
+            bound_routes=known_reader.read_bound_routes(sections),
         )
 
     def read_load(self, file: Path) -> Load | None:

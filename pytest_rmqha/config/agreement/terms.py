@@ -45,6 +45,7 @@ class AgreementTerms:
     recovery_points: tuple[RecoveryPoint, ...] = ()
     known_failures: tuple[KnownFailure, ...] = ()
     made_for: Mapping[str, int] = field(default_factory=dict)
+    bound_routes: frozenset[str] = frozenset()
 
     def covering(self, scenario: str, measure: str) -> Deviation | None:
         """Return the deviation for this metric of a scenario, even if it has expired."""

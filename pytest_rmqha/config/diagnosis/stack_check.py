@@ -41,11 +41,16 @@ def check_stack(
 
 def match_configuration(rules: Iterable[Rule], files: Configuration, series: Series) -> list[Match]:
     """Return the matches of these rules in a whole stack, for each member that has the defect."""
+    facts = replace(TopologyFacts.of_topology(files.topology), configuration=files)
+    return find_matches(rules, list_searched_members(files), series, facts=facts)
+
+
+def list_searched_members(files: Configuration) -> list[Files]:
+    """Return the files of each member. The definitions that are imported after clustering count as a further one."""
     members: list[Files] = [*files.brokers.values(), *files.balancers.values()]
     if files.imported is not None:
         members.append([files.imported])
-    facts = replace(TopologyFacts.of_topology(files.topology), configuration=files)
-    return find_matches(rules, members, series, facts=facts)
+    return members
 
 
 def locate_defect(rule_id: str, files: Configuration, series: Series) -> tuple[Location, ...]:

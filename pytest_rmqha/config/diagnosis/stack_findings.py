@@ -8,12 +8,24 @@ from dataclasses import replace
 from pytest_rmqha.config.diagnosis.certainty import list_client_backends, list_tested_instances
 from pytest_rmqha.config.diagnosis.rule import WHOLE_FILE, Match, Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
-from pytest_rmqha.config.diagnosis.stack_check import check_stack, make_warning, match_configuration
+from pytest_rmqha.config.diagnosis.rules.definitions_routes import UNBOUND_ROUTE
+from pytest_rmqha.config.diagnosis.stack_check import (
+    check_stack,
+    list_searched_members,
+    make_warning,
+    match_configuration,
+)
+from pytest_rmqha.config.diagnosis.stack_context import StackContext
+from pytest_rmqha.config.diagnosis.subjects import name_entry
 from pytest_rmqha.config.diagnosis.whole_deployment import BROKERS, locate_brokers
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.rabbitmq.dead_letter_routes import DeadLetterRoute, list_bound_names, list_dead_letter_routes
+from pytest_rmqha.config.rabbitmq.declared_queues import get_name
+from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.findings import Finding, FindingKind, sort_worst_first
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.queue import LossyQueues
+from pytest_rmqha.model.severity import Severity
 
 
 def list_findings(
@@ -23,33 +35,77 @@ def list_findings(
     predicting: Iterable[Rule] = ALL_RULES,
     lossy: Sequence[LossyQueues] = (),
     further: Iterable[Finding] = (),
+    formerly_bound: Collection[str] = (),
 ) -> list[Finding]:
     """Return all findings of a stack, worst first.
 
-    Only the rules in ``predicting`` name the promise that will fail, and not for ``lossy`` queues.
-    Neither argument hides a defect.
-    ``further`` has the findings that the caller has from elsewhere.
+    Only the rules in ``predicting`` name the promise that will fail. ``further`` has the findings that the caller has
+    from elsewhere. ``list_stated_matches`` explains ``lossy`` and ``formerly_bound``.
     """
     predicting_ids = {rule.id for rule in predicting}
     # Of equal findings the first is kept, so those that have a kind precede the plain warnings.
-    findings = list(_state_defects_and_risks(files, series, predicting_ids, lossy))
+    matches = list_stated_matches(files, series, lossy=lossy, formerly_bound=formerly_bound)
+    findings = list(_state_defects_and_risks(matches, predicting_ids, lossy))
     findings += check_stack(files.topology, files.members, series.name, files.imported)
     findings += further
-    return sort_worst_first(findings)
+    excused = _name_lossy_queues(files, lossy)
+    return sort_worst_first(finding for finding in findings if not _is_intended(finding.harm, finding.subject, excused))
 
 
-def list_stated_matches(files: Configuration, series: Series) -> Iterator[tuple[Match, FindingKind | None]]:
-    """Yield each match of the rules that a plan can state, with its kind. One that is only suspect has none."""
+def list_stated_matches(
+    files: Configuration, series: Series, *, lossy: Sequence[LossyQueues] = (), formerly_bound: Collection[str] = ()
+) -> Iterator[tuple[Match, FindingKind | None]]:
+    """Yield each match of the rules that a plan can state, with its kind. One that is only suspect has none.
+
+    As in a run, the ``lossy`` queues may lose messages. ``formerly_bound`` names the dead-letter routes that are known
+    to have led to a queue, so that a change must have cut them.
+    """
     rules = [rule for rule in ALL_RULES if rule.is_stated]
+    excused = _name_lossy_queues(files, lossy)
+    routes: dict[str, DeadLetterRoute] = {}
     for match in match_configuration(rules, files, series):
+        if _is_intended(match.rule.severity, match.subject, excused):
+            yield match, None  # it stays suspect, because its line has not been repaired
+            continue
+        if match.rule.id == UNBOUND_ROUTE:
+            routes = routes or _name_unbound_routes(match.context.stack)
+            route = routes[match.subject]
+            if excused.issuperset(map(str, route.queues)):
+                continue
+            if any(name in formerly_bound for name in route.names):
+                yield replace(match, depends_on=""), FindingKind.DEFECT
+                continue
         # One warning may cover several subjects, but a known failure of one must not cover the others.
         yield match, None if match.is_duplicate and not match.subject else match.kind
 
 
+def list_bound_routes(files: Configuration) -> list[str]:
+    """Return the names of the dead-letter routes that lead to a queue, for the ``formerly_bound`` of a later change."""
+    stack = StackContext(list_searched_members(files))
+    return list_bound_names(stack.definitions)
+
+
+def _name_unbound_routes(stack: StackContext) -> dict[str, DeadLetterRoute]:
+    return {str(route): route for route in list_dead_letter_routes(stack.definitions) if route.is_unbound}
+
+
+def _name_lossy_queues(files: Configuration, lossy: Sequence[LossyQueues]) -> set[str]:
+    subjects = set()
+    for file in files.definitions if lossy else ():
+        for queue in read_definitions(file).get("queues", ()):
+            if any(queues.matches(*get_name(queue)) for queues in lossy):
+                subjects.add(name_entry("queue", queue))
+    return subjects
+
+
+def _is_intended(harm: Severity, subject: str, lossy_queues: Collection[str]) -> bool:
+    return harm is Severity.LOSS and subject in lossy_queues
+
+
 def _state_defects_and_risks(
-    files: Configuration, series: Series, predicting_ids: Collection[str], lossy: Sequence[LossyQueues]
+    matches: Iterable[tuple[Match, FindingKind | None]], predicting_ids: Collection[str], lossy: Sequence[LossyQueues]
 ) -> Iterator[Finding]:
-    for match, kind in list_stated_matches(files, series):
+    for match, kind in matches:
         if kind is None:
             continue
         may_predict = match.rule.id in predicting_ids and match.context.is_tested and not _may_be_lossy(match, lossy)
@@ -60,11 +116,10 @@ def _state_defects_and_risks(
 
 
 def _may_be_lossy(match: Match, lossy: Sequence[LossyQueues]) -> bool:
-    """Return whether the match may concern only queues that a run does not judge."""
+    """Return whether the match is of a policy, for example, which may concern only queues that a run does not judge."""
     if not lossy or match.rule.program != "definitions":
         return False
-    queue = match.context.stack.queues_by_subject.get(match.subject)
-    return queue is None or any(queues.matches(queue.vhost, queue.name) for queues in lossy)
+    return match.subject not in match.context.stack.queues_by_subject
 
 
 def _expect_failure(match: Match) -> str:

@@ -7,14 +7,15 @@ from pytest_rmqha.config.diagnosis.tracked_checks import find_block
 from pytest_rmqha.config.rabbitmq.declared_queues import UNNAMED
 from pytest_rmqha.config.rabbitmq.definitions import Entry
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.model.queues.queue import describe, quote_name
 
 DEFINITIONS = "definitions"
 
 
 def name_entry(kind: str, entry: Entry) -> str:
     """Return the subject for an entry of the definitions, such as "queue orders in vhost /" or "user guest"."""
-    name = f"{kind} {entry.get('name', UNNAMED)}"
-    return f"{name} in vhost {entry['vhost']}" if "vhost" in entry else name
+    name = str(entry.get("name", UNNAMED))
+    return describe(kind, str(entry["vhost"]), name) if "vhost" in entry else f"{kind} {quote_name(name)}"
 
 
 def name_subject(match: Match) -> str:

@@ -21,6 +21,7 @@ from pytest_rmqha.config.diagnosis.searched_lines import select_lines
 from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.config.haproxy.parser import DEFAULT_AMQP_PORTS, Lines, join_words, split_words
 from pytest_rmqha.config.loading.origin import Files
+from pytest_rmqha.config.rabbitmq.broker_settings import has_computed_structure
 from pytest_rmqha.config.source.comments import strip_comment
 from pytest_rmqha.config.source.config_file import (
     BALANCER_TARGETS,
@@ -246,7 +247,10 @@ def _match_missing_setting(rule: Rule, context: Context, files: Sequence[ConfigF
 def _name_unread_settings(rule: Rule, context: Context) -> str:
     """Return what may have a setting that the rule misses."""
     is_about_settings = rule.program == "rabbitmq" and bool(rule.pattern or rule.required)
-    return describe_unread(context.member.unread_settings) if is_about_settings else ""
+    if not is_about_settings:
+        return ""
+    computed_files = [file.name for file in context.settings.files if has_computed_structure(file)]
+    return describe_unread(context.member.unread_settings or next(iter(computed_files), ""))
 
 
 def _is_suspect(rule: Rule, text: str, context: Context) -> bool:

@@ -33,8 +33,10 @@ from pytest_rmqha.config.loading.origin import (
 )
 from pytest_rmqha.config.loading.site_settings import SiteSettings, read_site_settings
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.rabbitmq.distribution import find_distribution_port
+from pytest_rmqha.config.rabbitmq.leftovers import NO_LEFTOVERS, Leftovers
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFiles
 from pytest_rmqha.config.source.deployment import Deployment, Service
@@ -174,6 +176,13 @@ class Configuration:
             if isinstance(file, Export):
                 return file
         return None
+
+    def find_leftovers(self, file: ConfigFile, version: str) -> Leftovers:
+        """Return what a copy leaves out of these definitions. A file that brokers load at boot stays as it is."""
+        if file not in (self.imported, self.export):
+            return NO_LEFTOVERS
+        queues = [queue for source in self.definitions for queue in read_definitions(source).get("queues", ())]
+        return Leftovers.refused_by(version, map(read_settings, self.brokers.values()), queues)
 
     @cached_property
     def services(self) -> Services:

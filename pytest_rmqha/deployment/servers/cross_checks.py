@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from pytest_rmqha.base.advice import (
     advise,
 )
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.lint.peers import NODES
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
@@ -79,19 +80,48 @@ def check_servers(members: Members, servers: Sequence[UpstreamServer]) -> None:
             members.problems.add(
                 UserInputError(f"server in {server.where}", server.host, "a host name or an IPv4 address", remedy)
             )
+    for host, place in list(unknown_hosts.items()):
+        if other_file := _find_file_without(host, servers):
+            members.problems.add(_explain_stale_server(host, place, other_file, members.brokers), decisive=True)
+            del unknown_hosts[host]
     if unknown_hosts:
         members.problems.add(_explain_unknown_hosts(unknown_hosts, members.brokers))
 
 
+def _find_file_without(host: str, servers: Sequence[UpstreamServer]) -> str:
+    """Return the file of a proxy that has as many hosts as the one with this host, but another in its place."""
+    hosts_by_file: dict[str, set[str]] = {}
+    for server in servers:
+        hosts_by_file.setdefault(server.where.rpartition(":")[0], set()).add(server.host)
+    own_hosts = next(hosts for hosts in hosts_by_file.values() if host in hosts)
+    for file, hosts in hosts_by_file.items():
+        if own_hosts - hosts == {host} and len(hosts) == len(own_hosts) > 1:
+            return file
+    return ""
+
+
+def _explain_stale_server(host: str, place: str, other_file: str, brokers: Sequence[DraftMember]) -> UserInputError:
+    remedy = f"correct this line, and any other with {host}, as in {other_file}"
+    note = f"If the line is right, state 'roles: {{{host}: broker}}' or 'roles: {{{host}: ignore}}' in rmqha.yaml"
+    expected = f"one of the brokers {_list_brokers(brokers)}"
+    error = UserInputError(f"server in {place}", host, expected, remedy, note=note, overridable=True)
+    file, _, line = place.rpartition(":")
+    error.locations = (Location(file, int(line), f"{host} is none of the brokers", fix=remedy),)
+    return error
+
+
+def _list_brokers(brokers: Sequence[DraftMember]) -> str:
+    return ", ".join(f"{broker.name} {broker.address}".strip() for broker in brokers)
+
+
 def _explain_unknown_hosts(place_by_host: Mapping[str, str], brokers: Sequence[DraftMember]) -> UserInputError:
     got = ", ".join(f"{host} ({place})" for host, place in place_by_host.items())
-    known = ", ".join(f"{broker.name} {broker.address}".strip() for broker in brokers)
     alternatives = [
         advise(draft_roles(place_by_host, StatedRole.BROKER), when="if they belong to the cluster"),
         advise(draft_roles(place_by_host, StatedRole.IGNORE), when="if nothing answers there"),
     ]
     note = "Otherwise, correct each server"
-    return UserInputError("the proxy's servers", got, f"the brokers {known}", alternatives, note=note)
+    return UserInputError("the proxy's servers", got, f"the brokers {_list_brokers(brokers)}", alternatives, note=note)
 
 
 def check_amqp_ports(members: Members, servers: Sequence[UpstreamServer]) -> None:

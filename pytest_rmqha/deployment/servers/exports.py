@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Sequence
+from pathlib import Path
 from typing import NamedTuple
 
 from pytest_rmqha.base.advice import (
@@ -23,6 +24,7 @@ from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.deployment.servers.layout import Layout
 from pytest_rmqha.errors import UserInputError
 
+_BACKUP_ENDINGS = (".orig", "~")
 _VERSION_NUMBER = re.compile(r"\d+\.\d+(?:\.\d+)?")
 """Matches the start of ``4.1.0-rc.1``, without the suffix of a pre-release or a custom build."""
 
@@ -69,10 +71,16 @@ def _read_exports(layout: Layout, stated: str) -> list[ConfigFile]:
         return [read_file(layout.listing.folder / stated, target="")]
     files_by_content = {}
     for path in reversed(layout.list_loose_files().values()):  # so that an earlier file overwrites a later one
-        if path.suffix not in (".pem", ".key") and is_export(path):
+        if path.suffix not in (".pem", ".key") and not _is_earlier_version(path) and is_export(path):
             file = read_file(path, target="")
             files_by_content[file.content] = file
     return list(files_by_content.values())
+
+
+def _is_earlier_version(path: Path) -> bool:
+    """Return whether ``patch`` or an editor has left the file beside the one that it has changed."""
+    originals = [path.name.removesuffix(ending) for ending in _BACKUP_ENDINGS if path.name.endswith(ending)]
+    return any(name and path.with_name(name).is_file() for name in originals)
 
 
 def _find_first_version(files: Sequence[ConfigFile]) -> str:

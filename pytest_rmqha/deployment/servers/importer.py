@@ -114,6 +114,7 @@ def _raise_problems(problems: Problems, draft: Deployment | None) -> None:
             raise
         refusal = ImportRefused(*error.args, overridable=error.overridable)
         refusal.advice = error.advice
+        refusal.locations = error.locations
         refusal.problems = problems
         refusal.draft = draft
         raise refusal from None
@@ -124,11 +125,9 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
     listing = members.layout.listing
     hosts = build_hosts(members, network)
 
-    export = None
-    exported_version = ""
-    with members.problems.collecting():
-        broker_files = [broker.files for broker in members.brokers]
-        export, exported_version = find_export(members.layout, overrides.definitions, broker_files, members.problems)
+    # An unreadable export ends the import. A draft without it would seem to lack a version, too.
+    broker_files = [broker.files for broker in members.brokers]
+    export, exported_version = find_export(members.layout, overrides.definitions, broker_files, members.problems)
 
     service_names = _name_services(members)
     services = _build_services(members, service_names, export)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 import re
 from collections.abc import Iterable, Mapping
@@ -97,4 +98,11 @@ def find_recovery_point(points: Iterable[RecoveryPoint], vhost: str, name: str) 
 
 
 def describe(kind: str, vhost: str, name: str) -> str:
-    return f"{kind} {name} in vhost {vhost}"
+    return f"{kind} {quote_name(name)} in vhost {quote_name(vhost)}"
+
+
+def quote_name(name: str) -> str:
+    """Return the name, as a JSON string if it is empty or has white space that would be lost in a printed line."""
+    if name and name == " ".join(name.split()) and "\N{ZERO WIDTH SPACE}" not in name:
+        return name
+    return json.dumps(name).replace("  ", " \\u0020")

@@ -18,9 +18,12 @@ from pytest_rmqha.config.diagnosis.rules.definitions_dropping import (
     BREAK_CYCLE,
     CYCLE_IS_DROPPED,
     DEAD_LETTER_CYCLE,
+    RELAX_LIMIT,
     TTL,
 )
+from pytest_rmqha.config.diagnosis.rules.definitions_routes import BIND_ROUTE, UNBOUND_ROUTE
 from pytest_rmqha.config.diagnosis.unapplied_policies import HIDDEN_POLICY, locate_unapplied
+from pytest_rmqha.config.rabbitmq.dead_letter_routes import EXCHANGE, ROUTING_KEY
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, MESSAGE_SIZES
 from pytest_rmqha.model.queues.plan import LONG_TIMER, Target, limits_in_reach, list_represented
@@ -38,7 +41,6 @@ from pytest_rmqha.testing import (
 )
 
 IF_INTENDED = "If that is intended, list the queue under lossy_queues in the --rmq-agreement file"
-RELAX_LIMIT = "Raise or remove the limit, or dead-letter to a durable queue."
 USE_REJECT_PUBLISH = "Use reject-publish in both argument and policy: quorum queues do not support reject-publish-dlx."
 SHOWN = 3  # the most queues that a message or a diagnosis names
 MAX_LOCATED = 50  # the most queues whose replication is diagnosed; each takes a search of the definitions
@@ -71,7 +73,8 @@ class QueueLoss:
             reason += f": {_describe_losses(counts, deleted)}"
 
         overflowed = [target.queue for target, stream in losing if _was_not_rejected(target.queue, stream)]
-        limits = self.locate_limits([target for target, _ in losing], LONG_TIMER)
+        began, ended = history.window
+        limits = self.locate_limits([target for target, _ in losing], max(LONG_TIMER, ended - began))
         locations = (*self.locate_overflow(overflowed), *limits)
         if locations:
             return replace(verdict, reason=f"{reason}. {IF_INTENDED}", locations=locations)
@@ -85,17 +88,27 @@ class QueueLoss:
         locations = []
         for target in targets[:SHOWN]:
             is_cycle = target.router.expires_in_cycle(target.queue, target.route)
+            unbound_route = [] if target.dead_letter_queues or is_cycle else self._locate_route(target)
+            locations += unbound_route
             for queue in (target.queue, *target.dead_letter_queues):
                 limits = limits_in_reach(queue, absence)
                 if is_cycle and TTL in limits:
                     limits.remove(TTL)
                     lines = self.locate(queue, [TTL], CYCLE_IS_DROPPED, fix=BREAK_CYCLE)
                     locations += [replace(line, rule=DEAD_LETTER_CYCLE) for line in lines]
+                if unbound_route:  # these limits are meant to pass a message on
+                    limits = [limit for limit in limits if limit not in DEAD_LETTERING_LIMITS]
                 locations += self.locate_drops(queue, limits)
-            if not target.dead_letter_queues and not is_cycle:
-                why = f'does not route the key "{target.route.key}" to a durable queue'
-                locations += self.locate(target.queue, ["dead-letter-exchange"], why, fix="Bind a durable queue to it.")
         return tuple(dict.fromkeys(locations))
+
+    def _locate_route(self, target: Target) -> list[Location]:
+        """Return the line that says where the queue's dead letters go, if it has one."""
+        if target.queue.setting(EXCHANGE) is None:
+            return []
+        key = target.queue.setting(ROUTING_KEY)
+        why = f'no binding routes the key "{target.route.key if key is None else key}" to a durable queue'
+        lines = self.locate(target.queue, [EXCHANGE if key is None else ROUTING_KEY], why, fix=BIND_ROUTE)
+        return [replace(line, rule=UNBOUND_ROUTE) for line in lines]
 
     def locate_drops(self, queue: Queue, limits: Sequence[str]) -> list[Location]:
         """Return the line of each limit, or instead the lines that keep a policy from making that limit harmless."""

@@ -24,9 +24,9 @@ from tests.support.upgrades import define_policy, define_queue, load_files, writ
 @pytest.mark.parametrize("read", [read_load, lambda file: read_agreement(file, ())])
 def test_large_agreement_is_refused(tmp_path, read):
     file = tmp_path / "terms.yaml"
-    file.write_text("#" * 1_000_001)
+    file.write_text("#" * 5_000_001)
 
-    with pytest.raises(UserInputError, match=r"terms\.yaml: got 1000001 bytes; expected at most"):
+    with pytest.raises(UserInputError, match=r"terms\.yaml: got 5000001 bytes; expected at most"):
         read(file)
 
 

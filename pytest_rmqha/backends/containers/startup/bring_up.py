@@ -381,15 +381,20 @@ def import_topology(stack: Parts, check: Callable[[], None] = lambda: None) -> N
     api = stack.nodes[0].api
     if stack.configuration.export is not None:
         _delete_guest_of_reference_config(stack)
-        import_file(api, stack.configuration.export, stack.timeline)
+        _import_export(stack, stack.configuration.export)
         _await_vhosts(stack, all_nodes)
     if stack.imported is not None:
         _prepare_import(stack, stack.imported)
-        import_file(api, stack.imported, stack.timeline)
+        _import_export(stack, stack.imported)
         _await_vhosts(stack, all_nodes)
 
     for vhost in api.get("vhosts", 30):  # the steady state check queries their queues
         api.put_permissions(vhost["name"], ADMIN)
+
+
+def _import_export(stack: Parts, file: ConfigFile) -> None:
+    leftovers = stack.configuration.find_leftovers(file, stack.series.name)
+    import_file(stack.nodes[0].api, file, stack.timeline, leftovers)
 
 
 def _await_cluster(stack: Parts, all_nodes: frozenset[str], check: Callable[[], None]) -> None:

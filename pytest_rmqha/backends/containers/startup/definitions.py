@@ -12,6 +12,7 @@ from pytest_rmqha.base.timeline import BRING_UP, Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.config.diagnosis.rejections import explain_rejection
 from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
+from pytest_rmqha.config.rabbitmq.leftovers import NO_LEFTOVERS, Leftovers
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import DefinitionsRejected, NoAnswer, NoVerdict, ToolFailed, UnsupportedSetting, UserInputError
 from pytest_rmqha.model.protocols import BrokerApi
@@ -25,13 +26,13 @@ BROKER_UNAVAILABLE = re.compile(r"(?<![\w-])(timeout|timed out|noproc|nodedown|n
 """The API answers 400 to its own failures too, as in ``{timeout,{gen_server,call,...}}``."""
 
 
-def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
+def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline, leftovers: Leftovers = NO_LEFTOVERS) -> None:
     """Import one file. Raise DefinitionsRejected if the broker rejects it, and NoVerdict if the import times out.
 
     A missing plugin raises UnsupportedSetting, because the cluster that exported the file may well have it.
     """
     __tracebackhide__ = True  # definitions hold passwords
-    for progress, body in split_into_batches(parse_definitions(file)):
+    for progress, body in split_into_batches(leftovers.omit_from(parse_definitions(file))):
         with timeline.waiting(f"{BRING_UP} importing {file.name}: {progress}"):
             try:
                 api.ask("POST", "definitions", body, timeout=BATCH_WITHIN.seconds)

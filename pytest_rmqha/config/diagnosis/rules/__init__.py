@@ -9,6 +9,7 @@ from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
     definitions_dropping,
     definitions_import,
     definitions_policies,
+    definitions_routes,
     definitions_users,
     deployment_compose,
     deployment_pods,

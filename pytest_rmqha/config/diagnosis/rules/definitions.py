@@ -335,9 +335,11 @@ def find_mirroring_keys(context: Context) -> Iterator[Place]:
         keys = sorted(key for key in policy.settings if key.startswith("ha-"))
         if not keys:
             continue
+        is_loaded_at_boot = policy.file in find_boot_definitions(context.files)
+        refusal = "4.3 does not boot" if is_loaded_at_boot else "a broker refuses to import this file"
         detail = (
             f"policy {policy.entry.get('name', '')} sets {', '.join(keys)}, but mirroring was removed in 4.0: "
-            "queues are not replicated, and 4.3 does not boot"
+            f"classic queues are not replicated, and {refusal}"
         )
         yield policy.place(keys[0], detail)
 

@@ -23,6 +23,10 @@ DROPS_MESSAGES = "definitions.drops-messages"
 DEAD_LETTER_CYCLE = "definitions.dead-letter-cycle"
 CYCLE_IS_DROPPED = "the broker drops a message that expires back into a queue in which it has already expired"
 BREAK_CYCLE = "Remove the TTL of the queue that consumers read, and let them reject the messages to be retried."
+RELAX_LIMIT = (
+    "Raise or remove the limit, dead-letter to a durable queue or, if the loss is intended, list the queue under "
+    "lossy_queues in the agreement."
+)
 
 TTL = "message-ttl"
 MIN_LENGTH = 100
@@ -51,7 +55,7 @@ def _expires_in_loaded_queue(match: Match) -> bool:
     defect_if=always,
     predicts=Prediction("G12", confirmed_on=("3.10",), when=_expires_in_loaded_queue),
     message="drops messages before a consumer can reconnect",
-    fix="Raise or remove the limit, or dead-letter to a durable queue.",
+    fix=RELAX_LIMIT,
     edit=edits.keep_messages_longer,
     values=measure_too_low,
     example=Example(before=queue_json({"x-max-length": 10}), after=queue_json({"x-max-length": 100000})),
@@ -84,7 +88,7 @@ def _place_drops(source: DefinedEntry, key: str, context: Context) -> Iterator[P
     place = source.place(key)
     for declared in queues:
         queue = declared.queue
-        if queue.limit(limit) == value and not _keeps_messages(queue, limit, context):
+        if queue.limit(limit) == value and not _keeps_messages(queue, limit):
             yield replace(
                 place, detail=f"{queue} {effect}", subject=str(queue), depends_on=_find_doubt(declared, limit, context)
             )
@@ -99,24 +103,16 @@ def _describe_limit(limit: str, value: int) -> str:
     return f"is deleted with its messages if it is unused for {duration}, and an outage can last longer"
 
 
-def _keeps_messages(queue: Queue, limit: str, context: Context) -> bool:
-    """Return whether the queue refuses further messages at this limit, or passes them on to another queue."""
+def _keeps_messages(queue: Queue, limit: str) -> bool:
+    """Return whether the queue refuses further messages at this limit, or dead-letters them."""
     if limit == "expires":  # a deleted queue dead-letters nothing
         return False
     if limit != TTL and queue.rejects_publishes:
         return True
-    if queue.setting("dead-letter-exchange") is None:
-        return False
-    router = context.stack.routers[queue.vhost]
-    if router.dead_letters_by_published_key(queue):  # the files do not show the publishers' keys
-        return True
-    route = Route(DEFAULT_EXCHANGE, queue.name)
-    return bool(router.dead_letter_hops(queue, route)) or router.expires_in_cycle(queue, route)  # it has its own rule
+    return queue.setting("dead-letter-exchange") is not None  # a route that is unbound, or a cycle, has its own rule
 
 
 def _find_doubt(declared: DeclaredQueue, limit: str, context: Context) -> str:
-    if limit != "expires" and declared.queue.setting("dead-letter-exchange") is not None:
-        return "whether an application binds a durable queue to its dead-letter exchange"
     if limit == "max-length-bytes":
         return "the size of the messages"
     return find_policy_doubt(declared, context)

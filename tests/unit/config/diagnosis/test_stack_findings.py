@@ -105,12 +105,10 @@ def test_replication_of_a_queue_without_a_type(stack, expected, tmp_path):
     assert summarise(tmp_path, queues=[queue()], **stack) == expected
 
 
-def test_each_queue_is_a_finding_and_a_lossy_one_only_loses_its_prediction(tmp_path):
-    orders, log = list_stated(tmp_path, queues=[queue("log"), queue("orders")], lossy=[LossyQueues("^log$", "cheap")])
+def test_each_queue_is_a_finding_unless_it_is_lossy(tmp_path):
+    [orders] = list_stated(tmp_path, queues=[queue("log"), queue("orders")], lossy=[LossyQueues("^log$", "cheap")])
 
     assert (orders.subject, orders.promise) == ("queue orders in vhost /", "G3")
-    assert (log.subject, log.promise) == ("queue log in vhost /", "")
-    assert log.line < orders.line
 
 
 @pytest.mark.slow
@@ -123,7 +121,7 @@ def test_each_queue_is_a_finding_and_a_lossy_one_only_loses_its_prediction(tmp_p
         ([quorum(expires=5000)], ["drops-messages defect"]),
         ([quorum(max_length=10)], ["drops-messages defect"]),
         ([quorum(max_length=10, overflow="reject-publish")], []),
-        ([quorum(message_ttl=5000, dead_letter_exchange="undeclared")], ["drops-messages risk"]),
+        ([quorum(message_ttl=5000, dead_letter_exchange="undeclared")], ["unbound-dead-letter-route risk"]),
         ([quorum(message_ttl=[1], dead_letter_exchange={})], []),
         ([{**queue(message_ttl=5000), "durable": False, "auto_delete": True}], []),
         ([forwarding("work", "retry"), forwarding("retry", "work", message_ttl=5000)], []),

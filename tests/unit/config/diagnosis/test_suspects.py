@@ -485,7 +485,7 @@ def test_setting_in_an_included_file_counts(place: str, tmp_path: Path) -> None:
 
     for measure in ("take-over", "return", "one holder"):
         assert "is not set" not in describe_suspects(measure, tmp_path)
-    assert "vi.conf:2: advert_int 10 (the backup takes over only after three of these intervals" in describe_suspects(
+    assert "vi.conf:2: advert_int 10 (the backup takes over only after it has missed" in describe_suspects(
         "take-over", tmp_path
     )
 
@@ -735,9 +735,8 @@ def test_tracked_process_counts_as_a_weak_check(tmp_path: Path) -> None:
 def test_parameters_and_host_conditions_are_applied(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text("$EVERY=10\nvrrp_instance a {\n@lb1 advert_int $EVERY # 1\n}\n")
 
-    assert (
-        "keepalived.conf:3: advert_int 10 (the backup takes over only after three of these intervals"
-        in describe_suspects("take-over", tmp_path)
+    assert "keepalived.conf:3: advert_int 10 (the backup takes over only after it has missed" in describe_suspects(
+        "take-over", tmp_path
     )
 
 

@@ -137,11 +137,17 @@ def test_classic_settings_with_long_names_are_shared(tmp_path: Path, place: str)
     assert deployment.topology.joined_by == BY_DISCOVERY
 
 
-@pytest.mark.parametrize("files", [{"rabbitmq.conf": DISCOVERY, "hosts": HOSTS}, {"lb1/haproxy.cfg": make_haproxy()}])
-def test_a_mistyped_server_gets_no_broker(tmp_path: Path, files: dict[str, str]) -> None:
+@pytest.mark.parametrize(
+    ("files", "message"),
+    [
+        ({"rabbitmq.conf": DISCOVERY, "hosts": HOSTS}, rf"got {NET}.33 \(\S+lb2/haproxy.cfg:6\)"),
+        ({"lb1/haproxy.cfg": make_haproxy()}, rf"^server in \S+lb2/haproxy.cfg:6: got {NET}.33.*correct this line"),
+    ],
+)
+def test_a_mistyped_server_gets_no_broker(tmp_path: Path, files: dict[str, str], message: str) -> None:
     haproxy = make_haproxy({**BROKERS, "mq3": f"{NET}.33"})
 
-    with pytest.raises(UserInputError, match=rf"got {NET}.33 \(\S+lb2/haproxy.cfg:6\)"):
+    with pytest.raises(UserInputError, match=message):
         write_and_load(tmp_path, {**files, "lb2/haproxy.cfg": haproxy})
     deployment = write_and_load(tmp_path, {"rmqha.yaml": f"roles: {{{NET}.33: ignore}}"})
 

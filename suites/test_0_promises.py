@@ -366,7 +366,10 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_observe, r
 
 
 @pytest.mark.rmq_scenario(
-    "G4", title="each durable queue survives the loss of its home node", situation="queue's home node killed"
+    "G4",
+    title="each durable queue survives the loss of its home node",
+    situation="queue's home node killed",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_on_servers
 @observes(kill_leaders_of_user_queues)
@@ -467,6 +470,7 @@ def require_every_kind(kills: LeaderKills) -> None:
     title="each balancer can carry the load when it holds the VIP",
     situation="VIP moved to each balancer in turn",
     runs_with="balancers",
+    traits=["dead_balancer", "failed_haproxy"],
 )
 @pytest.mark.rmq_requires("vip", "two_balancers")
 @observes(fail_over_each_balancer)

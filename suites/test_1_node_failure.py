@@ -42,6 +42,7 @@ from pytest_rmqha.testing import (
     Workload,
     await_match,
     build_checkers,
+    build_safety_checkers,
     check,
     check_time,
     clock,
@@ -78,6 +79,7 @@ EARLIEST_DETECTION = 0.75  # a silent peer is detected after 0.75 to 1.25 times 
     title="a synchronised replica takes over from a killed queue leader",
     situation="queue leader killed",
     expects="leader_killed",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
@@ -100,6 +102,7 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
     title="a stopped queue leader hands over without message loss",
     situation="queue leader stopped",
     expects="leader_stopped",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
@@ -123,7 +126,10 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_b
 
 
 @pytest.mark.rmq_scenario(
-    "N17", title="a queue leader is replaced when its host becomes unreachable", situation="queue leader's host down"
+    "N17",
+    title="a queue leader is replaced when its host becomes unreachable",
+    situation="queue leader's host down",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
@@ -156,6 +162,7 @@ def choose_host_to_kill(stage: Stage) -> Node:
     title="clients of a killed broker reconnect, and queues led elsewhere are unaffected",
     situation="clients' broker killed",
     expects="leader_killed",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
@@ -181,7 +188,7 @@ def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rm
     judge(
         leader_stays, clients_reconnect, *check_misrouted(kill.misrouted, kill.slowest_detection, limit, rmq_diagnose)
     )
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    verify(kill.history, *build_safety_checkers(rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario(
@@ -210,7 +217,10 @@ def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
 
 
 @pytest.mark.rmq_scenario(
-    "N3", title="killing a mirror or follower does not move the queue leader", situation="mirror or follower killed"
+    "N3",
+    title="killing a mirror or follower does not move the queue leader",
+    situation="mirror or follower killed",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")

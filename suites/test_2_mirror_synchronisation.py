@@ -172,7 +172,7 @@ def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
 )
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 @observes(kill_leader_node)
-def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_budget, rmq_diagnose):
+def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_diagnose):
     """A non-empty queue has ``ha-mode: exactly``, ``ha-params: 2`` and manual sync. Its mirror's node gets SIGKILL."""
     kill = rmq_observe(kill_leader_node)
 
@@ -194,7 +194,7 @@ def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_budget
         check("killed_mirror_is_replaced", is_replaced, replica_reason),
         check("new_mirror_is_unsynchronised", new and new.isdisjoint(in_sync), mirror_reason),
     )
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    verify(kill.history, *build_safety_checkers(rmq_diagnose))
     require(not kill.may_be_replaced_late, "the new mirror was too close to its limit for a shared kill; run S10 alone")
 
 

@@ -159,6 +159,7 @@ def verify_clients(history: History, paused_after: float, diagnose: Diagnoser, *
     title="an isolated broker pauses and its clients continue on other brokers",
     situation="one broker isolated",
     expects="pause_minority",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_on_servers
 @experiment(seconds=14, faults=[isolated], under_load=True)
@@ -388,6 +389,7 @@ def observe_pauses(cluster: Cluster, *, expects_pause: bool) -> frozenset[str]:
     title="clients are served again after a partial partition, without message loss",
     situation="link between two brokers cut",
     expects="partial_partition",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_on_servers(several_members=True)
 @experiment(seconds=15, faults=[pair_cut], symptoms=[Symptom.PARTITION], under_load=True)
@@ -678,6 +680,7 @@ def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_dia
     "P16",
     title="clients are served while a broker behind the balancer is isolated",
     situation="broker isolated behind the balancer",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_on_servers
 @observes(isolate_metadata_leader_silently)

@@ -51,7 +51,7 @@ pytestmark = [
     situation="power cut on a queue leader's host",
     chapter=0,
     runs_with="partitions",
-    traits=["power_cut"],
+    traits=["dead_broker", "power_cut"],
 )
 @experiment(seconds=20, faults=[power_cut], symptoms=[Symptom.CLUSTER_FORMATION], under_load=True)
 def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):

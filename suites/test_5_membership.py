@@ -37,6 +37,7 @@ from pytest_rmqha.testing import (
     another_cookie,
     await_match,
     build_checkers,
+    build_safety_checkers,
     check,
     check_time,
     clock,
@@ -79,9 +80,7 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
 )
 @pytest.mark.rmq_on_servers
 @observes(kill_leader_node)
-def test_definitions_declared_while_a_node_is_down_reach_every_node(
-    rmq_observe, rmq_budget, rmq_diagnose, rmq_topology
-):
+def test_definitions_declared_while_a_node_is_down_reach_every_node(rmq_observe, rmq_diagnose, rmq_topology):
     """A queue, an exchange, a binding, a policy and a user are declared between a node's SIGKILL and its restart."""
     kill = rmq_observe(kill_leader_node)
 
@@ -97,7 +96,7 @@ def test_definitions_declared_while_a_node_is_down_reach_every_node(
         f"missing: {format_groups(missing)}"
     )
     judge(check("definitions_reach_every_node", is_complete, reason))
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    verify(kill.history, *build_safety_checkers(rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario(

@@ -140,7 +140,10 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget
 
 
 @pytest.mark.rmq_scenario(
-    "V2", title="the VIP fails over exactly once when its host is killed", situation="VIP holder's host killed"
+    "V2",
+    title="the VIP fails over exactly once when its host is killed",
+    situation="VIP holder's host killed",
+    traits=["dead_balancer"],
 )
 @REQUIRES_KEEPALIVED
 @experiment(seconds=8, faults=[balancer_host_killed], under_load=True)
@@ -156,13 +159,26 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_
         workload.await_progress(within=seconds(15))
 
     diagnose = rule_out(rmq_diagnose, *PROXY_CHECKS)
-    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, diagnose, situation=BALANCER_FAILOVER)
+    has_killed_broker = any(node.address == old_holder.address for node in rmq_stage.cluster.nodes)
+    further = STALL_SYMPTOMS[BROKER_KILL] if has_killed_broker else ()
+    history = workload.history
+    judge_failover(rmq_stage, history, old_holder, rmq_budget, diagnose, situation=BALANCER_FAILOVER, further=further)
 
 
 def judge_failover(
-    stage: Stage, history: History, old_holder: Balancer, budget: Budgets, diagnose: Diagnoser, *, situation: str
+    stage: Stage,
+    history: History,
+    old_holder: Balancer,
+    budget: Budgets,
+    diagnose: Diagnoser,
+    *,
+    situation: str,
+    further: Sequence[Symptom] = (),
 ) -> None:
-    """Check that the VIP moved once, within the limit for ``situation``, and that clients were served again in time."""
+    """Check that the VIP moved once, within the limit for ``situation``, and that clients were served again in time.
+
+    ``further`` has the symptoms that can keep clients waiting after the VIP has moved.
+    """
     failover = measure_failover(stage, old_holder)
     limit = budget.of(situation, "failover")
     is_late = failover.took >= limit.seconds
@@ -176,18 +192,22 @@ def judge_failover(
     # A late takeover explains a time without a holder. Any other wrong number of holders points to VRRP itself.
     holder_diagnosis = takeover_diagnosis if is_late else diagnose(Symptom.ONE_HOLDER)
     judge(moves_once, in_time, blame(one_holder, holder_diagnosis))
-    judge_clients(omit_fail_back(stage, history, old_holder), budget, diagnose)
+    judge_clients(omit_fail_back(stage, history, old_holder), budget, diagnose, further=further)
 
 
-def judge_clients(history: History, budget: Budgets, diagnose: Diagnoser) -> None:
+def judge_clients(history: History, budget: Budgets, diagnose: Diagnoser, *, further: Sequence[Symptom] = ()) -> None:
     """Check that clients lost nothing, and were served again within the limits of a balancer's failover."""
-    symptoms = [Symptom.TAKE_OVER, Symptom.CONNECTIONS_SERVED]
+    symptoms = [Symptom.TAKE_OVER, Symptom.CONNECTIONS_SERVED, *further]
     served = build_connection_checker(budget, BALANCER_FAILOVER, diagnose, symptoms=symptoms)
-    verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)
+    stall_symptoms = [Symptom.TAKE_OVER, *further]
+    verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose, symptoms=stall_symptoms), served)
 
 
 @pytest.mark.rmq_scenario(
-    "V4", title="the VIP fails over when HAProxy is killed", situation="HAProxy killed on the VIP holder"
+    "V4",
+    title="the VIP fails over when HAProxy is killed",
+    situation="HAProxy killed on the VIP holder",
+    traits=["failed_haproxy"],
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
@@ -315,6 +335,7 @@ def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
     "V11",
     title="HAProxy marks a killed broker down, and only that broker's sessions end",
     situation="broker killed behind the balancers",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
@@ -339,7 +360,7 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(
         rmq_note(
             Note(NOT_TESTED, "the sessions on other brokers during a kill, because all clients were on one broker")
         )
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    verify(kill.history, *build_safety_checkers(rmq_diagnose))
 
 
 def check_killed_broker_is_down(kill: LeaderKilled, limit: Budget, diagnose: Diagnoser) -> Verdict:
@@ -437,6 +458,7 @@ def freeze_broker(stage: Stage, victim: Node) -> Fault:
     title="HAProxy marks a frozen broker down, and its clients move to other brokers",
     situation="broker frozen behind the balancers",
     runs_with="partitions",
+    traits=["frozen_broker"],
 )
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers

@@ -65,7 +65,7 @@ CONSUMER_PREFIX = "c."  # the workload calls the consumer of ha.load "c.ha.load"
 )
 @pytest.mark.rmq_on_servers
 @observes(kill_leader_node)
-def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_observe, rmq_budget, rmq_diagnose):
+def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_observe, rmq_diagnose):
     """A publisher has up to 500 unconfirmed messages for a replicated queue when the leader, its node, gets SIGKILL.
     They are republished through the entry point. All must be confirmed and delivered; duplicates are allowed."""
     kill = rmq_observe(kill_leader_node)
@@ -87,7 +87,7 @@ def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_obse
         check("republished_messages_are_confirmed", not unanswered, confirm_reason),
         check("republished_messages_arrive", arrived == in_flight, delivery_reason),
     )
-    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    verify(kill.history, *build_safety_checkers(rmq_diagnose))
 
 
 def describe_outage(publisher: DefaultPublisherResult) -> str:

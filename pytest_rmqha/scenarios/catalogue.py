@@ -78,6 +78,14 @@ class Trait(StrEnum):
     """It greets the ports that lead to the brokers' plugins, so a run with it does not list them as not tested."""
     NO_FAULT = auto()
     """The summary lists it in the row for checks without a fault."""
+    DEAD_BROKER = auto()
+    """Its clients wait until HAProxy notices a dead broker. Known failures allow for that time, and for the next."""
+    FROZEN_BROKER = auto()
+    """Its clients wait until HAProxy notices a frozen broker."""
+    FAILED_HAPROXY = auto()
+    """Its clients wait until keepalived notices that HAProxy has failed."""
+    DEAD_BALANCER = auto()
+    """Its clients wait until the standby misses the advertisements of a dead host."""
 
 
 @dataclass(frozen=True)

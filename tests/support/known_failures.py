@@ -16,7 +16,9 @@ DAY = date(2030, 1, 10)
 def read_baseline(folder, terms=None):
     request = fix_request.read_request(fix_request.build_parser().parse_args([str(folder)]))
     series = request.settings.series
-    return build_baseline(request.files, series, list_findings(request.files, series), terms or AgreementTerms(), DAY)
+    terms = terms or AgreementTerms()
+    findings = list_findings(request.files, series, lossy=terms.lossy_queues, formerly_bound=terms.bound_routes)
+    return build_baseline(request.files, series, findings, terms, DAY, terms.bound_routes)
 
 
 def append_draft(agreement, draft):

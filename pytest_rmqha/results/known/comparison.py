@@ -13,6 +13,7 @@ from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.results.known.defects import Defects, compare_size
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Entries, Standing, name_cause, normalise_key
 from pytest_rmqha.results.known.failures import Failures
+from pytest_rmqha.results.known.timers import KnownTimers
 from pytest_rmqha.results.model import Deselected, Manifest, ScenarioRecord
 from pytest_rmqha.results.repairs import mark_starved_checks
 
@@ -46,9 +47,10 @@ def compare(
     """Return each defect, failure and entry once, the most serious first."""
     entries = Entries(baseline)
     defects = Defects(baseline, entries)
-    failures = Failures(baseline, entries, records, left_out)
+    compared_defects = list(defects.compare())
+    failures = Failures(baseline, entries, records, left_out, KnownTimers(baseline, compared_defects))
     missing = list(compare_size(baseline))
-    items = [*missing, *defects.compare(), *failures.compare()]
+    items = [*missing, *compared_defects, *failures.compare()]
 
     # What a rule cannot read, it cannot find.
     may_be_unread = is_refused or bool(missing) or any(map(_is_broken_file, items))

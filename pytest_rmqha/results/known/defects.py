@@ -11,6 +11,9 @@ from pytest_rmqha.model.known_failures import MADE_FOR, Baseline, FailureKey, Fi
 from pytest_rmqha.results.known.entries import ComparedFailure, Entries, Standing, find_cause, normalise_key
 from pytest_rmqha.results.known.subjects import normalise_subject
 
+PORT = "port "
+"""The start of a part such as "port 5672"."""
+
 
 def compare_size(baseline: Baseline) -> Iterator[ComparedFailure]:
     """Yield what the stack has less of than the list was made for."""
@@ -33,6 +36,10 @@ class Defects:
         self._entries = entries
         self._parts = {normalise_subject(part) for part in baseline.parts}
         self._suspect_keys = {*map(_identify, baseline.defects), *map(_identify_beneath_cause, baseline.defects)}
+        self._defects_by_line: dict[tuple[object, ...], list[FileDefect]] = {}
+        for defect in baseline.defects:
+            if defect.part.startswith(PORT):
+                self._defects_by_line.setdefault(_locate(defect), []).append(defect)
 
     def compare(self) -> Iterator[ComparedFailure]:
         for defect in self._baseline.defects:
@@ -42,7 +49,7 @@ class Defects:
     def compare_defect(self, defect: FileDefect) -> ComparedFailure | None:
         """Return how it compares, or None if it needs no entry."""
         listed_as = _identify_beneath_cause(defect)
-        candidates = self._entries.find_beneath_cause(listed_as)
+        candidates = self._entries.find_beneath_cause(listed_as) or self._find_for_other_ports(defect)
         if not defect.is_proven and not _exceeds_listed_bound(defect, candidates):
             return None
         item = ComparedFailure(
@@ -59,6 +66,13 @@ class Defects:
         candidates += self._find_deviation(defect)
         judged = self._entries.judge(item, candidates)
         return replace(item, can_be_listed=False) if defect.prevents_start else judged
+
+    def _find_for_other_ports(self, defect: FileDefect) -> list[KnownFailure]:
+        """Return the entries for the other ports behind which the same line has this defect."""
+        entries = []
+        for other in self._defects_by_line.get(_locate(defect), ()):
+            entries += self._entries.find_beneath_cause(_identify_beneath_cause(other))
+        return entries
 
     def _find_deviation(self, defect: FileDefect) -> list[KnownFailure]:
         """Return the deviation for the only metric that the defect breaks, unless the files show a longer time."""
@@ -82,6 +96,10 @@ def _exceeds_listed_bound(defect: FileDefect, candidates: list[KnownFailure]) ->
     """Return whether a listed value has become worse. That counts even if the files no longer prove the harm."""
     bounds = [entry.extent for entry in candidates if entry.extent.value == defect.extent.value]
     return bool(bounds) and not any(replace(bound, hosts=None).covers(defect.extent) for bound in bounds)
+
+
+def _locate(defect: FileDefect) -> tuple[object, ...]:
+    return defect.rule, defect.subject, defect.file, defect.line
 
 
 def _identify(defect: FileDefect) -> FailureKey:

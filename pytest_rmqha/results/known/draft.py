@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.model.known_failures import Baseline, Extent, FailureKey
 from pytest_rmqha.results.known.entries import ComparedFailure, Entries, Standing
 from pytest_rmqha.results.known.failures import list_races
-
-MARGIN = 1.5
-"""A ceiling is the measured time multiplied by this, plus the stack's longest timer."""
+from pytest_rmqha.results.known.timers import compute_ceiling
 
 
 @dataclass
@@ -45,7 +42,7 @@ def draft_causes(baseline: Baseline, items: Sequence[ComparedFailure]) -> dict[s
 def _add_margin(extent: Extent, baseline: Baseline) -> Extent:
     if extent.at_most is None:
         return extent
-    return replace(extent, at_most=math.ceil(MARGIN * extent.at_most + baseline.longest_timer))
+    return replace(extent, at_most=compute_ceiling(extent.at_most, baseline))
 
 
 def _draft_races(baseline: Baseline, failed: Sequence[FailureKey]) -> Iterator[tuple[str, FailureKey, Extent]]:

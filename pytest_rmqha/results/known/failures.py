@@ -20,12 +20,15 @@ from pytest_rmqha.results.known.observations import (
     observe,
 )
 from pytest_rmqha.results.known.subjects import SubjectNames, normalise_subject
+from pytest_rmqha.results.known.timers import KnownTimers
 from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, UNDECIDED, Deselected, ScenarioRecord
 from pytest_rmqha.results.overall import OPEN_BY_REASON
 from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids
 
 IMPLICIT_CHECKS = frozenset({"", FINISHES, CLEANS_UP, RECOVERS, LOGS})
 """These are recorded only if they fail, so the evidence for them is a test that has passed."""
+QUEUE = "queue "
+"""The start of a subject that is one of the user's queues."""
 WITHOUT_EVIDENCE = (Seen.STARVED, Seen.UNUSABLE)
 
 
@@ -40,8 +43,14 @@ class Failures:
     """Compares the tests of one run or merge."""
 
     def __init__(
-        self, baseline: Baseline, entries: Entries, records: Sequence[ScenarioRecord], left_out: Sequence[Deselected]
+        self,
+        baseline: Baseline,
+        entries: Entries,
+        records: Sequence[ScenarioRecord],
+        left_out: Sequence[Deselected],
+        timers: KnownTimers,
     ) -> None:
+        self._timers = timers
         self._baseline = baseline
         self._entries = entries
         self._records = [record for record in records if record.kind == PROMISE]
@@ -55,7 +64,14 @@ class Failures:
                     find_cause(defect.rule)
                 )
                 self._races.update(defect.races)
-        self._observations = [(record, list(observe(record, self._find_races(record)))) for record in self._records]
+        self._causes_of_queues = {
+            find_cause(defect.rule) for defect in baseline.defects if defect.is_proven and defect.part.startswith(QUEUE)
+        }
+        self._remaining_causes = {find_cause(defect.rule) for defect in baseline.defects}
+        self._observations = []
+        for record in self._records:
+            has_raced_waits = self._is_raced(record, WAITS) or bool(self._find_ceilings(record, WAITS))
+            self._observations.append((record, list(observe(record, has_raced_waits=has_raced_waits))))
 
         self._seen: dict[FailureKey, set[Seen]] = defaultdict(set)
         for _, observations in self._observations:
@@ -72,15 +88,19 @@ class Failures:
         self._blockers = [record.ids[0] for record in self._records if record.outcome == FAILED]
         self._blockers += [test.ids[0] for test in self._left_out if test.code == "shard"]
 
-    def _find_races(self, record: ScenarioRecord) -> list[Race]:
+    def _list_ids_of_experiment(self, record: ScenarioRecord) -> set[str]:
         ids = set(record.ids)
         for other in self._records:
             if record.measured.experiment and other.measured.experiment == record.measured.experiment:
                 ids.update(other.ids)
-        return [race for race in self._races if race.scenario in ids]
+        return ids
 
     def _is_raced(self, record: ScenarioRecord, check: str) -> bool:
-        return any(check in race.checks for race in self._find_races(record))
+        ids = self._list_ids_of_experiment(record)
+        return any(race.scenario in ids and check in race.checks for race in self._races)
+
+    def _find_ceilings(self, record: ScenarioRecord, check: str) -> list[KnownFailure]:
+        return self._timers.find_ceilings(self._list_ids_of_experiment(record), check)
 
     def _generalise(self, key: FailureKey) -> FailureKey:
         return replace(key, subject=self._names.generalise(key.subject))
@@ -100,7 +120,7 @@ class Failures:
                 is_superseded = has_usable_attempt and observation.key.check and observation.seen in WITHOUT_EVIDENCE
                 if observation.seen is not Seen.HELD and not is_superseded:
                     item = self._describe(record, observation, failed_subjects[observation.key.check])
-                    yield self._judge(record, observation, item)
+                    yield self._apply_timers(record, observation, self._judge(record, observation, item))
             yield from self._report_abort(record)
         for test in self._left_out:
             if test.has_failed:
@@ -148,11 +168,18 @@ class Failures:
         problem = observation.check or record.exception
         locations = problem.locations if problem else ()
         causes = [find_cause(location.rule) for location in locations if location.rule in RULES_BY_ID]
+        # One check can fail for several queues, each with a cause of its own.
+        causes = [cause for cause in causes if not self._is_of_other_queues(cause, key.subject)] or causes
         if not causes:
             causes = self._causes_by_subject.get(key.subject, [])
         if not causes:
             causes = [cause for cause, race in list_races(self._baseline, key.scenario) if key.check in race.checks]
         return tuple(dict.fromkeys(causes)) or (key.scenario,)
+
+    def _is_of_other_queues(self, cause: str, subject: str) -> bool:
+        """Return whether the files show that the cause concerns certain queues, and not this one."""
+        is_another_queue = subject.startswith(QUEUE) and cause not in self._causes_by_subject.get(subject, ())
+        return is_another_queue and cause in self._causes_of_queues
 
     def _judge(self, record: ScenarioRecord, observation: Observation, item: ComparedFailure) -> ComparedFailure:
         entries = self._entries
@@ -173,6 +200,22 @@ class Failures:
                 item = replace(item, standing=Standing.UNGUARDED)
         entries.mark_used([*single, *effects])
         return item
+
+    def _apply_timers(self, record: ScenarioRecord, observation: Observation, item: ComparedFailure) -> ComparedFailure:
+        """Accept a time that no effect covers, if the timers of a known defect explain it."""
+        check = observation.check
+        if check is None or item.standing not in (Standing.NEW, Standing.UNDECIDED):
+            return item
+        # With is_raced, a wait that the end of the workload has cut short counts as far as it was measured.
+        extent = measure(check, is_raced=True)
+        ceilings = [entry for entry in self._find_ceilings(record, observation.key.check) if entry.covers(extent)]
+        if blamed := {find_cause(location.rule) for location in check.locations if location.rule}:
+            ceilings = [entry for entry in ceilings if entry.cause in blamed]
+        if not ceilings or self._find_deviation(record, observation):
+            return item
+        is_certain = observation.seen is Seen.FAILED and not item.extent.until_repaired
+        standing = Standing.KNOWN if is_certain else Standing.UNGUARDED
+        return replace(item, standing=standing, entry=ceilings[0], causes=(ceilings[0].cause,))
 
     def _find_deviation(self, record: ScenarioRecord, observation: Observation) -> KnownFailure | None:
         """Return the deviation for the check's metric. It alone decides how long that may take."""
@@ -225,7 +268,10 @@ class Failures:
             return Standing.UNCHECKED
         # While the failure or the defect that caused it remains, so can its effect.
         cause = key.scenario if key.check == WAITS else key.blocked_by
+        has_defective_line = entry.cause in self._remaining_causes and not key.subject.startswith(QUEUE)
+        has_slow_timers = any(self._find_ceilings(record, key.check) for record in records)
         may_return = cause in self._blockers or key.subject in self._causes_by_subject
+        may_return = may_return or has_defective_line or has_slow_timers
         return Standing.INTERMITTENT if may_return else Standing.REPAIRED
 
     def _has_held(self, key: FailureKey, record: ScenarioRecord) -> bool:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from itertools import zip_longest
 
 from pytest_rmqha.checkers.verdict import FINISHES
-from pytest_rmqha.model.known_failures import NO_EXTENT, WAITS, Extent, FailureKey, Race
+from pytest_rmqha.model.known_failures import NO_EXTENT, WAITS, Extent, FailureKey
 from pytest_rmqha.results.known.subjects import normalise_subject
 from pytest_rmqha.results.model import (
     FAILED,
@@ -77,14 +77,14 @@ def measure(check: Check, *, is_raced: bool) -> Extent:
     return Extent(at_most=value, until_repaired=check.needed_repair or is_unfinished)
 
 
-def observe(record: ScenarioRecord, races: Collection[Race]) -> Iterator[Observation]:
+def observe(record: ScenarioRecord, *, has_raced_waits: bool) -> Iterator[Observation]:
     """Yield what a test shows. One that is undecided as a whole has a single observation, which names no check.
 
-    ``races`` are those of the files' defects in the test's experiment.
+    ``has_raced_waits`` means that a defect brings the clients' waits so near their limit that their own timers count.
     """
     test = FailureKey(scenario=record.ids[0], test=name_test(record.nodeid))
     has_verdict = record.outcome in (FAILED, *SUCCESSFUL)
-    if not (has_verdict or _is_only_starved(record) or _is_undecided_by_race(record, races)):
+    if not (has_verdict or _is_only_starved(record) or (has_raced_waits and _is_undecided_by_waits(record))):
         seen = Seen.UNDECIDED if _may_be_blocked(record) else Seen.UNUSABLE
         yield Observation(seen, test, record.problems[0].message if record.problems else "")
         return
@@ -101,12 +101,9 @@ def _is_only_starved(record: ScenarioRecord) -> bool:
     return record.outcome == UNDECIDED and bool(starved) and len(starved) + len(accepted) == len(record.problems)
 
 
-def _is_undecided_by_race(record: ScenarioRecord, races: Collection[Race]) -> bool:
-    """Return whether only waits are undecided that a defect brings so near their limit that clients' timers count."""
+def _is_undecided_by_waits(record: ScenarioRecord) -> bool:
     waits = [check for check in record.checks if check.name in WAIT_CHECKS and check.outcome == UNDECIDED]
-    if not waits or len(waits) < len(record.problems) or not _may_be_blocked(record):
-        return False
-    return any(WAITS in race.checks for race in races)
+    return bool(waits) and len(waits) >= len(record.problems) and _may_be_blocked(record)
 
 
 def _may_be_blocked(record: ScenarioRecord) -> bool:

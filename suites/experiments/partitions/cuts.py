@@ -9,7 +9,7 @@ from functools import cache
 
 from experiments.balancers.reaction import await_new_client, await_reaction
 from experiments.events import find_injection_time
-from experiments.partitions.new_channel import with_new_channel
+from experiments.partitions.new_channel import inject_with_new_channel
 from experiments.partitions.split import SplitRepair, publish_on_each_side
 from experiments.waits import note_early_end, time_match
 from experiments.workloads.backlog import LeaderBacklog
@@ -89,7 +89,7 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
         with workload.running(), backlog.at_risk():
             workload.pin_publisher(victim, pinned_queue)
             clients = place_clients_on(stage, workload, victim)
-            with stage.chaos.inject(with_new_channel(stage, cut, keeper)):
+            with inject_with_new_channel(stage, cut, keeper):
                 attempted_before, confirmed_before = workload.count_messages()
                 no_pause = rule_out_pause(stage.cluster, victim)
                 paused_after = await_pause(stage, victim, detection_budget(tick_time), no_pause)

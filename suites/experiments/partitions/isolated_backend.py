@@ -18,7 +18,7 @@ from typing import Literal
 
 from experiments.balancers.reaction import await_reaction
 from experiments.events import find_injection_time, list_down_events
-from experiments.partitions.new_channel import with_new_channel
+from experiments.partitions.new_channel import inject_with_new_channel
 from experiments.workloads.backlog import LeaderBacklog
 from experiments.workloads.user_backlog import UserBacklog, UserTraffic
 from pytest_rmqha.testing import (
@@ -104,7 +104,6 @@ def _isolate(stage: Stage, victim: Node, role: Role, *, silently: bool) -> Isola
     # An ordinary publisher either opens its channel while its queue's leader is silent, or stays on a follower.
     if silently:
         stage.aim_ordinary_clients(victim)
-        cut = with_new_channel(stage, cut, keeper)
     else:
         stage.connect_ordinary_publisher(victim)
         stage.await_ordinary_publisher()
@@ -114,7 +113,7 @@ def _isolate(stage: Stage, victim: Node, role: Role, *, silently: bool) -> Isola
         held = stage.place_publishers(workload, "quorum.load", victim, patience=CONFIRM_TIMEOUT)
         # Count now, because a silent cut is confirmed only seconds after it begins.
         attempted_before, confirmed_before = workload.count_messages()
-        with stage.chaos.inject(cut):
+        with inject_with_new_channel(stage, cut, keeper) if silently else stage.chaos.inject(cut):
             cut_at = find_injection_time(stage.events)
             if stage.balancers:
                 drained_after = _await_drained(stage, victim, cut_at)

@@ -70,12 +70,12 @@ def test_mirror_is_in_doubt_only_if_the_hand_over_may_have_helped(observe, hand_
 
 def test_mirror_in_doubt_leaves_its_scenario_undecided(leader_killed, monkeypatch):
     suite = importlib.import_module("test_2_mirror_synchronisation")
-    for name in ("judge", "verify", "build_checkers"):
+    for name in ("judge", "verify"):
         monkeypatch.setattr(suite, name, MagicMock())
     kill = MagicMock(may_be_replaced_late=True)
 
     with pytest.raises(NoVerdict, match="run S10 alone"):
-        suite.test_killed_mirror_is_replaced_under_ha_mode_exactly(lambda _experiment: kill, None, None)
+        suite.test_killed_mirror_is_replaced_under_ha_mode_exactly(lambda _experiment: kill, None)
 
 
 def test_fault_lasts_until_the_balancers_have_reacted(leader_killed, observe):

@@ -1,0 +1,81 @@
+"""A time that the timers of a known defect explain is known, wherever chance puts it. Anything beyond it is new."""
+
+from dataclasses import replace
+
+import pytest
+
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.model.known_failures import WAITS, Extent, FailureKey, FileDefect, KnownFailure, MemberNames
+from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
+from tests.support.known_runs import TODAY, check, record, run, standings, wait
+
+SLOW_CHECK = "haproxy.slow-check"
+FIFTEEN_SECONDS = Extent(value="seconds to notice a dead broker", at_most=15)
+DEFECT = FileDefect(rule=SLOW_CHECK, subject="listen amqp on gw1", part="port 5672", extent=FIFTEEN_SECONDS)
+ENTRY = KnownFailure(
+    key=FailureKey(rule=SLOW_CHECK, subject="port 5672"),
+    cause=SLOW_CHECK,
+    extent=FIFTEEN_SECONDS,
+    owner="ops",
+    reason="later",
+    expires=TODAY,
+)
+CEILING = 28  # 1.5 times 15 s, plus the timer of 5 s
+
+
+def run_with_slow_checks(*records, entries=(ENTRY,), **fields):
+    return run(*records, entries=entries, defects=[DEFECT], **fields)
+
+
+@pytest.mark.parametrize(
+    ("scenario", "result", "exit_code"),
+    [
+        ("N2", wait(15.4), SAFE),
+        ("N2", wait(CEILING), SAFE),
+        ("N2", wait(CEILING + 0.1), UNSAFE),
+        ("N1", replace(wait(15.2), outcome="undecided"), SAFE),
+        ("N1", replace(wait(40), outcome="undecided"), NO_VERDICT),
+        ("N1", replace(wait(15.2), outcome="undecided", value=None), NO_VERDICT),
+        ("N2", replace(wait(16), needed_repair=True), UNSAFE),
+        ("N2", check("nothing_confirmed_is_lost"), UNSAFE),
+        ("P2", wait(16, "an_isolated_broker_pauses"), UNSAFE),
+        ("V4", wait(16), UNSAFE),
+        ("B3", wait(16), UNSAFE),
+        ("N2", replace(wait(16), locations=(Location("rabbitmq.conf", rule="rabbitmq.partition-strategy"),)), UNSAFE),
+        ("V2", wait(16), UNSAFE),
+    ],
+)
+def test_slow_checks_explain_only_a_wait_for_a_dead_broker_within_their_ceiling(scenario, result, exit_code):
+    assert get_exit_code(run_with_slow_checks(record(scenario, result))) == exit_code
+
+
+def test_wait_that_had_not_ended_is_not_guarded():
+    manifest = run_with_slow_checks(record("N2", replace(wait(16), metric="")))
+
+    assert standings(manifest)[f"N2 {WAITS}"] == "guards_nothing"
+
+
+def test_broker_on_a_balancers_host_dies_with_it():
+    manifest = run_with_slow_checks(record("V2", wait(13.6)))
+    members = (MemberNames("BROKER", ("mq1", "198.18.0.1")), MemberNames("BALANCER", ("gw1", "198.18.0.1")))
+
+    assert get_exit_code(manifest.model_copy(update={"baseline": replace(manifest.baseline, members=members)})) == SAFE
+
+
+@pytest.mark.parametrize("entry", [replace(ENTRY, expires="2029-01-01"), replace(ENTRY, extent=Extent(value="other"))])
+def test_timers_explain_nothing_unless_their_defect_is_accepted(entry):
+    assert standings(run_with_slow_checks(record("N2", wait(16)), entries=[entry]))[f"N2 {WAITS}"] == "new"
+
+
+def test_deviation_still_limits_the_time():
+    deviation = replace(ENTRY, key=FailureKey(scenario="N2", check="publishing"), cause="", extent=Extent(at_most=12))
+
+    assert get_exit_code(run_with_slow_checks(record("N2", wait(16)), deviations=[deviation])) == UNSAFE
+
+
+@pytest.mark.parametrize(("defects", "standing"), [([DEFECT], "intermittent"), ([], "repaired")])
+def test_effect_is_repaired_only_once_its_defective_line_is_gone(defects, standing):
+    effect = replace(ENTRY, key=FailureKey(scenario="V12", check="its_clients_move"), extent=Extent())
+    manifest = run(record("V12", check("its_clients_move", "passed")), entries=[ENTRY, effect], defects=defects)
+
+    assert standings(manifest)["V12 its_clients_move"] == standing

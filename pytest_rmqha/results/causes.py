@@ -1,7 +1,9 @@
 """Groups the problems of a run by their cause: one thing to change, with its lines and its effects.
 
-A problem belongs to each cause that its diagnosis names. One without a diagnosis gets an item of its own, so none is
-dropped. Causes only order the reports: no verdict depends on them.
+A problem belongs to each cause that its diagnosis names. An outage without a diagnosis joins the cause that explains
+the same fault. Any other such problem gets an item of its own, so none is dropped.
+
+Causes only order the reports: no verdict depends on them.
 """
 
 from __future__ import annotations
@@ -101,6 +103,10 @@ class _Identity(NamedTuple):
     detail: str = ""
 
 
+_Attribution = dict[_Identity, list[Location]]
+"""The causes of a problem, each with its lines."""
+
+
 def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = None) -> list[Cause]:
     """Return the causes of these problems, worst first. By default, only an upgrade's findings are left out."""
     if problems is None:
@@ -109,8 +115,9 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
 
     problems_by_cause: dict[_Identity, list[RunProblem]] = {}
     locations_by_cause: dict[_Identity, list[Location]] = {}
-    for problem in problems:
-        for identity, locations in _attribute(problem, records).items():
+    attributions = [(problem, _attribute(problem, records)) for problem in problems]
+    for problem, attribution in _join_consequences(attributions, records, manifest):
+        for identity, locations in attribution.items():
             problems_by_cause.setdefault(identity, []).append(problem)
             locations_by_cause.setdefault(identity, []).extend(locations)
 
@@ -132,7 +139,28 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
     return sorted(causes, key=_rank)
 
 
-def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> dict[_Identity, list[Location]]:
+def _join_consequences(
+    attributions: Sequence[tuple[RunProblem, _Attribution]], records: Mapping[str, ScenarioRecord], manifest: Manifest
+) -> Iterator[tuple[RunProblem, _Attribution]]:
+    """Give an outage that has no remedy to the worst cause that has one under the same fault."""
+    explanations: dict[str, _Identity] = {}
+    for problem, attribution in attributions:
+        experiment = _name_experiment(problem, records)
+        for identity in attribution:
+            is_explanation = identity.kind in (CauseKind.RULE, CauseKind.FAILURE) and bool(identity.fix)
+            if is_explanation and manifest.outages.get(experiment):
+                explanations.setdefault(experiment, identity)
+
+    for problem, attribution in attributions:
+        explanation = explanations.get(_name_experiment(problem, records))
+        is_unexplained = all(identity.kind is CauseKind.FAILURE and not identity.fix for identity in attribution)
+        if explanation and is_unexplained and problem.severity is Severity.OUTAGE:
+            yield problem, {explanation: []}
+        else:
+            yield problem, attribution
+
+
+def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> _Attribution:
     """Return at least one cause of the problem, each with its lines."""
     kind = _classify(problem, records.get(problem.nodeid))
     if kind is CauseKind.BROKER_BUG:  # the configuration is not to blame
@@ -145,7 +173,7 @@ def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> di
         return {_Identity(kind, fix=problem.fix or " ".join(fixes), detail=reason): list(problem.locations)}
 
     own_item = _Identity(kind, fix=problem.fix, detail="" if problem.fix else _name_experiment(problem, records))
-    causes: dict[_Identity, list[Location]] = {}
+    causes: _Attribution = {}
     for location in problem.locations:
         rule = RULES_BY_ID.get(location.rule)
         if rule and kind is not CauseKind.REFUSAL:

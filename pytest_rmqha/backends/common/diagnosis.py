@@ -10,13 +10,21 @@ A diagnosis never changes a verdict. Evidence that cannot be read is left out, a
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
+from pytest_rmqha.backends.common.failed_checks import (
+    FaultPeriod,
+    list_fault_periods,
+    locate_checks,
+    name_failing_checks,
+)
 from pytest_rmqha.backends.common.quotes import BalancerState, Quote, quote_broker, quote_haproxy, quote_keepalived
 from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.diagnosis.differences import FileDifference, compare
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, WHOLE_FILE
@@ -71,6 +79,7 @@ class Diagnosed(Protocol):
     imported: ConfigFile | None
     series: Series
     engine: ServiceControl
+    timeline: Timeline
     nodes: tuple[Node, ...]
     balancers: tuple[Balancer, ...]
 
@@ -112,15 +121,35 @@ class _Case:
             self.programs.update(_identify_program(rule.file) for rule in RULES[symptom])
 
         self.brokers = [node.service for node in stack.nodes]
+        # A takeover fails during a fault. What keepalived logs after the repair would only mislead.
+        periods = list_fault_periods(stack.timeline.events) if Symptom.TAKE_OVER in symptoms else []
+        self.failed_checks: dict[str, set[str]] = {}
+        failed_at = math.inf
+        for period in periods:
+            failed_at = period.end
+            self.failed_checks = self._find_failed_checks(period)
+            if self.failed_checks:
+                break
         self.balancers: dict[str, BalancerState] = {}
         for balancer in stack.balancers:
-            self.balancers[balancer.service] = BalancerState.read(balancer, self._read_log(balancer.service, 0))
+            log = self._read_log(balancer.service, 0, failed_at)
+            self.balancers[balancer.service] = BalancerState.read(balancer, log)
 
         self.suspects = [host for host in self.brokers if host in misbehaving_hosts]
-        self.suspects += self._choose_balancers(misbehaving_hosts)
+        self.suspects += list(self.failed_checks) or self._choose_balancers(misbehaving_hosts)
         self.healthy: set[str] = set()
         for host in self.suspects:
             self.healthy.update(peer for peer in self._list_peers(host) if peer not in self.suspects)
+
+    def _find_failed_checks(self, period: FaultPeriod) -> dict[str, set[str]]:
+        """Return the checks that began to fail during a fault, by each balancer that the fault has spared."""
+        failed_checks = {}
+        for balancer in self.stack.balancers:
+            host = balancer.service
+            is_spared = bool(period.targets) and host not in period.targets
+            if is_spared and (names := name_failing_checks(self._read_log(host, period.start, period.end))):
+                failed_checks[host] = names
+        return failed_checks
 
     def _choose_balancers(self, misbehaving_hosts: set[str]) -> list[str]:
         """Return the suspect balancers, which need not be the ones that were seen to misbehave."""
@@ -187,9 +216,12 @@ class _Case:
                 return peer
         return None
 
-    def _read_log(self, host: str, since: float) -> str:
+    def _read_log(self, host: str, since: float, until: float = math.inf) -> str:
+        engine = self.stack.engine
         try:
-            return self.stack.engine.logs(host, since=self.stack.engine.clock.to_utc(since))
+            if math.isinf(until):
+                return engine.logs(host, since=engine.clock.to_utc(since))
+            return engine.logs(host, since=engine.clock.to_utc(since), until=engine.clock.to_utc(until))
         except HarnessError:
             return ""
 
@@ -204,6 +236,8 @@ class _Case:
     def _quote_balancer(self, host: str, healthy: BalancerState) -> list[Quote]:
         """Quote HAProxy first, and keepalived only if that shows nothing: keepalived reacts to a broken HAProxy."""
         own = self.balancers[host]
+        if host in self.failed_checks:
+            return list(quote_keepalived(own, healthy))
         haproxy_answers = own.servers is not None
         only_keepalived_is_suspect = self.programs == {_SuspectProgram.KEEPALIVED} or not own.keepalived_runs
         may_be_haproxy = not haproxy_answers or not only_keepalived_is_suspect
@@ -232,6 +266,8 @@ class _Case:
     def find_locations(self) -> tuple[Location, ...]:
         """Return the suspect lines. What sets a suspect apart from its partner comes first."""
         blamed = self._apply_rules()
+        if self.failed_checks:  # what was seen to fail needs no guess from the differences between the hosts
+            return tuple(dict.fromkeys([*self._locate_failed_checks(), *blamed.lines]))
         differing = self._locate_differences(blamed)
         most_likely_first = [
             *self._locate_failing_checks(),
@@ -242,6 +278,10 @@ class _Case:
             *differing.lines,
         ]
         return tuple(dict.fromkeys(most_likely_first))  # a line that is in two groups keeps its first place
+
+    def _locate_failed_checks(self) -> Iterator[Location]:
+        for host, names in self.failed_checks.items():
+            yield from locate_checks(self.stack.config_files[host], names)
 
     def _apply_rules(self) -> _BlamedLines:
         stack = self.stack

@@ -10,7 +10,7 @@ from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, NotHealed,
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.document import build_document
 from pytest_rmqha.results.causes import CauseKind, collect_causes
-from pytest_rmqha.results.model import Check, Error, Manifest, Setting
+from pytest_rmqha.results.model import Check, Error, FaultOutage, Manifest, Setting
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.manifest import parse_manifest
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
@@ -196,3 +196,19 @@ def test_wait_without_an_end_has_no_duration():
 
     assert cause.effects[0].longest_wait is None
     assert cause.effects[0].unfinished_wait.message == endless.message
+
+
+@pytest.mark.parametrize(
+    ("other", "has_fault", "count"),
+    [
+        (fail("stalls", value=12, unit="s"), True, 1),
+        (fail("stalls", value=12, unit="s"), False, 2),
+        (fail("own", value=3, unit="messages", limit=0, total=9), True, 2),
+    ],
+)
+def test_unexplained_outage_joins_the_cause_of_its_fault_but_a_loss_does_not(other, has_fault, count):
+    record = make_failed_record("V4", fail("moves", suspect(3, "Check faster."), value=math.inf, unit="s"), other)
+    record = replace(record, measured=replace(record.measured, play="kill"))
+    outages = {"kill": [FaultOutage("HAProxy killed", 12)]} if has_fault else {}
+
+    assert len(collect_causes(build_manifest(record).model_copy(update={"outages": outages}))) == count

@@ -11,7 +11,7 @@ from pytest_rmqha.backends.common.quotes import BalancerState, quote_haproxy
 from pytest_rmqha.backends.containers.startup.exits import ExitMonitor
 from pytest_rmqha.base.location import Diagnosis
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.vip import find_slow_balancer
 from pytest_rmqha.config.diagnosis.differences import compare
@@ -60,10 +60,16 @@ def configure(tmp_path):
 def explain(world, configure):
     """Return the evidence and the places. Without arguments, the steady state supplies them."""
 
-    def logs(host, since):
-        return "".join(f"2026-01-01T10:00:00.123Z {line}\n" for line in world.containers.lines.get(host, ()))
+    def explain(edits, measures=None, hosts=(), *, faulted="", after_repair=()):
+        timeline = Timeline()
+        if faulted:
+            timeline.add(EventKind.FAULT_INJECTED, "a fault", targets=(faulted,))
+            timeline.add(EventKind.FAULT_HEALED, "a fault", targets=(faulted,))
 
-    def explain(edits, measures=None, hosts=()):
+        def logs(host, since, until=None):
+            lines = [*world.containers.lines.get(host, ()), *(() if until else after_repair)]
+            return "".join(f"2026-01-01T10:00:00.123Z {line}\n" for line in lines)
+
         if measures is None:
             with pytest.raises(StackNotUp) as raised:
                 FakeStack(world).steady.wait(within=seconds(0), error=StackNotUp, what="steady state")
@@ -71,7 +77,7 @@ def explain(world, configure):
         files = configure(*edits)
         stack = SimpleNamespace(
             config_files=files.members, imported=files.imported, topology=files.topology, services=files.services,
-            series=Series("4.3"), nodes=world.nodes, balancers=world.balancers,
+            series=Series("4.3"), nodes=world.nodes, balancers=world.balancers, timeline=timeline,
             engine=SimpleNamespace(logs=logs, clock=world.containers.clock),
         )  # fmt: skip
         diagnosis = diagnose(stack, measures, hosts, clean)
@@ -123,6 +129,25 @@ def test_a_check_that_always_fails_is_found_even_if_the_partner_kept_the_vip(wor
 
     assert evidence == f"; on lb2, keepalived logged “{' | '.join(FAILING)}”"
     assert locations(places) == ["lb2/check_haproxy.sh:3"]
+
+
+def test_check_that_fails_on_the_standby_too_is_named_with_the_log_before_the_repair(world, explain):
+    world.containers.lines = {host: keepalived_log(*PASSING, *FAILING) for host in ("lb1", "lb2")}
+    edits = [Replaced("check_haproxy.sh", "127.0.0.1", "198.18.40.51")]
+
+    evidence, places = explain(edits, ["take-over"], ["lb1"], faulted="lb1", after_repair=keepalived_log(*PASSING))
+
+    assert evidence == f"; on lb2, keepalived logged “{' | '.join(FAILING)}”"
+    assert locations(places) == ["config/check_haproxy.sh:3"]
+    assert "failed on the standby too" in places[0]
+
+
+def test_check_that_fails_only_on_the_faulted_balancer_is_not_blamed(world, explain):
+    world.containers.lines["lb1"] = keepalived_log(*PASSING, *FAILING)
+
+    _, places = explain([], ["take-over"], ["lb2"], faulted="lb1")
+
+    assert not [place for place in places if "standby too" in place]
 
 
 def test_shared_check_that_never_passes_is_blamed_first(world, explain):

@@ -1,0 +1,61 @@
+"""Finds the checks of keepalived that failed on a balancer which a fault had spared, and their lines."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import cast
+
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.timeline import Event, EventKind
+from pytest_rmqha.config.diagnosis.context import Context
+from pytest_rmqha.config.diagnosis.script_commands import list_requests
+from pytest_rmqha.config.diagnosis.stack_context import StackContext
+from pytest_rmqha.config.diagnosis.tracked_checks import list_checks
+from pytest_rmqha.config.loading.origin import Files
+from pytest_rmqha.config.source.findings import locate
+from pytest_rmqha.stack.readiness import SCRIPT_RESULT
+
+FAILED_ON_STANDBY = "this check failed on the standby too, which therefore could not take the VIP"
+FIX_CHECK = "Make the check depend only on the HAProxy of its own host, so that it passes while its partner is down."
+
+
+@dataclass(frozen=True)
+class FaultPeriod:
+    """The time from the injection of a fault to its repair, and the services that it struck."""
+
+    start: float
+    end: float
+    targets: frozenset[str]
+
+
+def list_fault_periods(events: Sequence[Event]) -> list[FaultPeriod]:
+    """Return the periods of the latest experiment. A fault that has not been repaired has no end."""
+    began = max((event.at for event in events if event.kind == EventKind.SCENARIO_BEGIN), default=0.0)
+    heals = [event for event in events if event.kind == EventKind.FAULT_HEALED and event.at >= began]
+    periods = []
+    for event in events:
+        if event.kind == EventKind.FAULT_INJECTED and event.at >= began:
+            ends = [heal.at for heal in heals if heal.subject == event.subject and heal.at >= event.at]
+            targets = frozenset(cast("Sequence[str]", event.data.get("targets", ())))
+            periods.append(FaultPeriod(event.at, min(ends, default=math.inf), targets))
+    return periods
+
+
+def name_failing_checks(log: str) -> set[str]:
+    """Return the checks whose last result in the log is a failure."""
+    last_results = dict(SCRIPT_RESULT.findall(log))
+    return {name for name, result in last_results.items() if result != "succeeded"}
+
+
+def locate_checks(files: Files, names: set[str]) -> Iterator[Location]:
+    """Yield the lines with which these checks make their requests, or else their ``script`` lines."""
+    for check in list_checks(Context(StackContext([files]), files)):
+        if check.name not in names:
+            continue
+        lines = []
+        for script in check.scripts:
+            lines += [(script, number, text) for number, text in script.bare_lines if any(list_requests([text]))]
+        for file, number, text in lines or [(check.command.file, check.command.number, check.command.text)]:
+            yield locate(file, number, text.strip(), FAILED_ON_STANDBY, FIX_CHECK)

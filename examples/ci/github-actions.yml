@@ -67,14 +67,23 @@ jobs:
     timeout-minutes: 10
     steps:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      # The deployed configuration, which shows whether the change has cut a route.
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+        with:
+          ref: ${{ github.base_ref }}
+          path: deployed
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.13"
       - run: pip install --constraint rmqha.lock "$RMQHA"
       - run: rmqha verify --plan --fail-on-new --json > plan.json
-      - name: annotations
+        env:
+          RMQ_CONFIG_BASE: ${{ hashFiles('deployed/config/**') && 'deployed/config' }}
+      - name: annotations and summary
         if: ${{ !cancelled() }}
-        run: rmqha report annotations plan.json
+        run: |
+          rmqha report annotations plan.json
+          rmqha report summary plan.json >> "$GITHUB_STEP_SUMMARY"
 
   verify:
     needs: plan
@@ -101,7 +110,8 @@ jobs:
           path: images.tar
           key: rmqha-${{ hashFiles('images.txt') }}
       - run: if [ -f images.tar ]; then docker load --quiet --input images.tar; fi
-      - run: rmqha verify --fail-on-new --shard=${{ matrix.shard }}/${{ strategy.job-total }}
+      # With -x, a shard stops at its first new failure.
+      - run: rmqha verify --fail-on-new -x --shard=${{ matrix.shard }}/${{ strategy.job-total }}
         env:
           RMQ_REPORTS: shards/${{ matrix.shard }}-attempt-${{ github.run_attempt }}
           RMQ_CONFIG_BASE: ${{ hashFiles('deployed/config/**') && 'deployed/config' }}

@@ -39,11 +39,18 @@ plan: # needs no Docker
   rules: &merge_requests
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
   script:
+    # Fetch the deployed configuration, which shows whether the change has cut a route.
+    - git fetch --quiet --depth=1 origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
+    - mkdir deployed
+    - if git archive FETCH_HEAD "$RMQ_DEPLOYMENT" | tar -x -C deployed; then export RMQ_CONFIG_BASE="deployed/$RMQ_DEPLOYMENT"; fi
     - rmqha verify --plan --fail-on-new --json > plan.json || status=$?
     - rmqha report annotations plan.json --format=gitlab > codequality.json
+    - rmqha report summary plan.json | tee summary.md
     - exit ${status:-0}
   artifacts:
     when: always
+    expose_as: RabbitMQ plan
+    paths: [summary.md]
     reports:
       codequality: codequality.json
 
@@ -58,7 +65,8 @@ verify:
     - git fetch --quiet --depth=1 origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
     - mkdir deployed
     - if git archive FETCH_HEAD "$RMQ_DEPLOYMENT" | tar -x -C deployed; then export RMQ_CONFIG_BASE="deployed/$RMQ_DEPLOYMENT" RMQ_ROLLOUT=1; fi
-    - rmqha verify --fail-on-new --shard="$CI_NODE_INDEX/$CI_NODE_TOTAL" --reports="shards/$CI_NODE_INDEX"
+    # With -x, a shard stops at its first new failure.
+    - rmqha verify --fail-on-new -x --shard="$CI_NODE_INDEX/$CI_NODE_TOTAL" --reports="shards/$CI_NODE_INDEX"
   artifacts:
     when: always
     paths: [shards]

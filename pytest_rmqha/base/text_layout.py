@@ -31,6 +31,7 @@ def wrap(text: str, width: int, first: str = "", rest: str = "  ") -> list[str]:
         paragraph = paragraph.replace(phrase, phrase.replace(" ", NO_BREAK_SPACE))
     # At the start of a line, this word would read as a directive, and the next word would be masked as its value.
     paragraph = paragraph.replace(" password", f"{NO_BREAK_SPACE}password")
+    paragraph = _disarm_commands(paragraph, is_line_start=not first.strip())
     lines = textwrap.wrap(
         paragraph,
         width,
@@ -40,6 +41,13 @@ def wrap(text: str, width: int, first: str = "", rest: str = "  ") -> list[str]:
         break_on_hyphens=False,
     )
     return [line.replace(NO_BREAK_SPACE, " ") for line in lines] or [first.rstrip()]
+
+
+def _disarm_commands(paragraph: str, *, is_line_start: bool) -> str:
+    """Keep a CI runner from taking text for a command: a line that begins with ``::``, or ``##[`` anywhere."""
+    if is_line_start and paragraph.startswith("::"):
+        paragraph = f"\\{paragraph}"
+    return paragraph.replace(" ::", f"{NO_BREAK_SPACE}::").replace("##[", "##\\[")
 
 
 def wrap_all(texts: Iterable[str], width: int, first: str = "", rest: str = "  ") -> list[str]:

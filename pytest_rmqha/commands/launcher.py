@@ -37,6 +37,7 @@ class _Observer:
 
     def __init__(self) -> None:
         self.config: pytest.Config | None = None
+        self.refusal: pytest.UsageError | None = None
         self.has_listed_tests = False
         self.help_options: set[str] = set()
         self.missing_modules: dict[Path, str] = {}
@@ -45,6 +46,14 @@ class _Observer:
         """Keep the command's own ``-o cache_dir`` known after ``-p no:cacheprovider``, or pytest warns about it."""
         if pluginmanager.is_blocked("cacheprovider"):
             parser.addini("cache_dir", "has no effect without the cache")
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_cmdline_main(self) -> Generator[None, int, int]:
+        try:
+            return (yield)
+        except pytest.UsageError as error:
+            self.refusal = error
+            raise
 
     def pytest_configure(self, config: pytest.Config) -> None:
         self.help_options = {option for option, name in HELP_OPTIONS.items() if config.getoption(name, False)}
@@ -83,7 +92,7 @@ def main(arguments: Sequence[str]) -> int:
     with _redirect_output_to_stderr():
         exit_code = _run([word for word in arguments if word != JSON], observer)
     try:
-        _print_json(observer.config, exit_code)
+        _print_json(observer, exit_code)
     except Exception:  # Python would exit with 1, which means NOT SAFE
         traceback.print_exc()
         return pytest.ExitCode.INTERNAL_ERROR
@@ -104,11 +113,12 @@ def _redirect_output_to_stderr() -> Iterator[None]:
         os.close(original)
 
 
-def _print_json(config: pytest.Config | None, exit_code: int) -> None:
+def _print_json(observer: _Observer, exit_code: int) -> None:
     from pytest_rmqha.commands.output.json_document import format_document
 
+    config = observer.config
     result = _read_result(config) if config is not None else None
-    print(format_document(config, result, exit_code), flush=True)
+    print(format_document(config, result, exit_code, observer.refusal), flush=True)
 
 
 def _run(arguments: Sequence[str], observer: _Observer) -> int:

@@ -17,12 +17,13 @@ from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.report.allure import ENVIRONMENT_FILE, RESULTS_FOLDER
 from pytest_rmqha.report.allure_verdict import has_results_of, write_verdict
 from pytest_rmqha.report.ci.annotations import FORMATS, Checkout, build_annotations
-from pytest_rmqha.report.ci.markdown import format_markdown
-from pytest_rmqha.report.ci.plan_annotations import build_plan_annotations, read_plan
+from pytest_rmqha.report.ci.markdown import format_markdown, format_plan_markdown
+from pytest_rmqha.report.ci.plan_annotations import build_plan_annotations
+from pytest_rmqha.report.ci.saved_plan import read_plan
 from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import matrix_page, page
 from pytest_rmqha.report.known_draft import write_draft
-from pytest_rmqha.report.locales import texts_en
+from pytest_rmqha.report.locales import texts_en, translator
 from pytest_rmqha.report.terminal.comparison import format_comparison, format_matrix
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
@@ -37,10 +38,12 @@ from pytest_rmqha.settings.parsers import BadValue, flag
 from pytest_rmqha.settings.settings import LANGUAGES
 
 ANNOTATIONS = "rmqha report annotations"
+SUMMARY = "rmqha report summary"
 COMPARE = "rmqha report compare"
 MATRIX = "rmqha report matrix"
 BUILD = "rmqha report allure"
 RUN_HELP = "a run's name in the reports folder, or its folder"
+RUN_OR_PLAN_HELP = f"{RUN_HELP}, or a file from 'rmqha verify --plan --json'"
 REPORTS_HELP = "folder in which run names are looked up (default: reports)"
 ALLURE = "allure@3.18.0"
 NODE = "node@22"  # Allure's quality gate crashes on Node 20
@@ -126,7 +129,7 @@ def _add_annotations(commands: argparse._SubParsersAction[argparse.ArgumentParse
         default="github",
         help="GitHub workflow commands or a GitLab code quality report (default: github)",
     )
-    parser.add_argument("name", metavar="RUN", help=f"{RUN_HELP}, or a file from 'rmqha verify --plan --json'")
+    parser.add_argument("name", metavar="RUN", help=RUN_OR_PLAN_HELP)
     _add_reports_option(parser)
     parser.set_defaults(run=print_annotations)
 
@@ -134,7 +137,7 @@ def _add_annotations(commands: argparse._SubParsersAction[argparse.ArgumentParse
 def _add_summary(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser("summary", help="print a short summary as Markdown")
     parser.add_argument("--lang", choices=LANGUAGES, help="language of the summary (default: the run's)")
-    parser.add_argument("name", metavar="RUN", help=RUN_HELP)
+    parser.add_argument("name", metavar="RUN", help=RUN_OR_PLAN_HELP)
     _add_reports_option(parser)
     parser.set_defaults(run=print_summary)
 
@@ -324,10 +327,13 @@ def print_annotations(arguments: argparse.Namespace) -> int:
 
 
 def print_summary(arguments: argparse.Namespace) -> int:
-    """Print the summary as Markdown. The exit code is 0 whatever the result of the run."""
-    folder = find_run_folder(arguments.name, arguments.reports)
-    run_manifest = read_manifest(folder, asked_by="rmqha report summary")
-    print(format_markdown(build_document(run_manifest, folder, arguments.lang)), end="")
+    """Print the summary as Markdown. The exit code is 0 whatever the result of the run or the plan."""
+    path = find_run_folder(arguments.name, arguments.reports)
+    if path.is_file():
+        summary = format_plan_markdown(translator.LANGUAGES[arguments.lang or "en"], read_plan(path, asked_by=SUMMARY))
+    else:
+        summary = format_markdown(build_document(read_manifest(path, asked_by=SUMMARY), path, arguments.lang))
+    print(summary, end="")
     return 0
 
 

@@ -15,6 +15,7 @@ from itertools import zip_longest
 from pathlib import Path
 
 from pytest_rmqha.commands.examples import add_examples
+from pytest_rmqha.commands.output.refusal import describe_refusal
 from pytest_rmqha.commands.output.spelling import UPGRADE, VERIFY, print_remark
 from pytest_rmqha.commands.parser import HELP_ALL, RunParser, add_unparsed_command, asks_for_help
 from pytest_rmqha.commands.words import (
@@ -137,7 +138,10 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
     if asks_for_help(arguments.words):
         build_help_parser().show_help(arguments.words)
 
-    start = _prepare_pytest(arguments.words, command)
+    try:
+        start = _prepare_pytest(arguments.words, command)
+    except UserInputError as error:
+        return refuse(error, arguments.words, command)
     if isinstance(start, int):
         return end_without_result(start, arguments.words)
     return _become_pytest([JSON, *start] if JSON in arguments.words else start)
@@ -146,7 +150,9 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
 def refuse(error: UserInputError, words: Sequence[str], command: str) -> int:
     """Print the refusal of a command, and return its exit code."""
     print_remark(str(error), command)
-    return end_without_result(WRONG_USE, words)
+    if JSON in words:
+        print(json.dumps({"exit_code": WRONG_USE, **describe_refusal(error)}))
+    return WRONG_USE
 
 
 def end_without_result(exit_code: int, words: Sequence[str]) -> int:
@@ -170,7 +176,10 @@ def read_words(typed_words: Sequence[str], command: str) -> list[str]:
 
 
 def _prepare_pytest(typed_words: Sequence[str], command: str) -> list[str] | int:
-    """Prepare the machine, and return pytest's arguments. If the run cannot start, say why and return the exit code."""
+    """Prepare the machine, and return pytest's arguments. Raise UserInputError for a mistake in the input.
+
+    If the run cannot start for another reason, say why and return the exit code.
+    """
     log = partial(print_remark, command=command)
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # treat it like Ctrl-C
     try:
@@ -181,9 +190,8 @@ def _prepare_pytest(typed_words: Sequence[str], command: str) -> list[str] | int
         runs_scenarios = not settings.plan and INFO_OPTIONS.isdisjoint(words)
         if runs_scenarios:
             _prepare_run(words, settings, log, install_engine=INSTALL in typed_words)
-    except UserInputError as error:
-        log(str(error))
-        return WRONG_USE
+    except UserInputError:
+        raise
     except HarnessError as error:
         log(str(error))
         return NO_VERDICT

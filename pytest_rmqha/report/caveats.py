@@ -53,6 +53,8 @@ def list_note_lines(manifest: Manifest, *, is_short: bool = False) -> list[str]:
     else:
         lines = summarise_notes(notes)
     untested = list_untested_lines(ENGLISH, collect_untested(manifest), NAMES_IN_SUMMARY if is_short else MOST_NAMES)
+    if is_short and len(untested) > 1 and overall_result(manifest).failed:
+        return [*lines, f"not tested: {len(untested)} items (see -v, or the report)"]
     return lines + [f"not tested: {line}" for line in untested]
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import yaml
 
 from pytest_rmqha.config.agreement.form import KNOWN_FAILURES, SAME_SUBJECTS
-from pytest_rmqha.model.known_failures import MADE_FOR, PLACEHOLDER, Baseline, Extent, FailureKey
+from pytest_rmqha.model.known_failures import BOUND_ROUTES, MADE_FOR, PLACEHOLDER, Baseline, Extent, FailureKey
 from pytest_rmqha.report.known_failures import find_title
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.results.known.comparison import compare_run
@@ -37,6 +37,9 @@ def format_draft(baseline: Baseline, items: Sequence[ComparedFailure]) -> str:
         return ""
     entries = [_format_cause(baseline, cause, drafted) for cause, drafted in draft_causes(baseline, items).items()]
     needs_update = bool(entries) or any(MADE_FOR in item.causes for item in items)
+    if needs_update and baseline.unlisted_routes:
+        comment = "A change that cuts one of these dead-letter routes fails the check"
+        entries.append(_format_entry(comment, {BOUND_ROUTES: list(baseline.unlisted_routes)}))
     if needs_update and baseline.size != baseline.made_for:
         comment = "A stack that has less than this fails the check"
         if baseline.made_for:
@@ -103,7 +106,13 @@ def _format_entry(comment: str, fields: Mapping[str, object]) -> str:
 
 
 def draft_run(manifest: Manifest) -> str:
-    return format_draft(manifest.baseline, compare_run(manifest)) if manifest.baseline else ""
+    draft = format_draft(manifest.baseline, compare_run(manifest)) if manifest.baseline else ""
+    return f"# {ENGLISH('known_partial_draft')}\n{draft}" if draft and is_partial(manifest) else draft
+
+
+def is_partial(manifest: Manifest) -> bool:
+    """Return whether the run, or one of a merge, ended before its last test, as it does with ``-x``."""
+    return bool(manifest.not_reached) or any(gap.code == "not_reached" for gap in manifest.gaps)
 
 
 def write_draft(manifest: Manifest, folder: Path) -> None:

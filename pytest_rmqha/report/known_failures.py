@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import textwrap
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_rmqha.base.escaping import escape
-from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.short_paths import shorten_path
 from pytest_rmqha.base.text_layout import wrap
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
@@ -30,7 +28,6 @@ GROUPS = {
 }
 """The standings under each heading. The locales word a heading under ``standing_VALUE``."""
 ALWAYS_COUNTED = (Standing.NEW, Standing.KNOWN, Standing.REPAIRED)
-MAX_DETAIL = 160
 MOST_SHOWN = 5
 """The details of one cause that a summary lists. The manifest and the sign-off document have all."""
 
@@ -55,7 +52,8 @@ def find_title(words: Words, cause: str) -> str:
     return words("known_promise", promise=words.title(cause) or cause)
 
 
-def _group_items(items: Sequence[ComparedFailure]) -> dict[Standing, dict[str, list[ComparedFailure]]]:
+def group_items(items: Sequence[ComparedFailure]) -> dict[Standing, dict[str, list[ComparedFailure]]]:
+    """Return the items by their heading, and by each of their causes."""
     groups: dict[Standing, dict[str, list[ComparedFailure]]] = {}
     for heading, standings in GROUPS.items():
         for item in items:
@@ -66,12 +64,12 @@ def _group_items(items: Sequence[ComparedFailure]) -> dict[Standing, dict[str, l
 
 
 def describe_groups(
-    words: Words, baseline: Baseline, items: Sequence[ComparedFailure]
+    words: Words, baseline: Baseline | None, items: Sequence[ComparedFailure]
 ) -> dict[Standing, list[ComparedCause]]:
-    """Return the causes under each heading that has any."""
-    terms_by_cause = {entry.cause: entry for entry in baseline.entries}
+    """Return the causes under each heading that has any. The ``baseline`` has the terms of the known ones."""
+    terms_by_cause = {entry.cause: entry for entry in baseline.entries} if baseline else {}
     groups: dict[Standing, list[ComparedCause]] = {}
-    for heading, items_by_cause in _group_items(items).items():
+    for heading, items_by_cause in group_items(items).items():
         for cause, own_items in items_by_cause.items():
             accepted = []
             if heading is Standing.KNOWN:
@@ -95,12 +93,22 @@ def describe_item(words: Words, item: ComparedFailure) -> str:
     """Return what an item concerns, and why it is not simply known."""
     if MADE_FOR in item.causes:
         return item.message
+    if item.standing is Standing.EXPIRED:
+        return explain_item(words, item)
+    explanation = explain_item(words, item)
+    return f"{_name_item(item)}: {explanation}" if explanation else _name_item(item)
+
+
+def explain_item(words: Words, item: ComparedFailure) -> str:
+    """Return why an item is not simply known, or an empty string."""
     entry = item.entry
     if entry and item.standing is Standing.EXPIRED:
         return words("known_expired", entry=_describe_terms(words, entry))
 
     parts = []
     if entry and item.standing is Standing.NEW and item.can_be_listed:
+        if item.key.rule and item.message:
+            parts.append(item.message)
         seen = _describe_extent(words, item.extent, unit="" if item.key.rule else " s")
         accepted = _describe_extent(words, entry.extent, unit="" if item.key.rule else " s")
         parts.append(words("known_worse", seen=seen, accepted=accepted))
@@ -110,17 +118,19 @@ def describe_item(words: Words, item: ComparedFailure) -> str:
         parts.append(words("known_blocked", scenario=item.key.blocked_by))
     if item.standing is Standing.NEW and not item.can_be_listed:
         parts.append(words("known_deviation" if entry else "known_no_start"))
-    return f"{_name_item(item)}: {'; '.join(parts)}" if parts else _name_item(item)
+    return "; ".join(parts)
+
+
+def locate_item(item: ComparedFailure) -> str:
+    file = shorten_path(Path(item.file))
+    return f"{file}:{item.line}" if item.line else file
 
 
 def _name_item(item: ComparedFailure) -> str:
     if not item.key.rule:
         return str(item.key)
     subject = (item.listed_as or item.key).subject
-    if not item.file:
-        return subject
-    file = shorten_path(Path(item.file))
-    return f"{file}:{item.line} ({subject})" if item.line else f"{file} ({subject})"
+    return f"{locate_item(item)} ({subject})" if item.file else subject
 
 
 def _describe_extent(words: Words, extent: Extent, unit: str) -> str:
@@ -136,7 +146,7 @@ def _describe_extent(words: Words, extent: Extent, unit: str) -> str:
 
 def state_result(words: Words, items: Sequence[ComparedFailure], exit_code: int | None) -> str:
     """Return the numbers of causes and, given the exit code under ``--fail-on-new``, what it means."""
-    groups = _group_items(items)
+    groups = group_items(items)
     counts = []
     for heading in GROUPS:
         if heading in groups or heading in ALWAYS_COUNTED:
@@ -156,20 +166,34 @@ def state_run_result(words: Words, manifest: Manifest) -> str:
 def state_answer(words: Words, manifest: Manifest) -> str:
     """Return the answer to a pull request, whether or not the run was asked to exit with it."""
     asked = manifest.model_copy(update={"settings": {**manifest.settings, "fail_on_new": Setting(True)}})
-    return words({SAFE: "answer_no_worse", UNSAFE: "answer_worse"}.get(get_exit_code(asked), "answer_open"))
+    return words(name_answer(get_exit_code(asked)))
+
+
+def name_answer(exit_code: int) -> str:
+    """Return the key of the answer's text."""
+    return {SAFE: "answer_no_worse", UNSAFE: "answer_worse"}.get(exit_code, "answer_open")
 
 
 def format_items(baseline: Baseline, items: Sequence[ComparedFailure], width: int) -> list[str]:
     """Return the lines for a terminal. Without a list, all is new, and the causes have been printed already."""
     if not baseline.entries and not baseline.made_for:
         return []
+    return format_groups(describe_groups(ENGLISH, baseline, items), width)
+
+
+def format_groups(groups: Mapping[Standing, Sequence[ComparedCause]], width: int) -> list[str]:
     lines = []
-    for heading, causes in describe_groups(ENGLISH, baseline, items).items():
+    for heading, causes in groups.items():
         lines.append(ENGLISH(f"standing_{heading}") + ":")
         for cause in causes:
-            first, *others = cause.details
-            detail = textwrap.shorten(clean(first), MAX_DETAIL, placeholder=" ...")
-            if others:
-                detail += f" ({ENGLISH('known_more', n=len(others))})"
-            lines += wrap(escape(f"{cause.title} [{cause.id}]: {detail}"), width, first="  ", rest="    ")
+            details = "; ".join(select_details(ENGLISH, heading, cause))
+            lines += wrap(escape(f"{cause.title} [{cause.id}]: {details}"), width, first="  ", rest="    ")
     return lines
+
+
+def select_details(words: Words, heading: Standing, cause: ComparedCause) -> list[str]:
+    """Return the first details. The user has to find each entry that is to be removed, so those are all listed."""
+    omitted = len(cause.details) - MOST_SHOWN
+    if omitted <= 0 or heading in (Standing.REPAIRED, Standing.REMOVED):
+        return cause.details
+    return [*cause.details[:MOST_SHOWN], words("known_more", n=omitted)]

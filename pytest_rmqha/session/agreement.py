@@ -13,7 +13,7 @@ from pytest_rmqha.config.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.stash import AGREEMENT, RUN, SETTINGS, TOPOLOGY
+from pytest_rmqha.session.stash import AGREEMENT, RUN, SETTINGS, TOPOLOGY, get_verbosity
 from pytest_rmqha.settings.settings import Settings
 
 
@@ -48,3 +48,10 @@ def compares_failures(config: pytest.Config) -> bool:
         return False
     terms = config.stash.get(AGREEMENT, AgreementTerms())
     return settings.fail_on_new or bool(terms.known_failures or terms.made_for)
+
+
+def wants_only_answer(config: pytest.Config) -> bool:
+    """Return whether the session prints only what is new or repaired, as the check of a pull request needs it."""
+    settings = config.stash[SETTINGS]
+    is_asked = settings.fail_on_new and settings.agreement is not None
+    return is_asked and get_verbosity(config) <= 0 and compares_failures(config)

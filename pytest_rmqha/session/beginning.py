@@ -16,6 +16,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.runs.records import Run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.collection import resumed_run
+from pytest_rmqha.session.new_failures import take_over_maxfail
 from pytest_rmqha.session.output import live, server_reports
 from pytest_rmqha.session.parallel import controller
 from pytest_rmqha.session.stash import (
@@ -67,6 +68,7 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
     config.stash[IS_LATE] = is_late
 
     _ignore_expected_warnings(config)
+    take_over_maxfail(config)
     if not is_worker(config):
         _prepare_main_process(config, settings, is_late=is_late)
 

@@ -10,6 +10,7 @@ import pytest
 
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.config.diagnosis.stack_findings import list_bound_routes
 from pytest_rmqha.config.diagnosis.suspects import find_symptoms
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
@@ -20,7 +21,7 @@ from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.scenarios.catalogue import BALANCERS
 from pytest_rmqha.session.collection.experiments import ExperimentGroup
-from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
+from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.settings.inputs import replace_own_files
 from pytest_rmqha.settings.settings import Settings
 
@@ -69,6 +70,18 @@ def read_deployed(settings: Settings, files: Configuration) -> Configuration:
             "pass the folder with your change as --rmq-config or --rmq-deployment",
         )
     return load_configuration(replace_own_files(settings, base), files.topology, checks_layout=False)
+
+
+def list_formerly_bound_routes(config: pytest.Config) -> frozenset[str]:
+    """Return the dead-letter routes that lead to a queue in the deployed files, or did when the agreement was made."""
+    settings = config.stash[SETTINGS]
+    routes = config.stash[AGREEMENT].bound_routes
+    if settings.config_base is None:
+        return routes
+    try:
+        return routes.union(list_bound_routes(read_deployed(settings, config.stash[CONFIGURATION])))
+    except UserInputError:  # the header says that the files cannot be compared
+        return routes
 
 
 def has_nothing_to_roll_out(settings: Settings, files: Configuration) -> bool:

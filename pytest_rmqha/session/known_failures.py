@@ -7,13 +7,16 @@ from datetime import datetime
 
 import pytest
 
-from pytest_rmqha.base.text_layout import get_width, wrap
+from pytest_rmqha.base.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.config.agreement.baseline import build_baseline
 from pytest_rmqha.config.source.findings import Finding, FindingKind
 from pytest_rmqha.model.known_failures import Baseline
+from pytest_rmqha.report.answer import answer_plan
 from pytest_rmqha.report.known_draft import format_draft
 from pytest_rmqha.report.known_failures import format_items, state_result
 from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.terminal.answer import format_answer
+from pytest_rmqha.report.terminal.summary import join_blocks
 from pytest_rmqha.results.exit_code import SAFE, UNSAFE
 from pytest_rmqha.results.known.comparison import compare, has_new
 from pytest_rmqha.results.known.defects import Defects
@@ -22,6 +25,7 @@ from pytest_rmqha.results.model import Check, ScenarioRecord, worst
 from pytest_rmqha.scenarios.catalogue import PROMISE, find_only_id
 from pytest_rmqha.session import redundancy
 from pytest_rmqha.session.agreement import compares_failures
+from pytest_rmqha.session.config_base import list_formerly_bound_routes
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.runtest.recorder import to_check
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, RUN, SETTINGS, is_dry_run
@@ -41,7 +45,8 @@ def record_baseline(config: pytest.Config) -> None:
 def _build_baseline(config: pytest.Config, findings: Sequence[Finding]) -> Baseline:
     stash = config.stash
     day = datetime.fromtimestamp(stash[RUN].started).date()
-    return build_baseline(stash[CONFIGURATION], stash[SETTINGS].series, findings, stash[AGREEMENT], day)
+    routes = list_formerly_bound_routes(config)
+    return build_baseline(stash[CONFIGURATION], stash[SETTINGS].series, findings, stash[AGREEMENT], day, routes)
 
 
 def _get_plan_baseline(config: pytest.Config) -> Baseline:
@@ -101,16 +106,29 @@ def format_plan_comparison(config: pytest.Config) -> list[str]:
     items = compare_plan(config)
     baseline = _get_plan_baseline(config)
     lines = ["", *format_items(baseline, items, get_width())]
-    if draft := format_draft(baseline, items).splitlines():
-        advice = ENGLISH("known_draft")
-        if len(draft) > MAX_DRAFT_LINES:
-            advice = ENGLISH("known_long_draft", n=len(draft))
-            draft = [f"  {APPEND_DRAFT}"]
+    if draft := _format_plan_draft(baseline, items):
         if lines[-1]:
             lines.append("")
-        lines += [*wrap(advice, get_width()), "", *draft, ""]
+        lines += [*draft, ""]
 
     exit_code = None
     if config.stash[SETTINGS].fail_on_new:
         exit_code = UNSAFE if has_new(items) else SAFE
     return lines + wrap(state_result(ENGLISH, items, exit_code), get_width())
+
+
+def format_plan_answer(config: pytest.Config, remarks: Sequence[str]) -> list[str]:
+    """Return a whole plan for a pull request. It ends with the ``remarks``."""
+    items = compare_plan(config)
+    answer = answer_plan(ENGLISH, items, UNSAFE if has_new(items) else SAFE)
+    blocks = format_answer(answer, get_width())
+    blocks.append(_format_plan_draft(_get_plan_baseline(config), items))
+    blocks.append(wrap_all([answer.result, *remarks], get_width()))
+    return join_blocks(blocks)
+
+
+def _format_plan_draft(baseline: Baseline, items: Sequence[ComparedFailure]) -> list[str]:
+    draft = format_draft(baseline, items).splitlines()
+    if len(draft) > MAX_DRAFT_LINES:
+        return [*wrap(ENGLISH("known_long_draft", n=len(draft)), get_width()), "", f"  {APPEND_DRAFT}"]
+    return [*wrap(ENGLISH("known_draft"), get_width()), "", *draft] if draft else []

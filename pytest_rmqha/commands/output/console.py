@@ -24,7 +24,7 @@ from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output import live, plan
 from pytest_rmqha.session.output.causes import label_test
 from pytest_rmqha.session.output.findings import format_problems
-from pytest_rmqha.session.output.outlook import format_outlook
+from pytest_rmqha.session.output.outlook import format_outlook, format_short_answer, is_short_answer
 from pytest_rmqha.session.output.summary import build_summary, has_summary, write_lines
 from pytest_rmqha.session.runtest.recorder import PHASES, build_record
 from pytest_rmqha.session.stash import (
@@ -125,6 +125,9 @@ class Console:
         if self._exit_reason:
             self._write([*self._exit_reason.splitlines(), ""])
         if not has_summary(config):
+            return
+        if is_short_answer(config):
+            self._write(format_short_answer(config))
             return
         summary = build_summary(config)
         is_short_plan = has_plan(config) and get_verbosity(config) <= 0

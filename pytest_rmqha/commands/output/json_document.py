@@ -13,6 +13,7 @@ import pytest
 from pytest_rmqha.base.masking.known import masked_data
 from pytest_rmqha.commands.output.console import get_command, has_plan
 from pytest_rmqha.commands.output.plan import RunPlan, build_plan
+from pytest_rmqha.commands.output.refusal import describe_refusal
 from pytest_rmqha.commands.output.spelling import spell_options
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind, select_errors
@@ -47,8 +48,10 @@ Document = dict[str, Any]
 ENDED_ABNORMALLY = "INCOMPLETE: the session failed or was interrupted after it had written its result."
 
 
-def format_document(config: pytest.Config | None, result: Manifest | None, exit_code: int) -> str:
-    """Return the JSON text. ``result`` is the manifest on disk. Without a plan or a result, it has only the code."""
+def format_document(
+    config: pytest.Config | None, result: Manifest | None, exit_code: int, refusal: BaseException | None = None
+) -> str:
+    """Return the JSON text. ``result`` is the manifest on disk, and ``refusal`` the error that ended the session."""
     document: Document = {"exit_code": exit_code}
     if config is not None and result is not None:
         document |= describe_result(result, config.stash[RUN].folder, get_command(config))
@@ -73,6 +76,8 @@ def format_document(config: pytest.Config | None, result: Manifest | None, exit_
         document["client_limit"] = state_client_limit(config).text
         document["obstacles"] = predict_problems(config)
         document["upgrade_blockers"] = [_describe_blocker(blocker) for blocker in list_blockers(config)]
+    elif refusal is not None:
+        document |= describe_refusal(refusal)
     return json.dumps(masked_data(document), indent=2)
 
 

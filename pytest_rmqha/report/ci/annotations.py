@@ -19,8 +19,7 @@ from pytest_rmqha.report.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.report.upgrade import format_finding
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
-from pytest_rmqha.results.known.observations import name_check, name_test
-from pytest_rmqha.results.known.subjects import normalise_subject
+from pytest_rmqha.results.known.problems import find_standings
 from pytest_rmqha.results.model import FAILED, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.untested import collect_untested
@@ -172,7 +171,7 @@ def _list_entries(manifest: Manifest, checkout: Checkout) -> Iterator[_Entry]:
             yield _describe_refusal(problem, checkout)
         elif problem.source != "upgrade" or problem.name == STEP_RAN:  # each finding has an annotation already
             entries = _describe_problem(problem, checkout)
-            yield from _mark_standing(entries, _find_standings(problem, compared))
+            yield from _mark_standing(entries, find_standings(problem, compared))
 
 
 def _describe_new_defects(compared: Sequence[ComparedFailure], checkout: Checkout) -> Iterator[_Entry]:
@@ -183,29 +182,18 @@ def _describe_new_defects(compared: Sequence[ComparedFailure], checkout: Checkou
             yield _Entry(key=key, rank=0, ids=(), text=sanitise(f"{item.key}: {item.message}"))
 
 
-def _find_standings(problem: RunProblem, compared: Sequence[ComparedFailure]) -> set[Standing]:
-    """Return how the subjects of a problem compare. An exception takes the standings of its whole test."""
-    subjects = {normalise_subject(subject) for subject in problem.subjects}
-    standings = set()
-    for item in compared:
-        is_of_test = item.key.scenario in problem.ids and item.key.test in ("", name_test(problem.nodeid))
-        is_of_check = problem.source != "check" or item.key.check in ("", name_check(problem.name))
-        is_of_subject = not subjects or item.key.subject in subjects
-        if problem.kind == PROMISE and is_of_test and is_of_check and is_of_subject:
-            standings.add(item.standing)
-    return standings
-
-
 def _mark_standing(entries: list[_Entry], standings: set[Standing]) -> list[_Entry]:
-    """Label a failure as new, or reduce a listed one to a notice."""
+    """Label a failure as new, and omit a known one. One that guards nothing becomes a notice."""
     if not standings.isdisjoint(FAILING):
         level = AnnotationLevel.ERROR
         label = "failed (new)" if Standing.NEW in standings else "failed (expired)"
-    elif standings and Standing.UNDECIDED not in standings:
-        level = AnnotationLevel.NOTICE
-        label = "failed (known)" if Standing.KNOWN in standings else "guards nothing"
-    else:
+    elif not standings or Standing.UNDECIDED in standings:
         return entries
+    elif Standing.KNOWN in standings:
+        return []
+    else:
+        level = AnnotationLevel.NOTICE
+        label = "guards nothing"
     return [entry._replace(key=entry.key._replace(level=level, label=label)) for entry in entries]
 
 

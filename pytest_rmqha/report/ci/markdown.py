@@ -1,28 +1,27 @@
-"""Formats a run as short Markdown, for a job summary or a comment on a pull request."""
+"""Formats a run or a plan as short Markdown, for a job summary or a comment on a pull request."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.procedures.upgrade.findings import ReleaseNote
+from pytest_rmqha.report.answer import TO_REMOVE, Answer, answer_plan, answer_run
+from pytest_rmqha.report.causes import CauseText
 from pytest_rmqha.report.caveats import list_assumptions, list_note_lines, list_substitutions
+from pytest_rmqha.report.ci.saved_plan import SavedPlan
 from pytest_rmqha.report.document import Document
-from pytest_rmqha.report.known_draft import DRAFT, draft_run
-from pytest_rmqha.report.known_failures import (
-    MOST_SHOWN,
-    ComparedCause,
-    describe_groups,
-    state_answer,
-    state_run_result,
-)
+from pytest_rmqha.report.known_draft import DRAFT, draft_run, is_partial
+from pytest_rmqha.report.known_failures import ComparedCause, describe_groups, select_details
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.report.ordinary import list_client_rows
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.upgrade import STEP_HEADS, UpgradeView
+from pytest_rmqha.results.exit_code import SAFE, UNSAFE
 from pytest_rmqha.results.known.comparison import compare_run
+from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
@@ -46,17 +45,19 @@ MAX_FINDINGS = 25
 def format_markdown(doc: Document) -> str:
     manifest = doc.manifest
     verdict = doc.words(f"verdict_{doc.verdict}")
-    paragraphs = []
+    paragraphs: list[str] = []
     if manifest.baseline:
-        paragraphs.append(f"## {state_answer(doc.words, manifest)}")
-        paragraphs.append(_escape(state_run_result(doc.words, manifest)))
+        paragraphs += _format_answer(doc.words, answer_run(doc.words, manifest))
+        paragraphs += _format_draft(doc.words, draft_run(manifest), otherwise=DRAFT)
+        if draft_run(manifest) and is_partial(manifest):
+            paragraphs.append(doc.words("known_partial_draft"))
+        paragraphs += _format_other_entries(doc.words, manifest.baseline, compare_run(manifest))
     paragraphs.append(f"## {doc.sign} RabbitMQ: {verdict}")
     paragraphs += [_escape(line) for line in format_final_lines(manifest, doc.overall)]
     paragraphs.append(doc.describe_counts())
 
-    if manifest.baseline:
-        paragraphs += _format_known_failures(doc, manifest.baseline)
-    paragraphs += _format_causes(doc)
+    if doc.causes and not manifest.baseline:
+        paragraphs += [f"### {doc.words('causes')}", *_format_causes(doc.words, doc.describe_causes())]
     if doc.upgrade:
         paragraphs += _format_upgrade(doc.upgrade)
         paragraphs += _format_checklist(doc.upgrade)
@@ -64,29 +65,63 @@ def format_markdown(doc: Document) -> str:
     if doc.upgrade and doc.upgrade.result.has_runbook:
         paragraphs += _format_runbook(doc.upgrade)
 
-    paragraphs += [f"- {_escape(note)}" for note in _list_notes(manifest)]
+    notes = [f"- {_escape(note)}" for note in _list_notes(manifest)]
+    paragraphs += [_collapse(doc.words("summary_notes"), "\n".join(notes))] if notes and manifest.baseline else notes
     paragraphs += [_format_change(doc, change) for change in manifest.config_changes or ()]
     paragraphs.append(f"{doc.words('run_again')}: {_format_code(manifest.again)}")
     return "\n\n".join(paragraphs) + "\n"
 
 
-def _format_known_failures(doc: Document, baseline: Baseline) -> Iterator[str]:
-    words = doc.words
-    for heading, causes in describe_groups(words, baseline, compare_run(doc.manifest)).items():
+def format_plan_markdown(words: Words, plan: SavedPlan) -> str:
+    """Return the answer of a plan. One without known failures has every defect as new."""
+    items = plan.list_compared()
+    answer = answer_plan(words, items, plan.exit_code)
+    if plan.exit_code not in (SAFE, UNSAFE):
+        messages = [*(error.message for error in plan.errors), *plan.obstacles]
+        paragraphs = [f"## {answer.headline}", *map(_escape, messages), *_format_causes(words, answer.causes)]
+    elif plan.known_failures is None:
+        answer = answer_plan(words, items, UNSAFE if items else SAFE)
+        paragraphs = [f"## {answer.headline}", *_format_causes(words, answer.causes)]
+    else:
+        paragraphs = list(_format_answer(words, answer))
+        paragraphs += _format_draft(words, plan.draft, otherwise="jq -r .draft plan.json")
+        paragraphs += _format_other_entries(words, None, items)
+    return "\n\n".join(paragraphs) + "\n"
+
+
+def _format_answer(words: Words, answer: Answer) -> Iterator[str]:
+    yield f"## {answer.headline}"
+    yield from _format_causes(words, answer.causes)
+    yield from _format_groups(words, answer.to_remove)
+    yield _escape(answer.result)
+
+
+def _format_draft(words: Words, draft: str, *, otherwise: str) -> Iterator[str]:
+    """Yield the collapsed draft or, if it is too long, where to find it."""
+    if lines := draft.splitlines():
+        content = _format_block(lines, "yaml") if len(lines) <= MAX_DRAFT_LINES else _format_code(otherwise)
+        yield _collapse(words("known_draft"), content)
+
+
+def _format_other_entries(words: Words, baseline: Baseline | None, items: Sequence[ComparedFailure]) -> Iterator[str]:
+    others = [item for item in items if item.standing not in (*FAILING, *TO_REMOVE)]
+    if others:
+        groups = _format_groups(words, describe_groups(words, baseline, others))
+        yield _collapse(words("known_list"), "\n\n".join(groups))
+
+
+def _format_groups(words: Words, groups: Mapping[Standing, Sequence[ComparedCause]]) -> Iterator[str]:
+    for heading, causes in groups.items():
         yield "### " + words(f"standing_{heading}")
-        yield "\n".join(_format_compared_cause(words, cause) for cause in causes)
+        lines = []
+        for cause in causes:
+            details = map(_escape, select_details(words, heading, cause))
+            lines.append("<br>".join([f"- **{_escape(cause.title)}** {_format_code(cause.id)}", *details]))
+        yield "\n".join(lines)
 
-    if draft := draft_run(doc.manifest).splitlines():
-        content = _format_block(draft, "yaml") if len(draft) <= MAX_DRAFT_LINES else _format_code(DRAFT)
-        yield f"<details><summary>{words('known_draft')}</summary>\n\n{content}\n</details>"
 
-
-def _format_compared_cause(words: Words, cause: ComparedCause) -> str:
-    parts = [f"- **{_escape(cause.title)}** {_format_code(cause.id)}"]
-    parts += [_escape(detail) for detail in cause.details[:MOST_SHOWN]]
-    if len(cause.details) > MOST_SHOWN:
-        parts.append(words("known_more", n=len(cause.details) - MOST_SHOWN))
-    return "<br>".join(parts)
+def _collapse(summary: str, content: str) -> str:
+    return f"<details><summary>{summary}</summary>\n\n{content}\n</details>"
 
 
 def _list_notes(manifest: Manifest) -> list[str]:
@@ -180,8 +215,7 @@ def _format_checks(doc: Document) -> Iterator[str]:
             result = UNDECIDED if problem.is_undecided_part else problem.result
             lines.append(_format_check(doc, problem.ids, result, problem.summary))
     if lines:
-        content = "\n".join(dict.fromkeys(lines))
-        yield f"<details><summary>{doc.words('failed_checks')}</summary>\n\n{content}\n</details>"
+        yield _collapse(doc.words("failed_checks"), "\n".join(dict.fromkeys(lines)))
 
 
 def _format_check(doc: Document, ids: Sequence[str], result: str, message: str) -> str:
@@ -193,10 +227,8 @@ def _format_row(cells: Iterable[str]) -> str:
     return "| " + " | ".join(cells) + " |"
 
 
-def _format_causes(doc: Document) -> Iterator[str]:
-    if doc.causes:
-        yield f"### {doc.words('causes')}"
-    for number, cause in enumerate(doc.describe_causes(), 1):
+def _format_causes(words: Words, causes: Sequence[CauseText]) -> Iterator[str]:
+    for number, cause in enumerate(causes, 1):
         parts = [f"{number}. **{_escape(cause.title)}**"]
         for line in cause.lines:
             quote = _format_code(f"{line.positions}: {line.text}")
@@ -204,7 +236,7 @@ def _format_causes(doc: Document) -> Iterator[str]:
         if cause.more_lines:
             parts.append(cause.more_lines)
         for label, texts in cause.rows:
-            parts.append(f"**{doc.words(label)}** " + "<br>".join(map(_escape, texts)))
+            parts.append(f"**{words(label)}** " + "<br>".join(map(_escape, texts)))
         yield "<br>".join(parts)
 
 
@@ -215,7 +247,7 @@ def _format_change(doc: Document, change: FileChange) -> str:
         content = f"{_format_diff(change.lines)}\n\n{_escape(change.note)}"
     else:
         content = _escape(change.note or change.what)
-    return f"<details><summary>{summary}</summary>\n\n{content}\n</details>"
+    return _collapse(summary, content)
 
 
 def _format_diff(lines: Sequence[str]) -> str:

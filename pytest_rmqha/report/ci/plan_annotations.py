@@ -2,71 +2,38 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
-from pydantic import BaseModel, ValidationError
-
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.config.source.findings import ERROR, WARNING, FindingKind, describe_expected_failure
-from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.known_failures import MADE_FOR
 from pytest_rmqha.report.ci.annotations import Annotation, AnnotationLevel, Checkout
+from pytest_rmqha.report.ci.saved_plan import PlanFinding, SavedPlan
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.results.known.entries import ComparedFailure
 
-
-class PlanFinding(BaseModel):
-    """An entry of a plan's ``defects`` or ``errors``."""
-
-    file: str
-    line: int | None
-    severity: str
-    message: str
-    rule: str = ""
-    title: str | None = None
-    fix: str | None = None
-    subject: str = ""
-    kind: FindingKind | None = None
-    promise: str | None = None
-    promise_title: str | None = None
-    depends_on: str | None = None
-    is_new: bool = True
-
-
-class SavedPlan(BaseModel):
-    """The keys of a plan that annotations need. A plan that was refused has only the exit code."""
-
-    exit_code: int
-    defects: tuple[PlanFinding, ...] = ()
-    errors: tuple[PlanFinding, ...] = ()
-    obstacles: tuple[str, ...] = ()
-    known_failures: tuple[ComparedFailure, ...] = ()
-    verdict: None = None
-    """Only a run has one. Its JSON must not be taken for a plan without defects."""
-
-
-def read_plan(file: Path, *, asked_by: str) -> SavedPlan:
-    try:
-        return SavedPlan.model_validate_json(file.read_bytes())
-    except OSError as error:
-        got = f"{file}, which cannot be read ({error.strerror})"
-    except ValidationError:
-        got = f"{file}, which is not a plan"
-    remedy = "name a run's folder, or write the file with 'rmqha verify --plan --json > plan.json'"
-    raise UserInputError(asked_by, got, "a run, or a plan as JSON", remedy)
+MAX_ANNOTATIONS = 50
+"""GitHub shows at most this many for a job."""
 
 
 def build_plan_annotations(plan: SavedPlan, checkout: Checkout) -> list[Annotation]:
     """Return the annotations by level, and within a level in the plan's order. A failed plan always gets an error."""
-    annotations = [_annotate(finding, checkout) for finding in (*plan.errors, *plan.defects)]
-    if missing := [sanitise(item.message) for item in plan.known_failures if MADE_FOR in item.causes]:
+    findings = [finding for finding in (*plan.errors, *plan.defects) if not _is_known(finding)]
+    annotations = [_annotate(finding, checkout) for finding in findings]
+    if missing := [sanitise(item.message) for item in plan.known_failures or () if MADE_FOR in item.causes]:
         annotations.append(Annotation(AnnotationLevel.ERROR, ENGLISH("known_smaller"), "\n".join(missing)))
     has_error = any(annotation.level is AnnotationLevel.ERROR for annotation in annotations)
     if plan.exit_code != 0 and not has_error:
         lines = [*plan.obstacles, f"The plan exited with {plan.exit_code}. The job's log has the details."]
         annotations.append(Annotation(AnnotationLevel.ERROR, "the plan failed", "\n".join(map(sanitise, lines))))
     levels = list(AnnotationLevel)
-    return sorted(dict.fromkeys(annotations), key=lambda annotation: levels.index(annotation.level))
+    annotations = sorted(dict.fromkeys(annotations), key=lambda annotation: levels.index(annotation.level))
+    if len(annotations) <= MAX_ANNOTATIONS:
+        return annotations
+    shown = annotations[: MAX_ANNOTATIONS - 1]
+    text = f"{len(annotations) - len(shown)} more findings have no annotation. The plan's JSON has them all."
+    return [*shown, Annotation(AnnotationLevel.NOTICE, "more findings", text)]
+
+
+def _is_known(finding: PlanFinding) -> bool:
+    return finding.kind is FindingKind.DEFECT and finding.severity != ERROR and not finding.is_new
 
 
 def _annotate(finding: PlanFinding, checkout: Checkout) -> Annotation:
@@ -105,6 +72,4 @@ def _classify(finding: PlanFinding) -> tuple[AnnotationLevel, str]:
         return AnnotationLevel.ERROR, "invalid configuration"
     if finding.kind is not FindingKind.DEFECT:
         return AnnotationLevel.WARNING, finding.kind or WARNING
-    if finding.is_new:
-        return AnnotationLevel.ERROR, "new defect"
-    return AnnotationLevel.NOTICE, "known defect"
+    return AnnotationLevel.ERROR, "new defect"

@@ -143,7 +143,7 @@ def _list_sentences(doc: Document) -> Iterator[str]:
 
     # A failed upgrade says nothing against the stack as it runs today.
     summary = "upgrade_failed" if upgrade and upgrade.precedes_gate and doc.overall.failed else doc.verdict
-    yield words(f"summary_{summary}", profile=manifest.setting("profile"), n=len(doc.overall.failed))
+    yield words(f"summary_{summary}", profile=manifest.setting("profile"))
     yield doc.describe_counts()
     if manifest.cluster:
         yield words("servers_tested", cluster=manifest.cluster)

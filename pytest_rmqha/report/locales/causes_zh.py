@@ -62,6 +62,13 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "HAProxy 的健康检查没有登录",
         "发送 Authorization 头，所用的用户须带有 monitoring 标签。",
     ),
+    "haproxy.check-without-method": (
+        "HAProxy 的健康检查从未执行它所指定的测试",
+        (
+            "先确认同样的 GET 请求在每个节点上都成功，再写明该方法，并发送带有 monitoring 标签的用户的 "
+            "Authorization 头。不要使用 /api/health/checks/alarms，它会在所有节点上同时失败。"
+        ),
+    ),
     "haproxy.http-check-of-amqp": ("HAProxy 向 AMQP 端口发送 HTTP 检查", "将 'check port' 设为管理端口。"),
     "haproxy.unexpanded-variable": ("HAProxy 未展开变量", "用双引号括起该词。"),
     "haproxy.no-membership-check": (
@@ -234,7 +241,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "持有 VIP 的主机丢弃客户端的数据包",
         "删除 no_accept，或在该实例中添加 strict_mode off。",
     ),
-    "keepalived.slow-takeover": ("备机接管 VIP 过慢", "在两个负载均衡器上都设置 advert_int 1。"),
+    "keepalived.slow-takeover": (
+        "备机接管 VIP 过慢",
+        "在两个负载均衡器上都设置 advert_int 1，并使 down_timer_adverts 不超过 3。",
+    ),
     "keepalived.vip-without-backup": ("VIP 没有备机", "在两个负载均衡器上配置相同的 VIP。"),
     "definitions.wrong-encoding": ("定义文件不是纯 UTF-8 编码", "将文件保存为不带 BOM 的 UTF-8。"),
     "definitions.invalid-json": ("定义文件不是有效的 JSON", "修正语法。"),
@@ -266,7 +276,15 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "definitions.not-durable": ("非持久的队列或交换机在重启时丢失", "将其声明为持久的（durable）。"),
     "definitions.guest-user": ("定义中含有默认用户 guest", "用您自己的用户取代 guest。"),
     "definitions.no-permissions": ("应用程序的用户都没有权限", "为应用程序的用户授予其虚拟主机上的权限。"),
-    "definitions.drops-messages": ("消费者离线期间，队列会丢弃消息", "提高或取消该上限，或将死信转发到持久队列。"),
+    "definitions.drops-messages": (
+        "消费者离线期间，队列会丢弃消息",
+        "提高或取消该上限，或将死信转发到持久队列。如果丢弃是有意的，请在约定文件的 lossy_queues 中列出该队列。",
+    ),
+    "definitions.unbound-dead-letter-route": (
+        "死信无法到达任何队列",
+        "用该路由键把持久队列绑定到死信交换机，或更正路由键或交换机。",
+    ),
+    "definitions.binding-without-queue": ("绑定指向未定义的队列", "定义该队列，或删除该绑定。"),
     "definitions.dead-letter-cycle": (
         "死信循环导致消息被丢弃",
         "删除消费者所读队列的 TTL，改由消费者拒绝需要重试的消息。",

@@ -16,8 +16,8 @@ TEXTS: Mapping[str, str] = {
     "summary_conditions": (
         "Every promise of the profile “{profile}” was tested. Some failures are accepted: see the conditions."
     ),
-    "summary_not_safe": "Failed promises: {n}. Do not rely on this stack until the failures are fixed.",
-    "summary_upgrade_failed": "Failed promises: {n}. Fix the failures, and rehearse the upgrade again.",
+    "summary_not_safe": "Do not rely on this stack until the failures are fixed.",
+    "summary_upgrade_failed": "Fix the failures, and rehearse the upgrade again.",
     "summary_undecided": "No promise has failed, but the evidence is not sufficient for a verdict. Do not release yet.",
     "summary_incomplete": (
         "No promise has failed, but the profile “{profile}” is not fully covered. Do not release yet."
@@ -182,6 +182,13 @@ TEXTS: Mapping[str, str] = {
     "answer_no_worse": "✓ Nothing is new or worse",
     "answer_worse": "✕ Something is new, worse or no longer accepted",
     "answer_open": "? It is not known whether anything is worse",
+    "plan_answer_no_worse": "✓ The files show nothing that is new or worse",
+    "plan_answer_worse": "✕ The files show something that is new, worse or no longer accepted",
+    "plan_answer_open": "? The plan could not be made",
+    "known_partial_draft": "The draft is partial, because the run has ended early. To adopt the gate, run all of it.",
+    "summary_notes": "What was assumed, substituted or not tested",
+    "known_list": "The other entries of the list",
+    "fix_smaller": "Restore what is missing or, if the change is intended, append the draft to the agreement.",
     "standing_new": "New or worse",
     "standing_undecided": "Undecided",
     "standing_known": "Known",

@@ -14,17 +14,19 @@ from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, format_table, measure_columns, wrap, wrap_all
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.waits import Precision
+from pytest_rmqha.report.answer import answer_run
 from pytest_rmqha.report.at_risk import explain_at_risk
 from pytest_rmqha.report.campaign import sum_coverage
 from pytest_rmqha.report.causes import describe_cause, name_scenario
 from pytest_rmqha.report.caveats import list_note_lines
 from pytest_rmqha.report.document import describe_counts
-from pytest_rmqha.report.known_draft import DRAFT, draft_run
+from pytest_rmqha.report.known_draft import DRAFT, draft_run, is_partial
 from pytest_rmqha.report.known_failures import format_items, state_run_result
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.ordinary import list_client_rows
 from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
+from pytest_rmqha.report.terminal.answer import format_answer
 from pytest_rmqha.report.terminal.causes import format_cause
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.steps import format_rollout, format_upgrade
@@ -59,6 +61,7 @@ DESELECTED = {
     "failed_earlier": "failed earlier",
 }
 """The wording of each reason code in the count of deselected tests. Any other counts as not applicable."""
+SEE_MORE = "The report, or -v, has what is known and the table of faults."
 MAX_TITLES = 3
 MAX_PREFLIGHT = 5
 MIN_TITLE_WIDTH = 20
@@ -76,6 +79,8 @@ class _SharedProblem(NamedTuple):
 
 def format_summary(manifest: Manifest, document: Path | None, width: int = 100, *, verbose: bool = False) -> list[str]:
     """Return the lines of the summary. Commands and the final line are never wrapped, so that they can be copied."""
+    if is_answer_wanted(manifest) and not verbose:
+        return _format_short_summary(manifest, document, width)
     records = manifest.scenarios
     experiments = group_experiments(records)
 
@@ -94,10 +99,30 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
     blocks.append(_format_servers(manifest, width))
     blocks.append(_format_known_failures(manifest, document, width))
     blocks.append(_format_ending(manifest, document, width))
-    return [clean(line) for line in _join_blocks(blocks)]
+    return [clean(line) for line in join_blocks(blocks)]
 
 
-def _join_blocks(blocks: Sequence[list[str]]) -> list[str]:
+def is_answer_wanted(manifest: Manifest) -> bool:
+    """Return whether the run was asked only what is new, with an agreement that says what is known."""
+    return bool(manifest.baseline and manifest.setting("fail_on_new") and manifest.setting("agreement"))
+
+
+def _format_short_summary(manifest: Manifest, document: Path | None, width: int) -> list[str]:
+    answer = answer_run(ENGLISH, manifest)
+    blocks = format_answer(answer, width)
+    if answer.causes:
+        failed = [record for record in manifest.scenarios if record.outcome not in SUCCESSFUL]
+        blocks += [format_rollout(record) for record in failed if record.runbook]
+    if answer.causes or manifest.kept:
+        blocks.append(_format_commands(manifest))
+    blocks.append(wrap_all(_list_missing(manifest), width))
+    blocks.append(_format_draft(manifest, document, width))
+    blocks.append(wrap(f"{answer.result} {SEE_MORE}", width))
+    blocks.append(_format_ending(manifest, document, width))
+    return [clean(line) for line in join_blocks(blocks)]
+
+
+def join_blocks(blocks: Sequence[list[str]]) -> list[str]:
     """Join the blocks that are not empty, with a blank line between them."""
     lines: list[str] = []
     for block in blocks:
@@ -121,9 +146,14 @@ def _format_known_failures(manifest: Manifest, document: Path | None, width: int
     if manifest.baseline is None:
         return []
     lines = format_items(manifest.baseline, compare_run(manifest), width)
-    if document and draft_run(manifest):
-        lines += [*wrap(ENGLISH("known_draft"), width), f"  {document.with_name(DRAFT)}"]
-    return lines + wrap(state_run_result(ENGLISH, manifest), width)
+    return lines + _format_draft(manifest, document, width) + wrap(state_run_result(ENGLISH, manifest), width)
+
+
+def _format_draft(manifest: Manifest, document: Path | None, width: int) -> list[str]:
+    if not document or not draft_run(manifest):
+        return []
+    lines = [*wrap(ENGLISH("known_draft"), width), f"  {document.with_name(DRAFT)}"]
+    return lines + wrap(ENGLISH("known_partial_draft"), width) if is_partial(manifest) else lines
 
 
 def _format_ending(manifest: Manifest, document: Path | None, width: int) -> list[str]:
@@ -353,6 +383,11 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
         costs = [cost for record in manifest.scenarios for cost in record.costs]
         notes += [f"cost: {cost}" for cost in dict.fromkeys(costs)]
     notes += _list_accepted(manifest.scenarios)
+    return notes + _list_missing(manifest)
+
+
+def _list_missing(manifest: Manifest) -> list[str]:
+    notes = []
     for location in dict.fromkeys(part.location for part in manifest.missing_parts):
         notes.append(f"missing: {location.position}: {location.why}. {location.fix}")
     notes += [f"missing: {gap.text}" for gap in manifest.gaps]

@@ -11,7 +11,7 @@ import pytest
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width, wrap
 from pytest_rmqha.errors import RecordedNote
-from pytest_rmqha.results.model import ScenarioRecord
+from pytest_rmqha.results.model import FAILED, ScenarioRecord
 from pytest_rmqha.results.problems import collect_test_problems
 
 CAUSES = "rmqha_causes"
@@ -19,6 +19,7 @@ CAUSES = "rmqha_causes"
 NOTES = "rmqha_notes"
 """Another such attribute, with the notes of an error whose traceback is not shown."""
 
+KNOWN = "a known failure"
 DETAIL_INDENT = "  "
 CONTINUATION_INDENT = "    "
 
@@ -38,8 +39,11 @@ def label_test(record: ScenarioRecord) -> str:
     return f"{ids} step {record.upgrade.number}" if record.upgrade else ids
 
 
-def attach_causes(report: pytest.TestReport, record: ScenarioRecord) -> None:
+def attach_causes(report: pytest.TestReport, record: ScenarioRecord, *, is_known: bool = False) -> None:
     """Attach each problem's message, findings and first suspect, masked: only this process may know the secrets."""
+    if is_known:
+        setattr(report, CAUSES, [_PrintedCause(ids=label_test(record), outcome=FAILED, message=KNOWN, details=[])])
+        return
     causes = []
     for problem in collect_test_problems(record):
         details = list(problem.findings)
@@ -92,7 +96,8 @@ class CausePrinter:
         """Return the texts of a cause with their indents. If it was described before, only refer to that."""
         heading = f"{cause['ids']} {cause['outcome']}"
         content = (cause["message"], *cause["details"])
-        if earlier_ids := self._first_ids.get(content):
+        earlier_ids = self._first_ids.get(content)
+        if earlier_ids and cause["message"] != KNOWN:
             return {f"{heading}: same cause as {earlier_ids}": ""}
         self._first_ids[content] = cause["ids"]
         indent_by_text = {f"{heading}: {cause['message']}": ""}

@@ -17,6 +17,7 @@ from pytest_rmqha.config.source.deployment import UsualSubstitution
 from pytest_rmqha.deployment.describe import describe, format_description
 from pytest_rmqha.model.expectations.support import describe_asked_patch
 from pytest_rmqha.session import config_base, new_config
+from pytest_rmqha.session.agreement import wants_only_answer
 from pytest_rmqha.session.runtest.notes import describe_series_assumptions, greets_ports
 from pytest_rmqha.session.stash import ACCEPTED, CONFIGURATION, ENGINE, SETTINGS, get_verbosity, is_command_output
 from pytest_rmqha.session.upgrade import format_steps
@@ -29,6 +30,8 @@ def describe_tested_stack(config: pytest.Config, selected: Sequence[pytest.Item]
     if CONFIGURATION not in config.stash:
         return []
     files = config.stash[CONFIGURATION]
+    if files.own and is_command_output(config) and wants_only_answer(config):
+        return _describe_engine(config) + [escape(line) for line in config_base.format_header(config)]
     lines = _describe_images(settings, files)
     lines += _describe_files(config, files, selected)
     lines += format_steps(config)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from pathlib import Path
 
 import pytest
 
@@ -14,17 +15,19 @@ from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind
 from pytest_rmqha.model.notes import format_count
-from pytest_rmqha.model.queues.limit import MAX_QUEUES
+from pytest_rmqha.model.queues.limit import MAX_QUEUES, describe_excess
 from pytest_rmqha.procedures.fix.outside_files import advise_enclosing_folder
 from pytest_rmqha.session import redundancy
+from pytest_rmqha.session.agreement import wants_only_answer
 from pytest_rmqha.session.collection.uncollected import list_collection_errors
-from pytest_rmqha.session.known_failures import format_plan_comparison
-from pytest_rmqha.session.output.findings import group_by_cause
+from pytest_rmqha.session.known_failures import format_plan_answer, format_plan_comparison
+from pytest_rmqha.session.output.findings import PlanItem, group_by_cause
 from pytest_rmqha.session.output.plan import predict_refusal
 from pytest_rmqha.session.stash import CONFIGURATION, DEFECTS, FINDINGS, SETTINGS
 
 NOT_SAFE = "NOT SAFE"
 NOTHING_STARTED = "Nothing was started. To test the stack, run the same command without --rmq-plan."
+ONLY_FILES = "Nothing was started, so only a run can show that the change is harmless."
 TRY_FIX = "run 'rmqha fix' on the same files"
 
 
@@ -61,6 +64,29 @@ def format_outlook(config: pytest.Config) -> list[str]:
         advice = advise_enclosing_folder(files.deployment) or TRY_FIX
         lines.append(escape(f"For a tested patch, {advice}."))
     return [*wrap_all(lines, get_width()), NOTHING_STARTED, *format_plan_comparison(config)]
+
+
+def is_short_answer(config: pytest.Config) -> bool:
+    """Return whether the session is a plan of the user's files that prints only its answer to a pull request."""
+    is_plan = DEFECTS in config.stash and config.stash[SETTINGS].plan and bool(config.stash[CONFIGURATION].own)
+    return is_plan and wants_only_answer(config) and can_run(config)
+
+
+def format_short_answer(config: pytest.Config) -> list[str]:
+    files = config.stash[CONFIGURATION]
+    findings = config.stash[DEFECTS]
+    remarks = [*format_unread(files), *describe_excess(files.queue_count)]
+    # No list records the risks, so one that the change has added cannot be told from the others.
+    if risks := [_name_risk(item) for item in group_by_cause(findings) if item.kind == FindingKind.RISK]:
+        remarks.append(escape(f"Risks, which do not fail the check: {'; '.join(risks)}."))
+    remarks.append(f"In all, the files show {_format_counts(findings)}; -v lists them, with what was assumed.")
+    remarks.append(ONLY_FILES)
+    return format_plan_answer(config, remarks)
+
+
+def _name_risk(item: PlanItem) -> str:
+    first = item.findings[0]
+    return f"{item.cause.title} ({Path(first.place).name})"
 
 
 def format_unread(files: Configuration) -> list[str]:

@@ -30,6 +30,7 @@ from pytest_rmqha.results.runs.estimates import Estimate, Estimates, minutes
 from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.session.collection.experiments import ExperimentGroup
 from pytest_rmqha.session.collection.sharding import preview_shards
+from pytest_rmqha.session.config_base import list_formerly_bound_routes
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.parallel import sizing
 from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, CONFIGURATION, SETTINGS
@@ -148,7 +149,14 @@ def list_defects(config: pytest.Config, findings: Sequence[Finding]) -> list[Fin
     # A lossy queue removes only the predictions about itself, and not those of whole rules.
     rules = select_predicting_rules(replace(terms, lossy_queues=()), settings.budget_scale)
     selected_rules = [rule for rule in rules if rule.predicts and rule.predicts.promise in {START, *selected_ids}]
-    return list_findings(files, settings.series, predicting=selected_rules, lossy=terms.lossy_queues, further=findings)
+    return list_findings(
+        files,
+        settings.series,
+        predicting=selected_rules,
+        lossy=terms.lossy_queues,
+        further=findings,
+        formerly_bound=list_formerly_bound_routes(config),
+    )
 
 
 def predict_refusal(findings: Sequence[Finding], settings: Settings) -> str:

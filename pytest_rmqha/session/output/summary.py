@@ -17,6 +17,7 @@ from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs.manifest import DOCUMENT
 from pytest_rmqha.session import ending, redundancy
+from pytest_rmqha.session.agreement import wants_only_answer
 from pytest_rmqha.session.collection import resumed_run
 from pytest_rmqha.session.collection.experiments import group_by_experiment
 from pytest_rmqha.session.collection.uncollected import list_collection_errors
@@ -123,7 +124,7 @@ def _format_run(config: pytest.Config, manifest: Manifest) -> list[str]:
     for item in config.stash[CHOSEN]:
         if item.nodeid in manifest.not_reached:
             unreached_ids += item.stash[MARKS].ids
-    if unreached_ids:
+    if unreached_ids and not wants_only_answer(config):  # the answer comes first, and the final line counts them
         lines.append(f"not reached: {' '.join(dict.fromkeys(unreached_ids))}")
 
     document = config.stash[RUN].folder / DOCUMENT

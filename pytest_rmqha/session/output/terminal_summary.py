@@ -8,8 +8,10 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.session import new_failures
+from pytest_rmqha.session.agreement import wants_only_answer
 from pytest_rmqha.session.output.causes import NOTES, attach_causes, list_unrecorded_notes
-from pytest_rmqha.session.output.outlook import format_outlook
+from pytest_rmqha.session.output.outlook import format_outlook, format_short_answer, is_short_answer
 from pytest_rmqha.session.output.summary import build_summary, has_summary, write_lines
 from pytest_rmqha.session.runtest import inapplicable
 from pytest_rmqha.session.runtest.recorder import PHASES, build_record, is_unsuccessful, to_error
@@ -38,7 +40,10 @@ def pytest_runtest_makereport(
 
     is_deselected = inapplicable.REASON in item.stash
     if is_unsuccessful(item) and not is_deselected:
-        attach_causes(report, build_record(item))
+        record = build_record(item)
+        new_failures.mark_report(item.config, report, record)
+        is_known = getattr(report, new_failures.IS_KNOWN, False) and wants_only_answer(item.config)
+        attach_causes(report, record, is_known=is_known)
     error = call.excinfo.value if call.excinfo else None
     if isinstance(error, DiagnosedError) and is_command_output(item.config):
         # The user of a command has not written the test. They need its notes, such as a failed heal, but no traceback.
@@ -72,6 +77,9 @@ def pytest_terminal_summary(
         yield
     if has_summary(config) and not is_command_output(config):
         terminalreporter.section("RabbitMQ HA plan" if is_dry_run(config) else "RabbitMQ HA verdict")
+        if is_short_answer(config):
+            write_lines(terminalreporter, format_short_answer(config))
+            return
         summary = build_summary(config)
         write_lines(terminalreporter, summary.body)
         write_lines(terminalreporter, summary.conclusion, summary.colour)

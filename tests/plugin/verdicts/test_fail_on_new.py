@@ -47,7 +47,8 @@ def test_plan_passes_with_its_draft_until_a_defect_is_added(rmqha, tmp_path):
     definitions.write_text(definitions.read_text().replace("quorum", "classic", 1))
     worse = rmqha(["verify", "moved", "--plan", "--agreement=agreement.yaml"], RMQ_FAIL_ON_NEW="1")
     assert worse.code == UNSAFE, worse.text
-    assert "New or worse: A classic queue has only one copy [definitions.classic-queue]: moved/" in unwrap(worse)
+    assert "no longer accepted 1. A classic queue has only one copy [definitions.classic-queue] moved/" in unwrap(worse)
+    assert "Fix: Drain and delete the queue" in unwrap(worse)
     assert "- queue picks in vhost depot" in worse.text
 
 
@@ -61,6 +62,8 @@ def test_run_passes_with_its_draft_until_a_later_check_fails(rmqha, tmp_path):
 
     adopted = rmqha(["verify", "config", *LISTED, "--reports=adopted"], PLANTED=old_failures)
     assert adopted.code == SAFE, adopted.text
+    assert "R9 failed: a known failure" in adopted.text
+    assert "it broke" not in adopted.text.partition("NOT SAFE")[0]
     assert "NOT SAFE" in adopted.text
     run = find_run(tmp_path / "adopted")
     validate(json.loads((run / "manifest.json").read_text()))
@@ -73,11 +76,11 @@ def test_run_passes_with_its_draft_until_a_later_check_fails(rmqha, tmp_path):
     run = str(find_run(tmp_path / "worse"))
     summary = rmqha(["report", "summary", run]).text
     assert summary.startswith("## ✕ Something is new")
-    positions = [summary.index(text) for text in ("NOT SAFE", "### New or worse", "R9 second (queue b)", "### Known")]
+    positions = [summary.index(text) for text in ("it broke", "### Known", "NOT SAFE")]
     assert positions == sorted(positions)
     annotations = rmqha(["report", "annotations", run]).text
     assert "::error title=R9 failed (new)" in annotations
-    assert "::notice title=R9 failed (known)" in annotations
+    assert "(known)" not in annotations
 
     crashed = rmqha(["verify", "config", *LISTED], PLANTED=old_failures + "1 / 0")
     assert crashed.code == NO_VERDICT, crashed.text
@@ -101,8 +104,63 @@ def test_plan_says_how_to_get_a_long_draft_and_annotates_a_smaller_stack(rmqha, 
     (tmp_path / "plan.json").write_text(rmqha([*plan, *LISTED, "--json"]).out)
     annotations = rmqha(["report", "annotations", "plan.json"]).text
     assert "files of definitions: 0 instead of 1" in annotations
-    assert "known defect" in annotations
-    assert "new defect" not in annotations
+    assert " defect " not in annotations
+    assert "Restore what is missing" in rmqha(["report", "summary", "plan.json"]).text
+
+
+def adopt_plan(rmqha, tmp_path):
+    draft = json.loads(rmqha(["verify", "config", "--plan", "--fail-on-new", "--json"]).out)["draft"]
+    (tmp_path / "agreement.yaml").write_text(draft.replace("TODO", "ops"))
+
+
+@pytest.mark.slow
+def test_harmless_change_takes_about_ten_lines_and_the_list_needs_verbosity(rmqha, tmp_path):
+    adopt_plan(rmqha, tmp_path)
+
+    short = rmqha(["verify", "config", "--plan", *LISTED])
+    verbose = rmqha(["verify", "config", "--plan", "-v", *LISTED])
+
+    assert short.text.strip().startswith("✓ The files show nothing that is new or worse")
+    assert len(short.text.splitlines()) <= 10
+    assert "Known: " in unwrap(verbose)
+
+
+@pytest.mark.slow
+def test_refused_plan_is_annotated_at_the_line_that_one_balancer_has_kept(rmqha, tmp_path):
+    shared = tmp_path / "config/haproxy.cfg"
+    (tmp_path / "config/gw1/haproxy.cfg").write_text(shared.read_text())
+    (tmp_path / "config/gw2/haproxy.cfg").write_text(shared.read_text().replace("81.13:", "81.99:"))
+    shared.unlink()
+
+    (tmp_path / "plan.json").write_text(rmqha(["verify", "config", "--plan", "--json"]).out)
+
+    assert rmqha(["report", "annotations", "plan.json"]).text.startswith("::error file=config/gw2/haproxy.cfg,line=")
+    assert "correct this line" in rmqha(["report", "summary", "plan.json"]).text
+
+
+FURTHER_SCENARIO = """
+
+@pytest.mark.rmq_scenario("{0}")
+def test_{0}():
+    judge(Verdict(Outcome.BROKEN, "further", "it broke"))
+"""
+
+
+@pytest.mark.slow
+def test_exitfirst_stops_at_the_first_new_failure_and_says_that_its_draft_is_partial(rmqha, tmp_path):
+    suite = tmp_path / "suites/test_one.py"
+    suite.write_text(suite.read_text() + FURTHER_SCENARIO.format("R91") + FURTHER_SCENARIO.format("R92"))
+    entry = "{scenario: R9, check: first, owner: ops, reason: later, expires: 2099-01-01}"
+    (tmp_path / "agreement.yaml").write_text(f"known_failures: [{entry}]")
+
+    result = rmqha(["verify", *LISTED, "-x"], PLANTED=fail("first"))
+
+    assert result.code == UNSAFE, result.text
+    run = find_run(tmp_path / "reports")
+    manifest = json.loads((run / "manifest.json").read_text())
+    assert [record["ids"] for record in manifest["scenarios"]] == [["R9"], ["R91"]]
+    assert "The draft is partial" in unwrap(result)
+    assert "The draft is partial" in (run / "known-failures.yaml").read_text()
 
 
 def test_merge_refuses_a_run_that_stopped_at_its_first_failures(rmqha, tmp_path):

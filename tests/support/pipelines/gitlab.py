@@ -67,5 +67,8 @@ class GitLabRun:
         artifacts = definition["artifacts"]
         if job.exit_code == 0 or artifacts.get("when") == "always":
             for path in artifacts.get("paths", []):
-                if (job.workspace / path).exists():
+                if (job.workspace / path).is_dir():
                     shutil.copytree(job.workspace / path, uploads / path, dirs_exist_ok=True)
+                elif (job.workspace / path).exists():
+                    uploads.mkdir(parents=True, exist_ok=True)
+                    shutil.copy(job.workspace / path, uploads / path)

@@ -125,6 +125,8 @@ def test_empty_value_is_refused_and_nothing_is_written(command_line, folder, cap
 
 
 @pytest.mark.parametrize("command_line", ["fix shop --wirte", "upgrade shop --to ''", "accept ''", "verify -plan"])
-def test_refused_command_prints_only_its_exit_code_as_json(command_line, capsys):
+def test_refused_command_prints_only_its_exit_code_and_the_reason_as_json(command_line, capsys):
     assert cli.main([*shlex.split(command_line), "--json"]) == 4
-    assert json.loads(capsys.readouterr().out) == {"exit_code": 4}
+    document = json.loads(capsys.readouterr().out)
+    assert document["exit_code"] == 4
+    assert document.keys() <= {"exit_code", "obstacles"}

@@ -29,7 +29,7 @@ def annotate(tmp_path, capsys):
     return run
 
 
-def test_new_defect_comes_first_and_a_known_one_last(annotate, defect):
+def test_new_defect_comes_first_and_a_known_one_has_no_annotation(annotate, defect):
     known = defect | {"subject": "old", "is_new": False}
     risk = defect | {"kind": "risk", "line": None, "depends_on": "the clients"}
     new = defect | {"subject": "added", "is_new": True, "promise": "G3"}
@@ -37,8 +37,14 @@ def test_new_defect_comes_first_and_a_known_one_last(annotate, defect):
     assert annotate(defects=[known, risk, new]).splitlines() == [
         "::error file=config/definitions.json,line=4,title=new defect [r] added::one copy. G3 is expected to fail",
         "::warning file=config/definitions.json,line=1,title=risk [r]::one copy; the harm depends on the clients",
-        "::notice file=config/definitions.json,line=4,title=known defect [r] old::one copy",
     ]
+
+
+def test_annotations_are_capped(annotate, defect):
+    lines = annotate(defects=[defect | {"subject": f"queue {number}"} for number in range(6300)]).splitlines()
+
+    assert len(lines) == 50
+    assert "6251 more findings" in lines[-1]
 
 
 def test_annotation_has_the_title_the_remedy_and_the_words_of_the_promise(annotate, defect):

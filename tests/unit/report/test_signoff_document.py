@@ -291,7 +291,7 @@ def test_failures_conditions_and_outages_come_first_and_checksums_last(tmp_path:
     text = with_records(tmp_path, record)
 
     parts = (
-        "NOT SAFE Failed promises: 1",
+        "NOT SAFE Do not rely on this stack",
         "Signatures",
         "Contents",
         "What happened too slow",

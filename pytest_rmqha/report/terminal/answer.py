@@ -1,0 +1,16 @@
+"""Formats the answer to a pull request for the terminal."""
+
+from __future__ import annotations
+
+from pytest_rmqha.base.text_layout import wrap
+from pytest_rmqha.report.answer import Answer
+from pytest_rmqha.report.known_failures import format_groups
+from pytest_rmqha.report.terminal.causes import format_cause
+
+
+def format_answer(answer: Answer, width: int) -> list[list[str]]:
+    """Return the headline, each cause, and the entries to remove, as blocks of lines."""
+    blocks = [wrap(answer.headline, width)]
+    blocks += [format_cause(number, cause, width) for number, cause in enumerate(answer.causes, 1)]
+    blocks.append(format_groups(answer.to_remove, width))
+    return blocks

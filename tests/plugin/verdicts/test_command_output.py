@@ -162,7 +162,9 @@ def test_verdict_is_printed_as_json(rmqha, planted, code, verdict):
 def test_refusal_as_json_has_no_verdict(rmqha, mistake):
     result = rmqha(["verify", "shop", "--json", mistake])
 
-    assert json.loads(result.out) == {"exit_code": WRONG_USE}
+    document = json.loads(result.out)
+    assert (list(document), document["exit_code"]) == (["exit_code", "obstacles"], WRONG_USE)
+    assert mistake.partition("=")[2] in document["obstacles"][0]
     assert result.err.splitlines()[-1].startswith("rmqha verify: ")
 
 

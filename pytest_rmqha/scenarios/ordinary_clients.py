@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
+from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.base.waiting import Budget, matches_in_time, seconds
 from pytest_rmqha.checkers.ordinary import Hang, LostConnection, OrdinaryRecord, Strike
@@ -52,6 +53,13 @@ class _MissingMessages(NamedTuple):
     lost: int = 0
 
 
+class _Placement(NamedTuple):
+    """The broker of each client, as it was ``at`` some time."""
+
+    at: float
+    brokers: Mapping[str, str]
+
+
 @dataclass
 class OrdinaryClients:
     """A publisher and a consumer with a library's defaults. They do nothing unless ``declare`` is called."""
@@ -69,6 +77,7 @@ class OrdinaryClients:
     record: OrdinaryRecord | None = field(default=None, init=False)
     _leaders: set[str] = field(default_factory=set, init=False)  # every such broker while they ran
     _direct_broker: str = field(default="", init=False)  # that of the direct publisher, if there is one
+    _at_start: _Placement = field(default=_Placement(0.0, {}), init=False)
     _is_running: bool = field(default=False, init=False)
     _delivery_limit: Budget = field(default=seconds(0), init=False)
     _obstacle: str = field(default="", init=False)
@@ -125,7 +134,11 @@ class OrdinaryClients:
         if self.sits_out_heartbeats:
             self._read_status(probe_after=LIFETIME)
 
-        if not is_disturbed and not self._await(_have_started, "the ordinary clients to start", STARTED_WITHIN):
+        if is_disturbed:
+            return
+        if self._await(_have_started, "the ordinary clients to start", STARTED_WITHIN):
+            self._at_start = _Placement(now(), self._find_brokers([PUBLISHER]))
+        else:
             self._obstacle = f"the ordinary clients were not served within {STARTED_WITHIN}, before any fault"
 
     def add_direct_publisher(self, node: Node) -> None:
@@ -185,7 +198,7 @@ class OrdinaryClients:
         self.stop()
 
         history = History.from_dump(dump)
-        hangs = tuple(_read_hang(hang, history, brokers) for hang in dump["hangs"])
+        hangs = tuple(_read_hang(hang, history, self._at_start, brokers) for hang in dump["hangs"])
         self.record = OrdinaryRecord(
             history=history,
             heartbeat=status["heartbeat"] or 0,
@@ -335,8 +348,10 @@ def _allow_for_heartbeats(status: Status) -> Budget:
     return seconds(3 * (status["heartbeat"] or HEARTBEAT) + PROBING)
 
 
-def _read_hang(hang: Mapping[str, Any], history: History, brokers: Mapping[str, str]) -> Hang:
-    """Return a hang with its broker, which is known only if its client has not connected again."""
+def _read_hang(hang: Mapping[str, Any], history: History, at_start: _Placement, brokers: Mapping[str, str]) -> Hang:
+    """Return a hang with its broker, which is known for a client's first connection and for its last."""
     role = hang["role"]
+    if hang["opened"] <= at_start.at and role in at_start.brokers:
+        return Hang(**hang, broker=at_start.brokers[role])
     has_moved = any(connect.role == role and connect.at > hang["opened"] for connect in history.connects)
     return Hang(**hang, broker="" if has_moved else brokers.get(role, ""))

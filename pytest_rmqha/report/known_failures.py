@@ -165,6 +165,8 @@ def state_run_result(words: Words, manifest: Manifest) -> str:
 
 def state_answer(words: Words, manifest: Manifest) -> str:
     """Return the answer to a pull request, whether or not the run was asked to exit with it."""
+    if manifest.refused:
+        return words("answer_refused")
     asked = manifest.model_copy(update={"settings": {**manifest.settings, "fail_on_new": Setting(True)}})
     return words(name_answer(get_exit_code(asked)))
 

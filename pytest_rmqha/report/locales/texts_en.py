@@ -181,6 +181,7 @@ TEXTS: Mapping[str, str] = {
     "known_deviation": "a deviation limits this time, so only a change of that deviation can accept it",
     "answer_no_worse": "✓ Nothing is new or worse",
     "answer_worse": "✕ Something is new, worse or no longer accepted",
+    "answer_refused": "✕ The files were refused, so nothing was tested",
     "answer_open": "? It is not known whether anything is worse",
     "plan_answer_no_worse": "✓ The files show nothing that is new or worse",
     "plan_answer_worse": "✕ The files show something that is new, worse or no longer accepted",

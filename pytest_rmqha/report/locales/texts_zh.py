@@ -175,6 +175,7 @@ TEXTS: Mapping[str, str] = {
     "known_deviation": "该时间受偏差条目限制，只有修改该条目才能接受",
     "answer_no_worse": "✓ 没有新增或恶化的问题",
     "answer_worse": "✕ 存在新增、恶化或不再被接受的问题",
+    "answer_refused": "✕ 文件被拒绝，未进行任何测试",
     "answer_open": "? 无法确定是否有问题恶化",
     "plan_answer_no_worse": "✓ 文件中没有新增或恶化的问题",
     "plan_answer_worse": "✕ 文件中存在新增、恶化或不再被接受的问题",

@@ -20,6 +20,8 @@ from pytest_rmqha.model.known_failures import (
 )
 from pytest_rmqha.model.subjects import Subjects
 from pytest_rmqha.report.known_draft import draft_run
+from pytest_rmqha.report.known_failures import state_answer
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, SAFE, UNSAFE, get_exit_code
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.model import (
@@ -293,6 +295,7 @@ def test_refused_files_repair_nothing():
     manifest = run(entries=[entry(rule=DEFECT.rule, subject="gw1")], refused=["unknown keyword"])
 
     assert list(standings(manifest).values()) == ["not_checked"]
+    assert state_answer(ENGLISH, manifest) == "✕ The files were refused, so nothing was tested"
 
 
 @pytest.mark.parametrize("subject", ["a: b # c", "订单", "null", "two  spaces\nand a line", "'\"\x1b", "x " * 200])

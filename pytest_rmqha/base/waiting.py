@@ -82,13 +82,19 @@ def seconds(n: float) -> Budget:
     return Budget(n)
 
 
+def to_budget(limit: Budget | float) -> Budget:
+    """Return a time limit, which users may give as a number of seconds."""
+    return limit if isinstance(limit, Budget) else Budget(limit)
+
+
 def grant_grace(more: float) -> None:
     """Set the most seconds by which the session's agreement exceeds a default service level."""
     _Process.grace = more
 
 
-def with_grace(budget: Budget) -> Budget:
+def with_grace(budget: Budget | float) -> Budget:
     """Extend a budget by the agreement's grace, so that a wait does not end before an agreed limit does."""
+    budget = to_budget(budget)
     return Budget(budget.stated + _Process.grace, budget.measure)
 
 
@@ -172,7 +178,7 @@ def await_match(
     matches: Callable[[T], bool],
     *,
     what: str,
-    within: Budget,
+    within: Budget | float,
     every: float | Callable[[float], float] = 0.2,
     error: type[Exception] = BudgetSpent,
     ignore: tuple[type[Exception], ...] = (),
@@ -191,6 +197,7 @@ def await_match(
     more time at each deadline, unless ``within`` is a service level. ``early_end`` may end the wait before its
     deadline, which counts as a time-out in every respect.
     """
+    within = to_budget(within)
     began = clock()
     extended_by = 0.0
     wait = ActiveWait(what, began + within.seconds, clock)

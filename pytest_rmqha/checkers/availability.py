@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from pytest_rmqha.base.waiting import Budget
+from pytest_rmqha.base.waiting import Budget, to_budget
 from pytest_rmqha.checkers.forced_stops import deduct_grace_periods
 from pytest_rmqha.checkers.outages import Outage, convert_gap, find_connection_outages, get_end_time, is_ended_by_stop
 from pytest_rmqha.checkers.timers import excuse_timers, measure_timer_wait
@@ -43,11 +43,12 @@ _PUBLISHING = _TrafficTerms(gap_kind=TrafficKind.PUBLISH, measure="publishing", 
 _DELIVERY = _TrafficTerms(gap_kind=TrafficKind.DELIVER, measure="delivery", noun="delivery", verb="delivered")
 
 
-def publishing_stalls_for_at_most(budget: Budget) -> Checker:
+def publishing_stalls_for_at_most(budget: Budget | float) -> Checker:
     """Return a check that no publisher waits longer than ``budget`` for a confirm.
 
     The result is undecided if nothing was confirmed.
     """
+    budget = to_budget(budget)
     name = f"publishing_stalls_for_at_most({budget})"
 
     def check(history: History) -> Verdict:
@@ -58,13 +59,14 @@ def publishing_stalls_for_at_most(budget: Budget) -> Checker:
     return _with_name(check, name)
 
 
-def delivery_stalls_for_at_most(budget: Budget) -> Checker:
+def delivery_stalls_for_at_most(budget: Budget | float) -> Checker:
     """Return a check that no consumer waits longer than ``budget`` for a delivery. Undecided if nothing was delivered.
 
     A consumer's stall includes its publisher's. A stall that begins after the last confirm is ignored: the workload is
     over, and messages held by a dead session may arrive late. Consuming only after publishing has ended is therefore
     undecided.
     """
+    budget = to_budget(budget)
     name = f"delivery_stalls_for_at_most({budget})"
 
     def check(history: History) -> Verdict:
@@ -76,7 +78,7 @@ def delivery_stalls_for_at_most(budget: Budget) -> Checker:
     return _with_name(check, name)
 
 
-def new_connections_are_served_within(budget: Budget) -> Checker:
+def new_connections_are_served_within(budget: Budget | float) -> Checker:
     """Return a check that no client needs longer than ``budget`` to connect.
 
     An outage lasts from the first failed attempt to the end of the first successful one that is followed by 5 s without
@@ -84,6 +86,7 @@ def new_connections_are_served_within(budget: Budget) -> Checker:
     outage, each attempt counts with its own duration. Undecided if no attempt succeeded, because the harness may lack a
     route.
     """
+    budget = to_budget(budget)
     name = f"new_connections_are_served_within({budget})"
 
     def check(history: History) -> Verdict:
@@ -111,11 +114,12 @@ def new_connections_are_served_within(budget: Budget) -> Checker:
     return _with_name(check, name)
 
 
-def quiet_clients_are_served_within(budget: Budget) -> Checker:
+def quiet_clients_are_served_within(budget: Budget | float) -> Checker:
     """Return ``new_connections_are_served_within`` for the prober, the idle client and the holding consumer only.
 
     The result is undecided if the prober did not run, or paused for longer than ``budget``.
     """
+    budget = to_budget(budget)
     name = f"quiet_clients_are_served_within({budget})"
     check_all = new_connections_are_served_within(budget)
 

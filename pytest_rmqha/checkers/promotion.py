@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.base.waiting import Budget
+from pytest_rmqha.base.waiting import Budget, to_budget
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 
@@ -41,7 +41,7 @@ def election(
     members: frozenset[str],
     *,
     took: float | None = None,
-    within: Budget | None = None,
+    within: Budget | float | None = None,
 ) -> Verdict:
     """Check that another member was elected leader and, given ``within``, that ``took`` seconds were soon enough.
 
@@ -63,6 +63,7 @@ def election(
     elected = f"{after_leader} was elected to replace {before_leader}"
     if within is None:
         return Verdict(Outcome.HELD, ELECTION, elected, measured=took, unit="s")
+    within = to_budget(within)
     if took is None:
         reason = f"{elected}, but the election time was not measured"
         return Verdict(Outcome.UNDECIDED, ELECTION, reason, budget=within.seconds, unit="s")

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from itertools import chain, groupby
 
 from pytest_rmqha.base.timeline import UNANSWERED, Event, EventKind
-from pytest_rmqha.base.waiting import Budget, seconds
+from pytest_rmqha.base.waiting import Budget, seconds, to_budget
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.severity import Severity
@@ -124,7 +124,11 @@ def interruptions(found: Sequence[Stretch]) -> int:
 
 
 def one_holder_outside_transitions(
-    events: Iterable[Event], allowed: Budget, *, window: Window | None = None, unheld: Budget | None = None
+    events: Iterable[Event],
+    allowed: Budget | float,
+    *,
+    window: Window | None = None,
+    unheld: Budget | float | None = None,
 ) -> Verdict:
     """Check that no VIP is without exactly one holder for longer than ``allowed``. Undecided if no holder was seen.
 
@@ -136,7 +140,8 @@ def one_holder_outside_transitions(
     if not any(stretch.holders for stretch in chain.from_iterable(by_address.values())):
         return Verdict(Outcome.UNDECIDED, ONE_HOLDER, "not measured: no balancer was seen holding a VIP")
 
-    verdict = _check_transitions(by_address, allowed, unheld)
+    allowed = to_budget(allowed)
+    verdict = _check_transitions(by_address, allowed, None if unheld is None else to_budget(unheld))
     held_twice = vip_is_not_held_twice(events, allowed, window)
     if held_twice.outcome is not Outcome.BROKEN:
         return verdict

@@ -18,7 +18,7 @@ from functools import partial
 
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
-from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match, format_error
+from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match, format_error, to_budget
 from pytest_rmqha.errors import (
     FaultNotInjected,
     HarnessError,
@@ -81,6 +81,8 @@ class Chaos:
         self.allowed_logs: tuple[AllowedLog, ...] = ()
         """The log lines that the faults so far are known to cause, including faults that were only partly injected."""
 
+        self.before_injection: list[Callable[[Fault], None]] = []
+        """These receive each fault that is about to be injected."""
         self.on_strike: list[Callable[[Fault], None]] = []
         """These receive each fault that is injected while no other is active.
 
@@ -140,6 +142,7 @@ class Chaos:
             self._record(EventKind.NOTE, fault, text=f"not injected: {why}")
             raise
 
+        _notify(self.before_injection, fault)
         listeners = () if self._active else tuple(self.on_strike)
         if not fault.stops_cluster:
             _notify(listeners, fault)
@@ -284,11 +287,13 @@ class Chaos:
     def _await_effect(self, fault: Fault) -> None:
         what = f"the fault “{fault}” to take effect"
         with self._timeline.waiting(f"“{fault}” in effect"):
-            self._poll(fault.in_effect, what=what, within=fault.within, every=POLL_INTERVAL, error=FaultNotInjected)
+            self._poll(
+                fault.in_effect, what=what, within=to_budget(fault.within), every=POLL_INTERVAL, error=FaultNotInjected
+            )
 
     def _await_recovery(self, fault: Fault) -> None:
         what = f"recovery from the fault “{fault}”"
-        within = extend_for_queues(fault.gone_within, self._queue_count)
+        within = extend_for_queues(to_budget(fault.gone_within), self._queue_count)
         every = partial(self._choose_recovery_pause, fault)
         early_end: EarlyEnd[bool] = EarlyEnd(lambda _is_gone: fault.explain_no_recovery())
         try:

@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
-from pytest_rmqha.base.waiting import Budget, await_match
+from pytest_rmqha.base.waiting import Budget, await_match, to_budget
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, UserInputError
 from pytest_rmqha.faults.fault import Fault
 
@@ -79,8 +79,8 @@ def _combine(
         heal=lambda: _heal_each(heal_order),
         in_effect=lambda: all(fault.in_effect() for fault in faults),
         is_gone=lambda: all(fault.is_gone() for fault in faults),
-        within=max(fault.within for fault in faults),
-        gone_within=combine_budgets(fault.gone_within for fault in faults),
+        within=max(to_budget(fault.within) for fault in faults),
+        gone_within=combine_budgets(to_budget(fault.gone_within) for fault in faults),
         targets=_merge(fault.targets for fault in faults),
         undone=lambda: all(fault.undone() for fault in faults),
         measures=_merge(fault.measures for fault in faults),

@@ -42,9 +42,9 @@ class Fault:
     in_effect: Callable[[], bool]
     is_gone: Callable[[], bool]
     """Confirms the recovery. This is not the negation of ``in_effect``: a booting node is neither dead nor back."""
-    within: Budget = field(default_factory=lambda: seconds(10))
+    within: Budget | float = field(default_factory=lambda: seconds(10))
     """How long ``in_effect`` is polled after ``inject``."""
-    gone_within: Budget = field(default_factory=lambda: seconds(60))
+    gone_within: Budget | float = field(default_factory=lambda: seconds(60))
     """How long ``is_gone`` is polled after ``heal``."""
     targets: tuple[str, ...] = ()
     """The names of the affected members."""

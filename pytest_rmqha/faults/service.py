@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_rmqha.base.waiting import Budget, seconds
+from pytest_rmqha.base.waiting import Budget, seconds, to_budget
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.protocols import ServiceManager, UnitState
 
 
-def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) -> Fault:
+def crashed(manager: ServiceManager, service: str, program: str, limit: Budget | float) -> Fault:
     """Kill a program with SIGKILL, and leave it to systemd to restart it.
 
     The heal starts the program if systemd has not. The timer that undoes the fault if the run dies waits for at least
@@ -27,7 +27,7 @@ def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) 
     kind = FaultKind.BROKER if program == "rabbitmq" else FaultKind(program)
     return Fault(
         title=f"{program} crashed on {service} (SIGKILL)",
-        inject=lambda: manager.crash(service, program, limit),
+        inject=lambda: manager.crash(service, program, to_budget(limit)),
         heal=lambda: manager.start_program(service, program),
         in_effect=has_lost_process,
         is_gone=is_running,
@@ -37,7 +37,9 @@ def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) 
     )
 
 
-def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget, witnesses: Sequence[str] = ()) -> Fault:
+def rebooted(
+    manager: ServiceManager, services: Sequence[str], limit: Budget | float, witnesses: Sequence[str] = ()
+) -> Fault:
     """Reboot the host of these services. There is no heal: the fault is gone when a new boot has started its units.
 
     A host that stays silent is a failure of the stack, provided that the run can still reach the servers. To tell,

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.base.dialling import PortState
-from pytest_rmqha.base.waiting import Budget, seconds
+from pytest_rmqha.base.waiting import Budget, seconds, to_budget
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.network import packets_dropped
@@ -109,7 +109,7 @@ def proxy_killed(balancer: Balancer, served: Callable[[], bool]) -> Fault:
 def host_killed(balancer: Balancer, vip: Vip) -> Fault:
     """Kill the balancer's host, so that it stops answering. The heal boots it again."""
     fault = proxy_killed(balancer, lambda: _is_healthy(balancer, vip))
-    return replace(fault, gone_within=_allow_for_rise(fault.gone_within, vip))
+    return replace(fault, gone_within=_allow_for_rise(to_budget(fault.gone_within), vip))
 
 
 killed = host_killed

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from pytest_rmqha.base.waiting import Budget
+from pytest_rmqha.base.waiting import Budget, to_budget
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.objectives import Objectives, connecting_after, delivery_after
 
@@ -30,19 +30,20 @@ class Budgets:
     def __repr__(self) -> str:
         return f"<Budgets with rmq_slo {dict(self.stated)}>" if self.stated else "<Budgets>"
 
-    def __call__(self, name: str, default: Budget) -> Budget:
+    def __call__(self, name: str, default: Budget | float) -> Budget:
         if name not in BUDGETS:
             raise UserInputError("budget", name, ", ".join(BUDGETS), "use one of these names")
-        return Budget(self.stated.get(name, default.stated), name)
+        return Budget(self.stated.get(name, to_budget(default).stated), name)
 
     def of(self, situation: str, measure: str) -> Budget:
         """Return the effective budget for one of ``objectives.SITUATIONS``."""
         return self(measure, Budget(self.objectives(situation, measure)))
 
-    def following(self, situation: str, measure: str, publishing: Budget) -> Budget:
+    def following(self, situation: str, measure: str, publishing: Budget | float) -> Budget:
         """Return the ``delivery`` or ``connecting`` budget; unless set or agreed, it is derived from ``publishing``."""
         if (situation, measure) in self.objectives.agreed:
             return self.of(situation, measure)
+        stated = to_budget(publishing).stated
         if measure == "delivery":
-            return self(measure, Budget(delivery_after(publishing.stated)))
-        return self(measure, Budget(connecting_after(publishing.stated)))
+            return self(measure, Budget(delivery_after(stated)))
+        return self(measure, Budget(connecting_after(stated)))

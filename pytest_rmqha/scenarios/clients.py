@@ -45,7 +45,7 @@ def _format_entry_point(front: str, cluster: Cluster) -> str:
     return front
 
 
-def sample_clients(cluster: Cluster, workload: Workload, down: Sequence[Node], within: Budget) -> Counter[Node]:
+def sample_clients(cluster: Cluster, workload: Workload, down: Sequence[Node], within: Budget | float) -> Counter[Node]:
     """Connect a few idle clients, count them by broker, and close them. The brokers that are ``down`` are not asked."""
     roles = [f"sample.{number}" for number in range(SAMPLES_PER_BROKER * len(cluster.nodes))]
 

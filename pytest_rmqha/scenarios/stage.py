@@ -341,7 +341,7 @@ class Stage:
         """
         return clients.place_publishers(self.cluster, workload, queue, node, patience)
 
-    def sample_clients(self, *, down: Sequence[Node] = (), within: Budget = seconds(5)) -> Counter[Node]:
+    def sample_clients(self, *, down: Sequence[Node] = (), within: Budget | float = seconds(5)) -> Counter[Node]:
         """Count by broker where a few new clients of the entry point land. A running workload is not disturbed."""
         if self.stack.wire is None:
             raise HarnessError("the load client is not connected: the stack never became healthy")

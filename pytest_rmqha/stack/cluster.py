@@ -76,7 +76,7 @@ class Cluster:
             raise ToolFailed(f"queue {queue} has no leader")
         return self.node(leader)
 
-    def await_leader(self, queue: str, *, other_than: Node, within: Budget) -> Node:
+    def await_leader(self, queue: str, *, other_than: Node, within: Budget | float) -> Node:
         """Wait until another node reports a running queue leader that is not ``other_than``."""
 
         def find_leader() -> str | None:
@@ -98,7 +98,7 @@ class Cluster:
         assert leader is not None
         return self.node(leader)
 
-    def await_synced(self, queue: str, *, copies: int, within: Budget = seconds(30)) -> Replicas:
+    def await_synced(self, queue: str, *, copies: int, within: Budget | float = seconds(30)) -> Replicas:
         """Wait until at least ``copies`` replicas, including the leader, exist and all are synchronised."""
         return self._await(
             lambda: self.replicas(queue),
@@ -107,7 +107,7 @@ class Cluster:
             within=within,
         )
 
-    def await_rejoined(self, node: Node, *, within: Budget = seconds(60)) -> None:
+    def await_rejoined(self, node: Node, *, within: Budget | float = seconds(60)) -> None:
         """Wait until every node, including ``node`` itself, sees all nodes running."""
         expected = frozenset(member.name for member in self.nodes)
         self._await(
@@ -118,7 +118,7 @@ class Cluster:
             ignore=(ToolFailed,),
         )
 
-    def await_members(self, queue: str, *wanted: Node, within: Budget = seconds(20)) -> None:
+    def await_members(self, queue: str, *wanted: Node, within: Budget | float = seconds(20)) -> None:
         """Wait until each node in ``wanted`` has a replica of the queue, synchronised or not."""
         names = {node.name for node in wanted}
         what = f"a replica of {queue} on {format_value(wanted)}"
@@ -142,7 +142,9 @@ class Cluster:
         except HarnessError:
             return True
 
-    def await_messages(self, queue: str, count: int, *, via: Node | None = None, within: Budget = seconds(15)) -> None:
+    def await_messages(
+        self, queue: str, count: int, *, via: Node | None = None, within: Budget | float = seconds(15)
+    ) -> None:
         """Wait until the queue has exactly ``count`` messages, including unacknowledged ones."""
 
         def count_messages() -> int:
@@ -175,28 +177,29 @@ class Cluster:
 
         A member that is killed earlier restarts empty (docs/known-behaviour.md).
         """
+        self.await_all_written([queue], vhost)
+
+    def await_all_written(self, queues: Sequence[str], vhost: str = "") -> None:
+        """Wait like ``await_written`` for any number of quorum queues."""
         vhost = vhost or self.vhost
-        ra_name = format_ra_name(vhost, queue)
-        members = self._await(
+        members = {queue: self._await_members(vhost, queue) for queue in queues}
+
+        def await_on(node: Node) -> None:
+            node.flush_metadata()
+            own_queues = [queue for queue in queues if node.name in members[queue]]
+            folder = _read_ra_folder(node) if own_queues else ""
+            for queue in own_queues:
+                _await_ra_name(node, folder, vhost, queue)
+
+        self.at_once(await_on)
+
+    def _await_members(self, vhost: str, queue: str) -> frozenset[str]:
+        return self._await(
             lambda: Replicas.of(self.any_answering().api.queue(vhost, queue)).members,
             bool,
             what=f"the members of {queue}",
             within=seconds(15),
         )
-
-        def await_on(node: Node) -> None:
-            node.flush_metadata()
-            if node.name not in members:
-                return
-            folder = _read_ra_folder(node)
-            await_match(
-                lambda: node.try_run("sh", "-c", FIND_RA_NAME, "sh", ra_name, folder).code,
-                lambda code: code == 0,
-                what=f"the name of {queue} in {folder} of {node}",
-                within=seconds(15),
-            )
-
-        self.at_once(await_on)
 
     def find_paused(self) -> frozenset[str]:
         """Return the brokers whose AMQP port is closed, as under ``pause_minority``. A slow broker's stays open."""
@@ -212,7 +215,7 @@ class Cluster:
         """Map connection names to nodes. This queries Erlang (0.2 s), because the management API lags by up to 5 s."""
         return list_connections(self.any_answering(excluded).evaluate)
 
-    def broker_of(self, connection_name: str, *, within: Budget = seconds(10)) -> Node:
+    def broker_of(self, connection_name: str, *, within: Budget | float = seconds(10)) -> Node:
         """Wait for a connection with this ``connection_name`` among its client properties, and return its broker."""
         what = f"a connection with the connection_name {connection_name}"
         brokers = self._await(self.clients, lambda brokers: connection_name in brokers, what=what, within=within)
@@ -272,7 +275,7 @@ class Cluster:
         return hashlib.sha256(_to_json(comparable).encode()).hexdigest()
 
     def _await(
-        self, ask: Callable[[], T], matches: Callable[[T], bool], *, what: str, within: Budget, **options: Any
+        self, ask: Callable[[], T], matches: Callable[[T], bool], *, what: str, within: Budget | float, **options: Any
     ) -> T:
         """Poll until ``matches`` accepts the answer, and record the wait. By default, a failed query is retried."""
         options.setdefault("ignore", (ToolFailed, KeyError))
@@ -292,6 +295,15 @@ class Cluster:
 def format_ra_name(vhost: str, queue: str) -> str:
     """Return the name under which Ra knows a quorum queue. RabbitMQ escapes the default vhost, and no other."""
     return f"%2F_{queue}" if vhost == "/" else f"{vhost}_{queue}"
+
+
+def _await_ra_name(node: Node, folder: str, vhost: str, queue: str) -> None:
+    await_match(
+        lambda: node.try_run("sh", "-c", FIND_RA_NAME, "sh", format_ra_name(vhost, queue), folder).code,
+        lambda code: code == 0,
+        what=f"the name of {queue} in {folder} of {node}",
+        within=seconds(15),
+    )
 
 
 def _read_ra_folder(node: Node) -> str:

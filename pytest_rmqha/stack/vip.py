@@ -61,7 +61,7 @@ class Vip:
     def holders(self) -> tuple[Balancer, ...]:
         return tuple(balancer for balancer in self.balancers if self.held_by(balancer))
 
-    def holder(self, *, within: Budget = seconds(10)) -> Balancer:
+    def holder(self, *, within: Budget | float = seconds(10)) -> Balancer:
         """Wait until exactly one balancer holds the address, and return it."""
         (holder,) = await_match(
             self.holders,
@@ -100,7 +100,7 @@ class Vip:
         """Return the first other balancer. Among three, use ``await_successor`` to see who takes over."""
         return next(peer for peer in self.balancers if peer != balancer)
 
-    def await_successor(self, former: Balancer, *, within: Budget) -> Balancer:
+    def await_successor(self, former: Balancer, *, within: Budget | float) -> Balancer:
         """Wait until another balancer alone holds the address, and return it. A time-out raises InvariantNotUpheld."""
         (successor,) = await_match(
             self.holders,
@@ -113,7 +113,7 @@ class Vip:
         )
         return successor
 
-    def await_holder(self, balancer: Balancer, *, within: Budget) -> None:
+    def await_holder(self, balancer: Balancer, *, within: Budget | float) -> None:
         """Wait until only ``balancer`` holds the address. A time-out raises InvariantNotUpheld."""
         await_match(
             self.holders,
@@ -125,7 +125,7 @@ class Vip:
             error=InvariantNotUpheld,
         )
 
-    def await_holders(self, count: int, *, within: Budget) -> tuple[Balancer, ...]:
+    def await_holders(self, count: int, *, within: Budget | float) -> tuple[Balancer, ...]:
         """Wait until ``count`` balancers hold the address, and return them. A time-out raises InvariantNotUpheld."""
         return await_match(
             self.holders,

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import NamedTuple, Protocol
 
 from pytest_rmqha.base.location import Diagnosis, Location
-from pytest_rmqha.base.waiting import Budget
+from pytest_rmqha.base.waiting import Budget, to_budget
 from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.config.diagnosis.rules import RULES
@@ -158,9 +158,9 @@ def check_vip_stays(holders: tuple[str, str], moves: int) -> tuple[Verdict, ...]
     return (check("the_vip_stays", first == last and not moves, reason, timed=True),)
 
 
-def mark_time_limit(verdict: Verdict, limit: Budget) -> Verdict:
+def mark_time_limit(verdict: Verdict, limit: Budget | float) -> Verdict:
     """Mark a verdict as one on a time limit, which an overloaded machine cannot judge."""
-    return replace(verdict, budget=limit.seconds, unit="s")
+    return replace(verdict, budget=to_budget(limit).seconds, unit="s")
 
 
 def blame(verdict: Verdict, diagnosis: Diagnosis | None) -> Verdict:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from pytest_rmqha.base.waiting import Budget
+from pytest_rmqha.base.waiting import Budget, to_budget
 from pytest_rmqha.checkers.availability import (
     delivery_stalls_for_at_most,
     new_connections_are_served_within,
@@ -61,7 +61,7 @@ def build_checkers(
     blamed: Diagnoser = skip_diagnosis,
     *,
     prober: bool = True,
-    stall: Budget | None = None,
+    stall: Budget | float | None = None,
     tick_time: float = 0.0,
     symptoms: Sequence[Symptom] | None = None,
 ) -> tuple[Checker, ...]:
@@ -92,10 +92,10 @@ def _choose_symptoms(situation: str, stated: Sequence[Symptom] | None) -> Sequen
 
 
 def build_availability_checkers(
-    budget: Budgets, situation: str, *, prober: bool = True, stall: Budget | None = None, tick_time: float = 0.0
+    budget: Budgets, situation: str, *, prober: bool = True, stall: Budget | float | None = None, tick_time: float = 0.0
 ) -> list[Checker]:
     """Return only the time limits of ``build_checkers``, without a diagnosis."""
-    stall = stall or budget.of(situation, "publishing")
+    stall = budget.of(situation, "publishing") if stall is None else to_budget(stall)
     delivery = budget.following(situation, "delivery", stall)
     connecting = budget.following(situation, "connecting", stall)
 

@@ -15,7 +15,7 @@ from typing import Any
 
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.base.waiting import Budget, await_match, seconds, watch_for, with_grace
+from pytest_rmqha.base.waiting import Budget, await_match, seconds, to_budget, watch_for, with_grace
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.protocols import Addressable, ClientWire
 from pytest_rmqha.model.topology import ServiceEndpoint
@@ -156,7 +156,7 @@ class Workload:
         return f"p.{queue}"
 
     @contextlib.contextmanager
-    def running(self, *, consume: bool = True, progress_within: Budget = seconds(40)) -> Iterator[Workload]:
+    def running(self, *, consume: bool = True, progress_within: Budget | float = seconds(40)) -> Iterator[Workload]:
         """Run the workload during the block, then collect the history.
 
         Every queue must make progress before and after.
@@ -165,7 +165,7 @@ class Workload:
             self.prepare()
         self._is_prepared = False  # a later block needs a reset of its own
         self._start_clients(consume=consume)
-        self.await_progress(within=min(progress_within, seconds(20)), deliveries=consume)
+        self.await_progress(within=min(to_budget(progress_within), seconds(20)), deliveries=consume)
         self._batch.was_served = True
 
         try:
@@ -398,7 +398,9 @@ class Workload:
         """Return (confirmed, delivered) for each stream."""
         return _read_counters(self.status()["streams"])
 
-    def await_progress(self, *, within: Budget, deliveries: bool = True, streams: Sequence[str] | None = None) -> None:
+    def await_progress(
+        self, *, within: Budget | float, deliveries: bool = True, streams: Sequence[str] | None = None
+    ) -> None:
         """Wait until every stream has new confirms and, with ``deliveries``, new deliveries.
 
         On timeout, raise InvariantNotUpheld if clients that were served before are trying without success. Raise
@@ -435,7 +437,7 @@ class Workload:
         *,
         stream: str | None = None,
         host: str | None = None,
-        within: Budget = seconds(30),
+        within: Budget | float = seconds(30),
         **options: Any,
     ) -> None:
         """Publish exactly ``count`` more messages, and wait until the broker has answered each."""
@@ -459,13 +461,13 @@ class Workload:
                 error=NoProgress,
             )
 
-    def collect(self, *, settle: Budget = seconds(20)) -> History:
+    def collect(self, *, settle: Budget | float = seconds(20)) -> History:
         """Stop the publishers, let the consumers finish, and return the history.
 
         Raise NoProgress if a publisher had already stopped by itself, as each does after 15 minutes.
         """
         ended = self._list_ended_publishers()
-        self._history = self._end(drain=True, settle=settle)
+        self._history = self._end(drain=True, settle=to_budget(settle))
         if ended:
             names = ", ".join(ended)
             raise NoProgress(f"{names} stopped publishing before the workload ended and missed later events")

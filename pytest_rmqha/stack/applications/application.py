@@ -14,7 +14,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.base.clock import now
-from pytest_rmqha.base.waiting import Budget, seconds
+from pytest_rmqha.base.waiting import Budget, seconds, to_budget
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
 from pytest_rmqha.errors import NoVerdict
@@ -113,8 +113,8 @@ class Application:
     def check_recovery(
         self,
         since: float,
-        publishing: Budget,
-        delivery: Budget,
+        publishing: Budget | float,
+        delivery: Budget | float,
         *,
         when: str,
         avoiding: Node | None = None,
@@ -124,6 +124,8 @@ class Application:
 
         Work on the broker ``avoiding`` and on the ``severed`` connections does not count.
         """
+        publishing = to_budget(publishing)
+        delivery = to_budget(delivery)
         recovery = Recovery(profile=self.profile, since=since, publishing=publishing, delivery=delivery)
         samples: list[ActivitySample] = []
 
@@ -209,9 +211,9 @@ class Application:
         lost_ids = ledger.get_ids(self.history.streams[0].lost, LOST_IDS_SHOWN)
         return check_loss(self.history, missing, lost_ids, ledger.reused_ids)
 
-    def assert_recovers(self, within: float = 20, *, avoiding: Node | None = None) -> None:
+    def assert_recovers(self, within: Budget | float = 20, *, avoiding: Node | None = None) -> None:
         """Fail unless the application works again within these seconds. Pass an isolated broker as ``avoiding``."""
-        limit = seconds(within)
+        limit = to_budget(within)
         judge(*self.check_recovery(now(), limit, limit, when="after the fault", avoiding=avoiding))
 
     def assert_nothing_lost(self) -> None:

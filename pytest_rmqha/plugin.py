@@ -32,7 +32,7 @@ def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    group = parser.getgroup("rmqha", "RabbitMQ high availability")
+    group = parser.getgroup("rmqha", "RabbitMQ high availability (pytest -v --help lists every option)")
     for option in OPTIONS:
         default = f", default {option.default}" if option.default else ""
         text = f"{option.help} (environment {option.environment}, ini {option.ini}{default})"
@@ -69,6 +69,10 @@ def pytest_configure(config: pytest.Config) -> None:
         config.addinivalue_line("markers", line)
     if is_requested:
         activation.activate(config)
+    elif config.getoption("help", False) and config.known_args_namespace.verbose <= 0:
+        from pytest_rmqha.session import short_help
+
+        short_help.shorten(config)
     elif config.getoption("tx", None) and not hasattr(config, "workerinput"):
         config.pluginmanager.register(activation.Standby(config), "rmqha-standby")
 

@@ -2,15 +2,25 @@
 
 A former path yields the very module of the present path, not a copy, so ``monkeypatch`` and ``isinstance`` work across
 both.
+
+Python keeps a finder for each folder of a package. Only those of this package's own folders are replaced, so no other
+import passes through this code.
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable
 from importlib import import_module, util
 from importlib.abc import Loader
-from importlib.machinery import ModuleSpec
+from importlib.machinery import (
+    BYTECODE_SUFFIXES,
+    SOURCE_SUFFIXES,
+    FileFinder,
+    ModuleSpec,
+    SourceFileLoader,
+    SourcelessFileLoader,
+)
 from types import ModuleType
 
 PREFIX = "pytest_rmqha."
@@ -161,14 +171,20 @@ class _AliasLoader(Loader):
         sys.modules[module.__name__] = import_module(self._present_name)
 
 
-class _FormerPathFinder:
-    def find_spec(self, name: str, _path: Sequence[str] | None, _target: ModuleType | None = None) -> ModuleSpec | None:
-        present_name = find_present_name(name)
-        if present_name is None or util.find_spec(present_name) is None:
-            return None
-        return ModuleSpec(name, _AliasLoader(present_name))
+class _FolderFinder(FileFinder):
+    def find_spec(self, fullname: str, target: ModuleType | None = None) -> ModuleSpec | None:
+        """Look for a former path first, because a module of a moved package would be loaded a second time."""
+        present_name = find_present_name(fullname)
+        if present_name is not None and util.find_spec(present_name) is not None:
+            return ModuleSpec(fullname, _AliasLoader(present_name))
+        spec = super().find_spec(fullname, target)
+        if spec is not None and spec.submodule_search_locations:
+            install(spec.submodule_search_locations)
+        return spec
 
 
-def install() -> None:
-    """Put the finder first, because Python's own would load the modules of a moved package a second time."""
-    sys.meta_path.insert(0, _FormerPathFinder())
+def install(folders: Iterable[str]) -> None:
+    """Find former paths in these folders, and in the packages that are imported from them from now on."""
+    loaders = [(SourceFileLoader, SOURCE_SUFFIXES), (SourcelessFileLoader, BYTECODE_SUFFIXES)]
+    for folder in folders:
+        sys.path_importer_cache[folder] = _FolderFinder(folder, *loaders)

@@ -23,6 +23,7 @@ def test_unrelated(rmq_stack):
     assert loaded - {"session.parallel"} == {"plugin", "base", "base.former_paths", "model", "model.releases", \
 "settings", "settings.options", "session", "session.activation", "session.fixtures", "session.hookspecs"}
     assert not {"docker", "pika", "pydantic", "requests", "yaml"} & set(sys.modules)
+    assert not any("rmqha" in type(finder).__module__ for finder in [*sys.meta_path, *sys.path_hooks])
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
 """
 SCENARIOS = """
@@ -51,6 +52,20 @@ def deployment(request, monkeypatch):
 def read_outcomes(pytester):
     (file,) = pytester.path.glob("reports/*/manifest.json")
     return {record["ids"][0]: record["outcome"] for record in json.loads(file.read_text())["scenarios"]}
+
+
+def test_help_is_short_unless_it_is_verbose_or_the_project_uses_the_plugin(pytester, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "80")
+    without_plugin = in_session("-p", "no:rmqha", "--help").outlines
+    short = in_session("-q", "--help").outlines
+    verbose = in_session("-v", "--help").stdout.str()
+    pytester.makeini("[pytest]\nrmq_version = 4.3")
+    configured = in_session("--help").stdout.str()
+
+    assert 0 < len(short) - len(without_plugin) <= 24
+    for text in (verbose, configured):
+        assert "--rmq-shard" in text
+        assert "rmq_shard (string)" in text
 
 
 @pytest.mark.slow
@@ -154,7 +169,7 @@ def test_fixture_alone_activates_the_plugin(pytester, monkeypatch, test, workers
 
 @pytest.mark.parametrize(
     ("option", "text"),
-    [("--help", "--rmq-scenario=IDS"), ("--markers", "the scenario ids that"), ("--fixtures", "leased for this test")],
+    [("--help", "--rmq-reuse=RUN"), ("--markers", "the scenario ids that"), ("--fixtures", "leased for this test")],
 )
 def test_pytest_describes_the_inactive_plugin(option, text):
     assert text in in_session(option).stdout.str()

@@ -99,17 +99,27 @@ def connect(host: str, port: int, timeout: float) -> socket.socket:
     return socket.create_connection(locate(host, port, timeout), timeout=timeout)
 
 
+@dataclass(frozen=True)
+class Route:
+    """The way that forwarded connections take. By default, it is the direct one."""
+
+    connect: Callable[[str, int, float], socket.socket] = connect
+    delay_close: Callable[[], object] = lambda: None
+    """Returns when one side may learn that the other has closed the connection."""
+
+
 @contextlib.contextmanager
-def forwarding(hosts: Sequence[str], port: int) -> Iterator[Address]:
+def forwarding(hosts: Sequence[str], port: int, route: Route | None = None) -> Iterator[Address]:
     """Listen on a loopback address, and join each connection to the first of the hosts that accepts one."""
+    way = route or Route()
 
     class Handler(socketserver.BaseRequestHandler):
         def handle(self) -> None:
             for host in hosts:
-                with contextlib.suppress(OSError, ToolFailed), connect(host, port, timeout=3) as remote:
+                with contextlib.suppress(OSError, ToolFailed), way.connect(host, port, 3) as remote:
                     remote.settimeout(None)
-                    threading.Thread(target=_copy, args=(remote, self.request), daemon=True).start()
-                    _copy(self.request, remote)
+                    threading.Thread(target=_copy, args=(remote, self.request, way), daemon=True).start()
+                    _copy(self.request, remote, way)
                     return
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
@@ -121,11 +131,12 @@ def forwarding(hosts: Sequence[str], port: int) -> Iterator[Address]:
             server.shutdown()
 
 
-def _copy(source: socket.socket, target: socket.socket) -> None:
+def _copy(source: socket.socket, target: socket.socket, route: Route) -> None:
     with contextlib.suppress(OSError):
         target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while data := source.recv(CHUNK_SIZE):
             target.sendall(data)
+    route.delay_close()
     with contextlib.suppress(OSError):
         target.shutdown(socket.SHUT_RDWR)
 
@@ -146,9 +157,12 @@ def time_greeting(host: str, port: int, timeout: float) -> float | None:
     started_at = now()
     try:
         with connect(host, port, timeout) as connection:
-            connection.sendall(AMQP_HEADER)
-            if connection.recv(1) != METHOD_FRAME:
-                return None
-            return now() - started_at
+            return now() - started_at if is_greeted(connection) else None
     except OSError:
         return None
+
+
+def is_greeted(connection: socket.socket) -> bool:
+    """Send the AMQP header, and return whether a broker answers it."""
+    connection.sendall(AMQP_HEADER)
+    return connection.recv(1) == METHOD_FRAME

@@ -34,6 +34,7 @@ MARKERS = (
     "rmq_safety_checks",
     "rmq_ordinary_clients",
     "rmq_on_servers",
+    "rmq_vhost_like",
 )
 IS_AUTO: pytest.StashKey[bool] = pytest.StashKey()
 """Set by ``-n auto``."""

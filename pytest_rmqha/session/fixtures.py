@@ -13,6 +13,8 @@ import pytest
 from pytest_rmqha.session.activation import activate
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from pytest_rmqha.backends.protocol import ManagedStack
     from pytest_rmqha.base.timeline import Timeline
     from pytest_rmqha.faults.chaos import Chaos
@@ -23,12 +25,14 @@ if TYPE_CHECKING:
     from pytest_rmqha.settings.settings import Settings
     from pytest_rmqha.stack.applications.application import Application
     from pytest_rmqha.stack.balancers import Balancer
+    from pytest_rmqha.stack.client_link import ClientLink
     from pytest_rmqha.stack.cluster import Cluster
     from pytest_rmqha.stack.links import Links
     from pytest_rmqha.stack.vip import Vip
     from pytest_rmqha.testing.checks import Diagnoser
 
 TEST_USER = "rmqha-test"
+_STAGE_WITH_URL: pytest.StashKey[Stage] = pytest.StashKey()
 
 
 def _get_settings(request: pytest.FixtureRequest) -> Settings:
@@ -142,27 +146,50 @@ def rmq_workload(rmq_stage: Stage) -> Callable[..., Any]:
 
 
 @pytest.fixture
-def rmq_amqp_url(rmq_stage: Stage, rmq_stack: ManagedStack) -> str:
+def rmq_client_link(request: pytest.FixtureRequest, rmq_stage: Stage) -> ClientLink:
+    """The link of ``rmq_amqp_url``, for ``client_slowed``, ``client_narrowed`` and ``client_cut``."""
+    from pytest_rmqha.errors import UserInputError
+    from pytest_rmqha.faults.client import require_use
+    from pytest_rmqha.scenarios.leased_stack import require_disposable
+
+    if request.node.stash.get(_STAGE_WITH_URL, None) is rmq_stage:  # its connections would escape every fault
+        got = "a request after rmq_amqp_url was made"
+        raise UserInputError("rmq_client_link", got, "an argument of the test", "add it to the test's arguments")
+    link = require_disposable(rmq_stage.stack.disposable).open_client_link()
+    rmq_stage.clean_up.callback(link.remove)
+    rmq_stage.clean_up.callback(lambda: require_use(link, rmq_stage.chaos.confirmed))
+    return link
+
+
+@pytest.fixture
+def rmq_amqp_url(request: pytest.FixtureRequest, rmq_stage: Stage, rmq_stack: ManagedStack) -> str:
     """An AMQP URL for code in this process, with a vhost and a user of its own. It leads through the entry point."""
     import secrets
 
     from pytest_rmqha.base import dialling
     from pytest_rmqha.base.masking.known import learn
+    from pytest_rmqha.session.markers import MARKS
 
     api = rmq_stage.cluster.any_answering().api
     vhost = rmq_stage.cluster.vhost
-    password = secrets.token_urlsafe(16)
+    password = secrets.token_urlsafe(16) + "0"  # one of letters alone would not be masked in a traceback
     learn([password])
     api.put_user(TEST_USER, password)
     rmq_stage.clean_up.callback(
         lambda: rmq_stage.cluster.any_answering().api.ask("DELETE", f"users/{TEST_USER}", timeout=15)
     )
     api.put_permissions(vhost, TEST_USER)
-    rmq_stack.use_default_queue_type(vhost)
+    if request.node.stash[MARKS].vhost_like is None:
+        rmq_stack.use_default_queue_type(vhost)
+
+    route = None
+    if "rmq_client_link" in request.fixturenames:
+        route = request.getfixturevalue("rmq_client_link").route
+    request.node.stash[_STAGE_WITH_URL] = rmq_stage
 
     endpoint = rmq_stage.services.front
     addresses = rmq_stage.stack.front.split(",")
-    host, port = rmq_stage.clean_up.enter_context(dialling.forwarding(addresses, endpoint.port))
+    host, port = rmq_stage.clean_up.enter_context(dialling.forwarding(addresses, endpoint.port, route))
     scheme = "amqps" if endpoint.tls else "amqp"
     return f"{scheme}://{TEST_USER}:{password}@{host}:{port}/{vhost}"
 
@@ -170,7 +197,16 @@ def rmq_amqp_url(rmq_stage: Stage, rmq_stack: ManagedStack) -> str:
 @pytest.fixture
 def rmq_app(request: pytest.FixtureRequest, rmq_stage: Stage) -> Callable[..., Application]:
     """A function that starts an application: ``rmq_app("app.yaml")``, relative to the test, or else ``--rmq-app``."""
-    return lambda file=None: rmq_stage.start_application(None if file is None else request.path.parent / file)
+    from pytest_rmqha.errors import UserInputError
+    from pytest_rmqha.session.markers import MARKS
+
+    def start(file: str | Path | None = None) -> Application:
+        if request.node.stash[MARKS].vhost_like is not None:
+            expected = "the label rmqha.vhost, which selects the policies of an application"
+            raise UserInputError("rmq_app", "the marker rmq_vhost_like", expected, "use the label in its place")
+        return rmq_stage.start_application(None if file is None else request.path.parent / file)
+
+    return start
 
 
 @pytest.fixture

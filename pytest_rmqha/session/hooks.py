@@ -42,6 +42,7 @@ pytest_plugins = (
     "pytest_rmqha.session.runtest.repetition",
     "pytest_rmqha.session.runtest.stage_fixture",
     "pytest_rmqha.session.output.plain_test_risks",
+    "pytest_rmqha.session.output.plain_tracebacks",
     "pytest_rmqha.session.output.terminal_summary",
 )
 

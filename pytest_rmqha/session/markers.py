@@ -90,8 +90,8 @@ def rmq_fresh_cluster() -> bool:
 
 
 def rmq_requires(*capabilities: str) -> tuple[str, ...]:
-    """rmq_requires("mirrors", "vip", ...): deselect this test, with a reason, unless the stack has these
-    capabilities.
+    """rmq_requires("mirrors", "vip", ...): run this test only if the stack has these capabilities. Otherwise a
+    scenario is deselected and a plain test is skipped, with the reason.
     """
     if not capabilities or not all(isinstance(name, str) for name in capabilities):
         given = ", ".join(map(repr, capabilities)) or "none"
@@ -162,6 +162,17 @@ def rmq_on_servers(*, several_members: bool = False) -> str:
     return SEVERAL if several_members else "one"
 
 
+def rmq_vhost_like(name: str) -> str:
+    """rmq_vhost_like("orders"): give this test's virtual host the policies and the default queue type of that
+    virtual host of the stack.
+    """
+    if not isinstance(name, str) or not name:
+        raise UserInputError("virtual host", repr(name), "its name as a string", 'write e.g. rmq_vhost_like("/")')
+    return name
+
+
+FOR_PLAIN_TESTS = ("rmq_requires", "rmq_vhost_like")
+"""The markers that need no ``rmq_scenario``."""
 MARKERS: Mapping[str, Callable[..., Any]] = {
     function.__name__: function
     for function in (
@@ -175,6 +186,7 @@ MARKERS: Mapping[str, Callable[..., Any]] = {
         rmq_safety_checks,
         rmq_ordinary_clients,
         rmq_on_servers,
+        rmq_vhost_like,
     )
 }
 
@@ -199,6 +211,7 @@ class Marks:
     safety_checks: bool = False
     on_servers: str = ""
     ordinary_clients: bool = False
+    vhost_like: str | None = None
 
     @property
     def ids(self) -> tuple[str, ...]:
@@ -216,7 +229,7 @@ class Marks:
     def capabilities(self) -> frozenset[str]:
         """Return the required capabilities, with those that other markers imply."""
         replaces_stack = self.fresh_cluster or self.variant or "upgrade" in self.requires or "rollout" in self.requires
-        if replaces_stack or not self.on_servers:
+        if replaces_stack or self.vhost_like or not self.on_servers:
             return frozenset({*self.requires, "disposable"})
         return frozenset(self.requires)
 
@@ -249,7 +262,7 @@ def read(
         except UserInputError as error:
             errors.append(f"{item.nodeid}: marker {mark.name}: {error}")
 
-    present = [name for name, results in values.items() if results]
+    present = [name for name, results in values.items() if results and name not in FOR_PLAIN_TESTS]
     if present and not values["rmq_scenario"] and not errors:
         where = f"{item.nodeid}: marker {present[0]}"
         remedy = "add rmq_scenario with the ids of the test"
@@ -305,6 +318,7 @@ def _combine(values: Mapping[str, list[Any]], more: Mapping[str, Scenario], capa
         safety_checks=bool(values["rmq_safety_checks"]),
         on_servers=innermost("rmq_on_servers", ""),
         ordinary_clients=bool(values["rmq_ordinary_clients"]),
+        vhost_like=innermost("rmq_vhost_like", None),
     )
 
 

@@ -73,6 +73,20 @@ class ProxiedPath:
         """Return whether every proxy is enabled and has no toxics."""
         return not self.server.find_disturbed(self.proxies)
 
+    def is_closed(self) -> bool:
+        return not any(self.server.read(proxy)["enabled"] for proxy in self.proxies)
+
+    def has_toxics(self, name: str) -> bool:
+        """Return whether every proxy has the toxic of this name in both directions."""
+        expected = {f"{name}-{stream}" for stream in STREAMS}
+        return all(expected.issubset(self.server.toxics(proxy)) for proxy in self.proxies)
+
+    def remove_toxics(self, name: str) -> None:
+        """Remove the toxic of this name from both directions. This is idempotent."""
+        for proxy in self.proxies:
+            for stream in STREAMS:
+                self.server.remove_toxic(proxy, f"{name}-{stream}")
+
     def _add_toxics(self, kind: str, name: str, attributes: Mapping[str, int]) -> None:
         for proxy in self.proxies:
             for stream in STREAMS:

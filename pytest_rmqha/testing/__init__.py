@@ -34,6 +34,7 @@ from pytest_rmqha.errors import (
     ToolFailed,
     UnsupportedSetting,
 )
+from pytest_rmqha.faults.client import client_cut, client_narrowed, client_slowed
 from pytest_rmqha.faults.cluster import killed_at_once, killed_whole, start_in_order, stopped_at_once, stopped_whole
 from pytest_rmqha.faults.combine import in_turn, together
 from pytest_rmqha.faults.disk import disk_filled, disk_stalled, power_cut, power_cut_everywhere
@@ -87,6 +88,7 @@ from pytest_rmqha.scenarios.experiment import experiment, observes
 from pytest_rmqha.scenarios.stage import LOAD_USER, LeasedStack, Stage
 from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.client_link import ClientLink
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.vip import Vip
 from pytest_rmqha.testing.checks import (
@@ -163,6 +165,7 @@ __all__ = [
     "Budgets",
     "Checker",
     "ClientEventKind",
+    "ClientLink",
     "Cluster",
     "CommandResult",
     "Connect",
@@ -210,6 +213,9 @@ __all__ = [
     "check",
     "check_time",
     "check_vip_stays",
+    "client_cut",
+    "client_narrowed",
+    "client_slowed",
     "clock",
     "combine_diagnoses",
     "count_confirmed",

@@ -54,6 +54,7 @@ from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, Topol
 from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.client_link import ClientLink
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Detour, Link, Links
 from pytest_rmqha.stack.readiness import Readiness
@@ -296,17 +297,41 @@ class Parts(RunningStack):
 
     def detour(self, source: str, target: str) -> Detour:
         """Return the detour from service ``source`` to ``target`` (``address:port``). A pair keeps its proxy port."""
-        if self.proxies is None:
-            raise HarnessError("this topology has no link proxies; mark the scenario with rmq_requires('links')")
+        server = self._require_proxies()
         name = f"{source}>{target}"
-        next_free_port = FIRST_DETOUR_PORT + len(self._detour_ports)
-        port = self._detour_ports.setdefault(name, next_free_port)
-        via = f"{self.composition.addresses.switch}:{port}"
         address, _, target_port = target.rpartition(":")
-        if (address, int(target_port)) in self.expect_proxy:  # the link proxy passes the header on
-            self.announce_proxy_endpoints({*self.expect_proxy, (self.composition.addresses.switch, port)})
+        host, port = self._reserve_proxy(name, (address, int(target_port)))
+        via = f"{host}:{port}"
         redirect = NetworkRedirect(self.engine, source, target, via)
-        return Detour(source=source, target=target, via=via, proxies=(name,), server=self.proxies, redirect=redirect)
+        return Detour(source=source, target=target, via=via, proxies=(name,), server=server, redirect=redirect)
+
+    def open_client_link(self) -> ClientLink:
+        """Create a proxy for each address of the entry point."""
+        server = self._require_proxies()
+        endpoint = self.services.front
+        routes = {}
+        names = []
+        for address in self.front.split(","):
+            upstream = f"{address}:{endpoint.port}"
+            name = f"pytest>{upstream}"
+            host, port = self._reserve_proxy(name, (address, endpoint.port))
+            server.create(name, listen=f"{host}:{port}", upstream=upstream)
+            routes[address, endpoint.port] = (host, port)
+            names.append(name)
+        return ClientLink(routes=routes, proxies=tuple(names), server=server, has_tls=endpoint.tls)
+
+    def _require_proxies(self) -> Proxies:
+        if self.proxies is None:
+            raise HarnessError("this topology has no link proxies; mark the test with rmq_requires('links')")
+        return self.proxies
+
+    def _reserve_proxy(self, name: str, upstream: dialling.Address) -> dialling.Address:
+        """Return the address on which the proxy of this name listens."""
+        next_free_port = FIRST_DETOUR_PORT + len(self._detour_ports)
+        via = (self.composition.addresses.switch, self._detour_ports.setdefault(name, next_free_port))
+        if upstream in self.expect_proxy:  # the link proxy passes the header on
+            self.announce_proxy_endpoints({*self.expect_proxy, via})
+        return via
 
     def announce_proxy_endpoints(self, endpoints: set[tuple[str, int]]) -> None:
         """Tell the load client, and the relay that carries pytest's connections, who expects the PROXY protocol."""

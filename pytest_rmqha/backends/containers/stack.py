@@ -18,7 +18,7 @@ from pytest_rmqha.backends.containers.application import RunningContainers
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.preflight import check_in_images, preflight
-from pytest_rmqha.backends.containers.startup import bring_up, control, listening
+from pytest_rmqha.backends.containers.startup import bring_up, control, definitions, listening
 from pytest_rmqha.backends.containers.startup.exits import ExitMonitor
 from pytest_rmqha.backends.containers.startup.initial_flags import (
     choose_flags,
@@ -135,6 +135,10 @@ class Stack(Parts):
 
     def enter_variant(self, name: str | None) -> None:
         variants.enter(self, name)
+
+    def copy_policies(self, source: str, target: str) -> None:
+        self.use_default_queue_type(target)  # it applies if the source has none
+        definitions.copy_policies(self.cluster.any_answering().api, source, target)
 
     def prepare_application(self, file: Path, vhost: str) -> RunningContainers:
         self.use_default_queue_type(vhost)

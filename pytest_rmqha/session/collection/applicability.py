@@ -32,10 +32,8 @@ def explain_deselection(
     marks: Marks, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
 ) -> Objection:
     """Return why the test is deselected, or ``NO_OBJECTION`` if it runs."""
-    if "campaign" in marks.requires and settings.campaign is None:
-        return "requires --rmq-campaign"
-    if "replay" in marks.requires and settings.replay is None:
-        return "requires --rmq-replay"
+    if reason := _check_schedules(marks, settings):
+        return reason
     if "upgrade" not in marks.requires:
         settings = derive_gate_settings(settings)
     elif settings.upgrade_first and not marks.has(Trait.REHEARSAL):
@@ -45,6 +43,18 @@ def explain_deselection(
     if (settings.campaign or settings.replay) and not marks.schedule_option:
         return ONLY_SCHEDULES
     return NO_OBJECTION
+
+
+def explain_unmet_requirements(
+    marks: Marks, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
+) -> str:
+    """Return why ``rmq_requires`` keeps a plain test from running, or ``NO_OBJECTION``."""
+    objection = (
+        _check_schedules(marks, settings)
+        or _check_options(marks, settings, files)
+        or _check_stack(marks, settings, files, user_capabilities)
+    )
+    return objection if isinstance(objection, str) else objection.text
 
 
 def _explain_inapplicable(
@@ -73,6 +83,14 @@ def _check_stack(
         or explain_missing(marks.requires, files.topology, settings.series, user_capabilities)
         or _check_mirroring(marks, files)
     )
+
+
+def _check_schedules(marks: Marks, settings: Settings) -> Objection:
+    if "campaign" in marks.requires and settings.campaign is None:
+        return "requires --rmq-campaign"
+    if "replay" in marks.requires and settings.replay is None:
+        return "requires --rmq-replay"
+    return NO_OBJECTION
 
 
 def _check_options(marks: Marks, settings: Settings, files: Configuration) -> Objection:

@@ -94,22 +94,22 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
         _refuse_unguarded_tests(config, items, collected.scenarios)
         selection.refuse_unknown_ids(config.stash[SETTINGS], collected.ids)
         known_ids = {**CATALOGUE, **collected.user_scenarios}
+        ordinary_tests = [item for item in items if not item.stash[MARKS].ids]
 
         if collected.scenarios or resumed_run.is_requested(config):
             marker_errors.refuse_repeats(config)
             if not collected.scenarios:
                 resumed_run.refuse_empty_selection(config)
-            ordinary_tests = [item for item in items if item not in collected.scenarios and _uses_stack([item])]
             choose = partial(_choose_scenarios, config, collected, ordinary_tests)
             ordered = _apply_inputs(config, items, known_ids, choose)
             order.replace_scenarios(items, collected.scenarios, ordered)
             config.stash[ACCEPTED] = True
-        elif _uses_stack(items):
-            # Only ordinary tests use the stack. There is nothing to select, but the stack must be able to start.
+        elif _uses_stack(items) or any(item.stash[MARKS].requires for item in items):
+            # Only ordinary tests use the stack. There is nothing to order, but the stack must be able to start.
             # A worker cannot report a usage error now, so it leaves that to the fixture.
             deferred_errors = (UserInputError, HarnessError) if is_worker(config) else ()
             with contextlib.suppress(*deferred_errors):
-                _apply_inputs(config, items, known_ids, lambda inputs: _check_machine(config, inputs, items))
+                _apply_inputs(config, items, known_ids, partial(_prepare_ordinary_tests, config, collected, items))
     except (UserInputError, HarnessError) as error:
         raise pytest.UsageError(str(error)) from error
 
@@ -175,7 +175,7 @@ def _choose_scenarios(
         upgrade.require_rehearsal(chosen.selected, chosen.reasons)
     marker_errors.refuse_conflicting_markers(chosen.selected)
     resumed_run.refuse_partial_selection(resumed, chosen.selected)
-    _check_machine(config, inputs, [*chosen.selected, *ordinary_tests])
+    _prepare_ordinary_tests(config, collected, ordinary_tests, inputs, chosen.selected)
 
     deselected = config.stash[DESELECTED]
     deselected[:] = _hand_on_failures([*_refine_reasons(deselected, collected, inputs), *chosen.reasons], resumed)
@@ -184,6 +184,28 @@ def _choose_scenarios(
     if chosen.deselected:
         config.hook.pytest_deselected(items=chosen.deselected)  # note_not_chosen ignores them: they have a reason
     return upgrade.put_upgrade_first(ordered) if settings.upgrade_first else ordered
+
+
+def _prepare_ordinary_tests(
+    config: pytest.Config,
+    collected: CollectedScenarios,
+    ordinary_tests: Sequence[pytest.Item],
+    inputs: SessionInputs,
+    scenarios: Sequence[pytest.Item] = (),
+) -> None:
+    """Check the machine for the tests that will run, and skip the ordinary ones whose requirements are not met."""
+    reasons = {}
+    for item in ordinary_tests:
+        marks = item.stash[MARKS]
+        if marks.requires:
+            capabilities = collected.user_capabilities
+            reasons[item] = applicability.explain_unmet_requirements(marks, inputs.settings, inputs.files, capabilities)
+    _check_machine(config, inputs, [*scenarios, *(item for item in ordinary_tests if not reasons.get(item))])
+
+    # The check comes first: it can fetch an image of another release series, after which this is called again.
+    for item, reason in reasons.items():
+        if reason:
+            item.add_marker(pytest.mark.skip(reason=reason))
 
 
 def _refuse_unguarded_tests(

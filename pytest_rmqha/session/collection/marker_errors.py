@@ -69,12 +69,12 @@ def refuse_conflicting_markers(items: Sequence[pytest.Item]) -> None:
             marks = item.stash[MARKS]
             allowed_patterns = frozenset(log.pattern.pattern for log in marks.allowed_logs)
             allowed_patterns -= {BOOT_RACE.pattern.pattern}  # the shipped faults allow it with or without a marker
-            markers.add((marks.fresh_cluster, allowed_patterns))
+            markers.add((marks.fresh_cluster, allowed_patterns, marks.vhost_like))
         if len(markers) > 1:
             error = UserInputError(
                 f"markers of tests that share the experiment {experiment.name}",
                 f"different ones on {', '.join(experiment.nodeids)}",
-                "the same rmq_fresh_cluster and rmq_allows_log on each, because the experiment runs once",
+                "the same rmq_fresh_cluster, rmq_allows_log and rmq_vhost_like on each, because it runs once",
                 "put them on all of these tests",
             )
             raise pytest.UsageError(str(error))

@@ -35,6 +35,7 @@ from pytest_rmqha.results.runs.records import Measured
 from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.scenarios.experiment import get_declaration
 from pytest_rmqha.scenarios.leased_stack import require_disposable
+from pytest_rmqha.scenarios.new_queues import await_new_queues
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.capacity import explain_excess_connections
@@ -270,6 +271,10 @@ def _open_stage_of(item: pytest.Item, stack: ManagedStack, name: str, *, is_load
         item.stash[LATEST_STAGE] = stage
         _apply_agreement(config, stage)
         stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
+        if marks.vhost_like is not None:
+            require_disposable(stack.disposable).copy_policies(marks.vhost_like, stage.cluster.vhost)
+        if not is_scenario(item):
+            stage.chaos.before_injection.append(partial(await_new_queues, stage.cluster, stage.chaos))
         yield stage
 
 

@@ -21,6 +21,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.backends.containers import backend
 from pytest_rmqha.session.stash import CONFIGURATION
+from pytest_rmqha.stack.client_link import ClientLink
 from tests.support.doubles.fakes import World
 
 backend.validate_machine = backend.describe_machine = lambda *_: ""
@@ -29,6 +30,7 @@ backend.validate_machine = backend.describe_machine = lambda *_: ""
 def rmq_stack(request, rmq_settings, rmq_topology):
     world = World()
     Stack.__post_init__ = Stack.use_default_queue_type = lambda *_: None
+    Stack.open_client_link = lambda _: ClientLink(dict(), (), world.proxies)
     files = request.config.stash[CONFIGURATION]
     stack = Stack("run-1", rmq_topology, dict(), files, rmq_settings.reports, world.timeline, rmq_settings.series)
     vars(stack).update(cluster=world.cluster, balancers=world.balancers, vip=world.vip, links=world.links)

@@ -118,7 +118,7 @@ class FakeProxies:
         self.taken.setdefault(proxy, []).append(toxic)
 
     def remove_toxic(self, proxy: str, toxic: str) -> None:
-        self.taken[proxy].remove(toxic)
+        self.taken[proxy] = [name for name in self.toxics(proxy) if name != toxic]
 
     def find_disturbed(self, names: Sequence[str]) -> set[str]:
         return {name for name in names if not self.read(name)["enabled"] or self.toxics(name)}

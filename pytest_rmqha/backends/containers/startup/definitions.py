@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
@@ -20,7 +20,8 @@ from pytest_rmqha.model.protocols import BrokerApi
 BATCH_SIZES = {"queues": 50, "exchanges": 500, "bindings": 500, "parameters": 500}
 """The sections are imported in this order. Parameters are last because a shovel declares missing queues."""
 BATCH_WITHIN = seconds(120)
-NEEDED_BY_QUEUES = ("operator_policy", "vhost-limits")  # the parameters that must exist before any queue
+OPERATOR_POLICY = "operator_policy"
+NEEDED_BY_QUEUES = (OPERATOR_POLICY, "vhost-limits")  # the parameters that must exist before any queue
 QUOTED_NAME = re.compile(r"'[^']*'")  # 'orders.timeout'
 BROKER_UNAVAILABLE = re.compile(r"(?<![\w-])(timeout|timed out|noproc|nodedown|noconnection|cluster_not_formed)\b")
 """The API answers 400 to its own failures too, as in ``{timeout,{gen_server,call,...}}``."""
@@ -65,25 +66,40 @@ def _explain_failed_import(error: ToolFailed, file: ConfigFile, progress: str) -
 
 def copy_vhost(api: BrokerApi, source: str, target: str, timeline: Timeline) -> None:
     """Give the vhost ``target`` the default queue type, policies, exchanges, queues and bindings of ``source``."""
-    definitions = api.definitions()
-    vhosts = {vhost["name"]: vhost for vhost in api.get("vhosts", 15)}
-    if source not in vhosts:
-        choices = ", ".join(vhost["name"] for vhost in definitions["vhosts"] if vhost["name"] != target)
-        raise UserInputError("label rmqha.vhost", source, f"a vhost of the stack ({choices})", "correct the label")
-
-    queue_type = vhosts[source].get("default_queue_type", "undefined")
-    if queue_type != "undefined":
-        api.ask("PUT", f"vhosts/{quote(target, safe='')}", {"default_queue_type": queue_type}, timeout=15)
-
-    copies = {}
-    for section in ("policies", "parameters", "queues", "exchanges", "bindings"):
-        originals = [entry for entry in definitions.get(section, ()) if entry.get("vhost") == source]
-        copies[section] = [{**entry, "vhost": target} for entry in originals]
+    _copy_queue_type(api, source, target, asked_by="label rmqha.vhost")
+    copies = _read_as(api, source, target, ("policies", "parameters", "queues", "exchanges", "bindings"))
     copies["parameters"] = [entry for entry in copies["parameters"] if entry.get("component") in NEEDED_BY_QUEUES]
 
     with timeline.waiting(f"a copy of vhost {source}"):
         for _, body in split_into_batches(copies):
             api.ask("POST", "definitions", body, timeout=BATCH_WITHIN.seconds)
+
+
+def copy_policies(api: BrokerApi, source: str, target: str) -> None:
+    """Give the vhost ``target`` the default queue type, the policies and the operator policies of ``source``."""
+    _copy_queue_type(api, source, target, asked_by="marker rmq_vhost_like")
+    copies = _read_as(api, source, target, ("policies", "parameters"))
+    copies["parameters"] = [entry for entry in copies["parameters"] if entry.get("component") == OPERATOR_POLICY]
+    api.ask("POST", "definitions", copies, timeout=BATCH_WITHIN.seconds)
+
+
+def _copy_queue_type(api: BrokerApi, source: str, target: str, *, asked_by: str) -> None:
+    vhosts = {vhost["name"]: vhost for vhost in api.get("vhosts", 15) if vhost["name"] != target}
+    if source not in vhosts:
+        raise UserInputError(asked_by, source, f"a vhost of the stack ({', '.join(vhosts)})", "correct the name")
+    queue_type = vhosts[source].get("default_queue_type", "undefined")
+    if queue_type != "undefined":
+        api.ask("PUT", f"vhosts/{quote(target, safe='')}", {"default_queue_type": queue_type}, timeout=15)
+
+
+def _read_as(api: BrokerApi, source: str, target: str, sections: Sequence[str]) -> dict[str, list[dict[str, Any]]]:
+    """Return the entries of the vhost ``source`` in these sections, as if they were those of ``target``."""
+    definitions = api.definitions()
+    copies = {}
+    for section in sections:
+        originals = [entry for entry in definitions.get(section, ()) if entry.get("vhost") == source]
+        copies[section] = [{**entry, "vhost": target} for entry in originals]
+    return copies
 
 
 def split_into_batches(definitions: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:

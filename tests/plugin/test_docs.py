@@ -14,7 +14,7 @@ from pytest_rmqha.deployment.collected import require_collected
 from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.faults import Fault
 from tests.plugin.conftest import CONFTEST, in_session
-from tests.support.doc_blocks import DOCS, Blocks, blocks
+from tests.support.doc_blocks import DOCS, Blocks, blocks, list_python_blocks
 
 SCENARIO = "writing-a-scenario.md"
 STACK = "configuration.md"
@@ -53,13 +53,17 @@ def test_two_ids_of_one_experiment_are_planned_together(written: Blocks) -> None
     assert re.search(r"kill_the_vip_holder.*X3,? X4|X3,? X4.*kill_the_vip_holder", plan), plan
 
 
-def test_code_of_the_guide_to_own_clients_is_that_of_the_example():
-    guide = (DOCS / "own-client.md").read_text(encoding="utf-8")
-    example = (DOCS.parent / "examples/own-client/tests/test_orders.py").read_text(encoding="utf-8")
+def test_recipes_for_own_clients_are_whole_tests(pytester, request, monkeypatch):
+    """tests/live/test_own_client.py runs them on brokers."""
+    monkeypatch.setenv("PYTHONPATH", str(request.config.rootpath))
+    pytester.makeconftest(CONFTEST)
+    recipes = list_python_blocks(DOCS / "own-client.md")
+    pytester.makepyfile(**{f"test_{number}": recipe for number, recipe in enumerate(recipes)})
 
-    [code] = re.findall(r"```python\n(.+?)```", guide, re.DOTALL)
+    result = in_session("--collect-only", "-q")
 
-    assert set(code.splitlines()) <= set(example.splitlines())
+    result.stdout.fnmatch_lines([f"{len(recipes)} tests collected*"])
+    assert result.ret == pytest.ExitCode.OK
 
 
 def test_the_examples_import_only_the_testing_module() -> None:

@@ -20,3 +20,7 @@ def blocks(page: str) -> Blocks:
             assert name, f"{page}: a block of {language} begins with no file name: {code[:60]!r}"
             files[name[1]] = code
     return files
+
+
+def list_python_blocks(page: Path) -> list[str]:
+    return [code for language, code in BLOCK.findall(page.read_text(encoding="utf-8")) if language == "python"]

@@ -16,7 +16,6 @@ def client(rmq_amqp_url):
 
 def test_orders_survive_a_killed_leader(client, rmq_cluster, rmq_chaos):
     client.send("before")
-    rmq_cluster.await_written(QUEUE)  # a replica that is killed just after its declaration restarts empty
     leader = rmq_cluster.leader_of(QUEUE)
 
     with rmq_chaos.inject(killed(rmq_cluster, leader)):

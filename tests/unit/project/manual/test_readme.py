@@ -1,4 +1,4 @@
-"""The README shows a test of the example project. It and the page of limits have the benchmark's figures."""
+"""The README shows a recipe of the guide. It and the page of limits have the benchmark's figures."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections import Counter
 from pathlib import Path
 
 from tests.mutation import ordinary
-from tests.support.doc_blocks import BLOCK
+from tests.support.doc_blocks import list_python_blocks
 
 ROOT = Path(__file__).resolve().parents[4]
 README = " ".join((ROOT / "README.md").read_text(encoding="utf-8").split())
@@ -83,11 +83,7 @@ def test_sound_edits_that_passed_a_whole_gate() -> None:
     assert f"{passed} of {total} sound edits of the shipped stack, which were combined into {rows} runs." in LIMITS
 
 
-def test_the_code_is_a_whole_test_of_the_example_project() -> None:
-    example = (ROOT / "examples/own-client/tests/test_orders.py").read_text(encoding="utf-8")
-    definitions = example.strip().split("\n\n\n")
+def test_the_code_is_a_recipe_of_the_guide() -> None:
+    [shown] = list_python_blocks(ROOT / "README.md")
 
-    blocks = BLOCK.findall((ROOT / "README.md").read_text(encoding="utf-8"))
-    [shown] = [code for language, code in blocks if language == "python"]
-
-    assert shown.strip() in definitions
+    assert shown in list_python_blocks(ROOT / "docs" / "own-client.md")

@@ -17,6 +17,11 @@ from tests.support.installed import ROOT, install_wheel, run_installed
 UNMASKED_URL = re.compile(r"rmqha-test:[\w-]{4}")  # amqp://rmqha-test:Zq81xTw04@...
 
 
+def read_outcome(case):
+    problems = [child.tag for child in case if child.tag in ("failure", "error", "skipped")]
+    return problems[0] if problems else "passed"
+
+
 class KeptStack:
     def __init__(self, programs, series, folder):
         self.programs = programs
@@ -31,7 +36,7 @@ class KeptStack:
         output = subprocess.run(command, cwd=project, capture_output=True, text=True, timeout=900).stdout
         (project / "output.txt").write_text(output)
         cases = ElementTree.parse(project / "junit.xml").iter("testcase")
-        return output, {case.get("name"): next((problem.tag for problem in case), "passed") for case in cases}
+        return output, {case.get("name"): read_outcome(case) for case in cases}
 
 
 @pytest.fixture(scope="module")

@@ -27,14 +27,30 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         return
     if is_scenario(item) or item.config.getoption("fulltrace", False):
         return
-    _end_at_users_line(raised.tb)
-    raised.traceback = raised.traceback.filter(lambda entry: _is_users(entry.frame.code.raw))
+    _keep_users_entries(raised)
 
     # Our message quotes its own causes. An error that the test had raised before stays.
     cause = raised.value.__cause__ or raised.value.__context__
-    if raised.value.__cause__ or isinstance(cause, OUR_ERRORS):
+    if cause is not None and (raised.value.__cause__ or isinstance(cause, OUR_ERRORS)):
         raised.value.__cause__ = None
         raised.value.__suppress_context__ = True
+        _adopt_line_of_test(item, raised, cause)
+
+
+def _adopt_line_of_test(item: pytest.Item, raised: pytest.ExceptionInfo[BaseException], cause: BaseException) -> None:
+    """Show where the test has failed if the lease has replaced that error, as it does on a busy machine."""
+    test_name = getattr(item, "originalname", None)
+    if cause.__traceback__ is None or any(entry.name == test_name for entry in raised.traceback):
+        return
+    original = pytest.ExceptionInfo.from_exception(cause)
+    if any(entry.name == test_name for entry in original.traceback):
+        _keep_users_entries(original)
+        raised.traceback = original.traceback
+
+
+def _keep_users_entries(raised: pytest.ExceptionInfo[BaseException]) -> None:
+    _end_at_users_line(raised.tb)
+    raised.traceback = raised.traceback.filter(lambda entry: _is_users(entry.frame.code.raw))
 
 
 def _end_at_users_line(traceback: TracebackType | None) -> None:

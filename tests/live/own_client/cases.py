@@ -111,10 +111,12 @@ def test_rpc_works_again_with_a_new_exclusive_reply_queue(rmq_amqp_url, rmq_clus
 
     client = open_channel(rmq_amqp_url, "rpc", name="rpc-client")
     assert call(client, "ping") == b"PING"
+    broker = rmq_cluster.broker_of("rpc-client")
 
-    with rmq_chaos.inject(killed(rmq_cluster, rmq_cluster.broker_of("rpc-client"))):
+    with rmq_chaos.inject(killed(rmq_cluster, broker)):
         with pytest.raises(AMQPError):
             client.connection.channel()
+        rmq_cluster.await_leader("rpc", other_than=broker, within=15)  # until then, 3.10 rejects a new publisher
         assert call(open_channel(rmq_amqp_url, "rpc"), "again") == b"AGAIN"
 
 

@@ -26,6 +26,19 @@ def ask():
 def test_waits(rmq_settings):
     await_match(ask, bool, what="an order", within=0, ignore=(ToolFailed,))
 """
+BUSY_MACHINE = """
+import contextlib
+from pytest_rmqha.errors import BudgetSpent, NoVerdict
+from pytest_rmqha.session.runtest import stage_fixture
+
+def excuse(_describe_overload):
+    try:
+        yield
+    except BudgetSpent as error:
+        raise NoVerdict("this machine was starved") from error
+
+stage_fixture.excuse_time_limits = contextlib.contextmanager(excuse)
+"""
 
 
 @pytest.mark.parametrize("others", ["", SCENARIO])
@@ -52,6 +65,13 @@ def test_failure_shows_the_users_line_and_one_message(session):
     assert "timed out after 0 s waiting for an order; the last attempt failed: no answer" in output
     assert "waiting.py" not in output
     assert "direct cause" not in output
+
+
+def test_failure_that_a_busy_machine_excuses_keeps_the_users_line(session):
+    output = session(BUSY_MACHINE + TIME_OUT).stdout.str()
+
+    assert "NoVerdict: this machine was starved" in output
+    assert '>       await_match(ask, bool, what="an order"' in output
 
 
 def test_full_trace_shows_the_polling_loop(session):

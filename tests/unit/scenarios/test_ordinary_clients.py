@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.base.timeline import EventKind, Timeline
-from pytest_rmqha.base.waiting import await_match, seconds
+from pytest_rmqha.base.waiting import await_match, seconds, watch_for
 from pytest_rmqha.checkers.ordinary import NO_HANG, NO_LOSS, SERVED, check_ordinary_clients
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import ordinary, stall
@@ -135,6 +135,7 @@ def test_channel_that_is_wedged_just_before_the_end_is_waited_for_and_fails(clie
     start(clients)
     fault = inject(clients, "rmq1")
     broker.wedged.add((f"{role} in v", 1))
+    watch_for(0.1, "the last answer to arrive, which would count as progress")
 
     assert list_results(collect(clients, fault)) == [(NO_HANG, Outcome.BROKEN)]
 

@@ -140,7 +140,7 @@ def test_refused_plan_is_annotated_at_the_line_that_one_balancer_has_kept(rmqha,
 
 FURTHER_SCENARIO = """
 
-@pytest.mark.rmq_scenario("{0}")
+@pytest.mark.rmq_scenario("{0}", title="a further promise")
 def test_{0}():
     judge(Verdict(Outcome.BROKEN, "further", "it broke"))
 """

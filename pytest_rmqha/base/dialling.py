@@ -52,7 +52,7 @@ _routing = _Routing()
 
 
 def use_tunnel(tunnel: Locate | None) -> None:
-    """Route all later connections through the tunnel. None removes it."""
+    """ForwardingPath all later connections through the tunnel. None removes it."""
     _routing.tunnel = tunnel
 
 
@@ -100,7 +100,7 @@ def connect(host: str, port: int, timeout: float) -> socket.socket:
 
 
 @dataclass(frozen=True)
-class Route:
+class ForwardingPath:
     """The way that forwarded connections take. By default, it is the direct one."""
 
     connect: Callable[[str, int, float], socket.socket] = connect
@@ -109,9 +109,9 @@ class Route:
 
 
 @contextlib.contextmanager
-def forwarding(hosts: Sequence[str], port: int, route: Route | None = None) -> Iterator[Address]:
+def forwarding(hosts: Sequence[str], port: int, route: ForwardingPath | None = None) -> Iterator[Address]:
     """Listen on a loopback address, and join each connection to the first of the hosts that accepts one."""
-    way = route or Route()
+    way = route or ForwardingPath()
 
     class Handler(socketserver.BaseRequestHandler):
         def handle(self) -> None:
@@ -131,7 +131,7 @@ def forwarding(hosts: Sequence[str], port: int, route: Route | None = None) -> I
             server.shutdown()
 
 
-def _copy(source: socket.socket, target: socket.socket, route: Route) -> None:
+def _copy(source: socket.socket, target: socket.socket, route: ForwardingPath) -> None:
     with contextlib.suppress(OSError):
         target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while data := source.recv(CHUNK_SIZE):

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.clock import now
-from pytest_rmqha.base.dialling import Address, Route
+from pytest_rmqha.base.dialling import Address, ForwardingPath
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.model.protocols import LinkProxies
 from pytest_rmqha.stack.links import SILENT, ProxiedPath
@@ -37,9 +37,9 @@ class ClientLink(ProxiedPath):
         return "the client's link"
 
     @property
-    def route(self) -> Route:
+    def route(self) -> ForwardingPath:
         """Return the way for the client's connections. Toxiproxy itself would pass a close through a silent cut."""
-        return Route(connect=self._connect_client, delay_close=self._passes_closes.wait)
+        return ForwardingPath(connect=self._connect_client, delay_close=self._passes_closes.wait)
 
     @property
     def was_used(self) -> bool:

@@ -76,7 +76,7 @@ def format_short_answer(config: pytest.Config) -> list[str]:
     files = config.stash[CONFIGURATION]
     findings = config.stash[DEFECTS]
     remarks = [*format_unread(files), *describe_excess(files.queue_count)]
-    # No list records the risks, so one that the change has added cannot be told from the others.
+    # The agreement does not record risks, so all are listed: new ones cannot be distinguished from old ones.
     if risks := [_name_risk(item) for item in group_by_cause(findings) if item.kind == FindingKind.RISK]:
         remarks.append(escape(f"Risks, which do not fail the check: {'; '.join(risks)}."))
     remarks.append(f"In all, the files show {_format_counts(findings)}; -v lists them, with what was assumed.")

@@ -54,7 +54,7 @@ def _keep_users_entries(raised: pytest.ExceptionInfo[BaseException]) -> None:
 
 
 def _end_at_users_line(traceback: TracebackType | None) -> None:
-    """Unlink the entries after the user's last, because pytest reads them anew from the test function on."""
+    """End the traceback at the user's last frame. Filtering is not enough, because pytest rebuilds the entries."""
     last = None
     while traceback is not None:
         if _is_users(traceback.tb_frame.f_code):

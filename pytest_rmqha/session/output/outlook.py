@@ -23,6 +23,7 @@ from pytest_rmqha.session.collection.uncollected import list_collection_errors
 from pytest_rmqha.session.known_failures import format_plan_answer, format_plan_comparison
 from pytest_rmqha.session.output.findings import PlanItem, group_by_cause
 from pytest_rmqha.session.output.plan import predict_refusal
+from pytest_rmqha.session.output.upgrade_blockers import list_blockers
 from pytest_rmqha.session.stash import CONFIGURATION, DEFECTS, FINDINGS, SETTINGS
 
 NOT_SAFE = "NOT SAFE"
@@ -54,9 +55,14 @@ def format_outlook(config: pytest.Config) -> list[str]:
         return [NOTHING_STARTED]
 
     findings = config.stash.get(DEFECTS, [])
-    verdict = expect_verdict(config) or "unknown until a run"
+    blocker_count = len(list_blockers(config))
+    counts = _format_counts(findings, blocker_count)
+    if blocker_count:
+        expectation = "The rehearsal is expected to fail."
+    else:
+        expectation = f"Expected verdict: {expect_verdict(config) or 'unknown until a run'}."
     lines = format_unread(files)
-    lines.append(f"The files show {_format_counts(findings)}. Expected verdict: {verdict}.")
+    lines.append(f"The files show {counts}. {expectation}")
     if files.queue_count > MAX_QUEUES:  # either command would be refused
         return [*wrap_all(lines, get_width()), *format_plan_comparison(config)]
     editable_rules = {rule.id for rule in ALL_RULES if rule.edit}
@@ -79,7 +85,8 @@ def format_short_answer(config: pytest.Config) -> list[str]:
     # The agreement does not record risks, so all are listed: new ones cannot be distinguished from old ones.
     if risks := [_name_risk(item) for item in group_by_cause(findings) if item.kind == FindingKind.RISK]:
         remarks.append(escape(f"Risks, which do not fail the check: {'; '.join(risks)}."))
-    remarks.append(f"In all, the files show {_format_counts(findings)}; -v lists them, with what was assumed.")
+    counts = _format_counts(findings, len(list_blockers(config)))
+    remarks.append(f"In all, the files show {counts}; -v lists them, with what was assumed.")
     remarks.append(ONLY_FILES)
     return format_plan_answer(config, remarks)
 
@@ -98,10 +105,13 @@ def format_unread(files: Configuration) -> list[str]:
     return [escape(clean(f"The plan has not read {' or '.join(unread)}, so it may miss defects."))]
 
 
-def _format_counts(findings: Sequence[Finding]) -> str:
+def _format_counts(findings: Sequence[Finding], blocker_count: int = 0) -> str:
     counts = Counter(item.kind for item in group_by_cause(findings))
-    defects = format_count(counts[FindingKind.DEFECT], "defect")
-    risks = format_count(counts[FindingKind.RISK], "risk")
+    parts = []
+    if blocker_count:
+        parts.append(format_count(blocker_count, "upgrade blocker"))
+    parts.append(format_count(counts[FindingKind.DEFECT], "defect"))
+    parts.append(format_count(counts[FindingKind.RISK], "risk"))
     if counts[WARNING]:
-        return f"{defects}, {risks} and {format_count(counts[WARNING], 'warning')}"
-    return f"{defects} and {risks}"
+        parts.append(format_count(counts[WARNING], "warning"))
+    return f"{', '.join(parts[:-1])} and {parts[-1]}"

@@ -148,3 +148,22 @@ def test_plan_names_a_blocker_without_changing_its_exit_code(plan, tmp_path):
     assert (blocker["id"], blocker["file"], blocker["line"]) == ("classic_version_setting", "old/rabbitmq.conf", 1)
     assert (result.code, document["obstacles"]) == (0, [])
     assert f"old/rabbitmq.conf:1: classic_version_setting: {blocker['message']}" in " ".join(result.text.split())
+
+
+@pytest.mark.slow
+def test_last_lines_of_the_plan_count_a_blocker(plan, tmp_path):
+    write_cluster(tmp_path / "old", "classic_queue.default_version = 1\n")
+
+    text = " ".join(plan("old --to 4.3").text.split())
+
+    assert "The files show 1 upgrade blocker, " in text
+    assert "The rehearsal is expected to fail." in text
+    assert "unknown until a run" not in text
+
+
+@pytest.mark.slow
+def test_plan_without_a_blocker_leaves_the_verdict_open(plan):
+    text = " ".join(plan("shop --to 4.3").text.split())
+
+    assert "Expected verdict: unknown until a run." in text
+    assert "upgrade blocker" not in text

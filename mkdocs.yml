@@ -39,6 +39,7 @@ nav:
       - scenarios.md
       - rules.md
       - configuration.md
+      - reference-stack.md
       - copy.md
       - known-behaviour.md
       - client-libraries.md

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from pytest_rmqha.config.diagnosis.examples import BASE_STACK, HARMLESS_SETTING, Example
-from pytest_rmqha.config.diagnosis.rule import Prediction, Rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Prediction, Rule, always
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.source.findings import START
 from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY
@@ -73,7 +73,7 @@ def format_prediction(prediction: Prediction) -> str:
     promise = (
         "the start" if prediction.promise == START else f"[{prediction.promise}](scenarios.md#{prediction.promise})"
     )
-    condition = " where the files make that certain" if prediction.when else ""
+    condition = " where the files make that certain" if prediction.when is not always else ""
     expectation = f"The plan expects {promise} to fail{condition}."
     if prediction.is_race:
         expectation = f"It fails {promise} only in some runs, so the plan expects no failure."
@@ -86,22 +86,22 @@ def format_prediction(prediction: Prediction) -> str:
 
 def format_statement(rule: Rule) -> str:
     kinds = []
-    if rule.defect_if or rule.predicts:
+    if rule.can_claim(Certainty.DEFECT):
         kinds.append("as a defect where the files prove it")
-    if rule.risk_if:
+    if rule.can_claim(Certainty.RISK):
         kinds.append(f"as a risk that depends on {rule.depends_on}" if rule.depends_on else "as a risk")
     return "In the plan, " + ", or ".join(kinds) + "." if kinds else "In the plan."
 
 
 def format_occasions(rule: Rule) -> str:
     """Say when the rule reports its defect."""
-    if not rule.warns and not rule.is_stated:
+    if not rule.claims and not rule.predicts:
         return "Only after a failure."
 
     sentences = [format_statement(rule)]
     tested_by = rule.edit.tested_by if rule.edit else ""
     further = []
-    if rule.warns:
+    if rule.can_claim(Certainty.WARNING):
         further.append("by `rmqha config check`")
     if tested_by or rule.id in HIDDEN_BY_COPY:
         further.append("among the known risks of a run")

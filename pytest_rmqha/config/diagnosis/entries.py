@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.rule import Place
+from pytest_rmqha.config.diagnosis.rule import Certainty, Place
 from pytest_rmqha.config.diagnosis.subjects import name_entry
 from pytest_rmqha.config.rabbitmq.declared_queues import DeclaredQueue, get_name, get_object
 from pytest_rmqha.config.rabbitmq.definitions import Entry, find_entry_line, read_definitions
@@ -42,7 +42,7 @@ class DefinedEntry:
             return get_object(get_object(self.entry, "value"), "definition")
         return get_object(self.entry, "definition" if self.section == "policies" else "arguments")
 
-    def place(self, key: str, detail: str = "", *, is_certain: bool = True, depends_on: str = "") -> Place:
+    def place(self, key: str, detail: str = "", *, at_most: Certainty = Certainty.FATAL, depends_on: str = "") -> Place:
         """Return the place of one of its fields or settings. A list or an object is quoted by its key alone."""
         value = self.entry.get(key, self.settings.get(key))
         return Place(
@@ -50,7 +50,7 @@ class DefinedEntry:
             number=find_entry_line(self.file, self.section, self.entry, key),
             text=f'"{key}"' if isinstance(value, list | dict) else quote_member(key, value),
             detail=detail,
-            is_certain=is_certain,
+            at_most=at_most,
             subject=self.subject,
             depends_on=depends_on,
         )

@@ -15,8 +15,9 @@ the parsed files rather than a line has a *finder* instead::
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import KW_ONLY, dataclass, replace
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field, replace
+from enum import IntEnum, auto
 from typing import NamedTuple, ParamSpec
 
 from pytest_rmqha.config.diagnosis.context import Context
@@ -63,6 +64,33 @@ _JSON_VALUE = r'(?:\s*:\s*(?:"[^"]*"|[\w.-]+))?'
 _Fields = ParamSpec("_Fields")
 
 
+class Certainty(IntEnum):
+    """What can be said about a line before anything has failed, from the least to the most.
+
+    A rule lists the levels that it ``claims``, each with a condition. A finder can hold a place below some of them.
+    """
+
+    SUSPECT = auto()
+    """Nothing: the line is only named after a failure that it can explain. Every match is at least this."""
+    WARNING = auto()
+    """The line is wrong, whatever its harm. ``rmqha config check`` and the preflight report it, as the plan does."""
+    RISK = auto()
+    """The harm depends on something that the files do not show."""
+    DEFECT = auto()
+    """The files prove the harm, so this never holds on a sound stack."""
+    FATAL = auto()
+    """The program refuses the file, so the finding is an error and no run is started."""
+
+
+def suspect_unless(is_shown: bool) -> Certainty:
+    """Return the ``at_most`` of a place to which its rule's claims apply only if the files show something more."""
+    return Certainty.FATAL if is_shown else Certainty.SUSPECT
+
+
+Condition = Callable[["Match"], bool]
+"""Tests whether a claim or a prediction holds for a match."""
+
+
 class EntryFilter(NamedTuple):
     """Selects entries in one section of the definitions, such as "policies"."""
 
@@ -78,28 +106,34 @@ class Place:
     number: int
     text: str
     detail: str = ""
-    is_certain: bool = True
+    at_most: Certainty = Certainty.FATAL
     is_duplicate: bool = False
     related_line: int = WHOLE_FILE
-    is_fatal: bool = False
     subject: str = ""
     depends_on: str = ""
 
     @classmethod
-    def at_line(cls, line: ReadLine, detail: str = "", *, is_certain: bool = True, is_duplicate: bool = False) -> Place:
+    def at_line(
+        cls, line: ReadLine, detail: str = "", *, at_most: Certainty = Certainty.FATAL, is_duplicate: bool = False
+    ) -> Place:
         """Return the place of one of keepalived's lines."""
         return cls(
             file=line.file,
             number=line.number,
             text=line.text,
             detail=detail,
-            is_certain=is_certain,
+            at_most=at_most,
             is_duplicate=is_duplicate,
         )
 
     @classmethod
     def at_setting(
-        cls, setting: BrokerSetting, detail: str = "", *, is_certain: bool = True, is_duplicate: bool = False
+        cls,
+        setting: BrokerSetting,
+        detail: str = "",
+        *,
+        at_most: Certainty = Certainty.FATAL,
+        is_duplicate: bool = False,
     ) -> Place:
         """Return the place of one of a broker's settings."""
         return cls(
@@ -107,7 +141,7 @@ class Place:
             number=setting.line,
             text=f"{setting.key} = {setting.value}",
             detail=detail,
-            is_certain=is_certain,
+            at_most=at_most,
             is_duplicate=is_duplicate,
         )
 
@@ -149,7 +183,7 @@ def describe_unread(source: str) -> str:
 
 
 def always(_: Match) -> bool:
-    """Accept every match. It is the ``defect_if`` or ``risk_if`` of a rule whose search needs no further condition."""
+    """Accept every match. It is the condition of a claim that the rule's search has already proved."""
     return True
 
 
@@ -164,7 +198,7 @@ class Prediction:
     promise: str  # or START, if none can be tested
     _: KW_ONLY
     confirmed_on: tuple[str, ...]
-    when: Callable[[Match], bool] | None = None
+    when: Condition = always
     limit: str = ""  # the situation whose objective is missed, if a longer one could be met
     metric: str = ""  # the metric that a deviation can accept, if only one is missed
     is_race: bool = False  # it fails only in some runs, so the plan names the defect and expects no failure
@@ -192,11 +226,9 @@ class Rule:
     rank: int = 0  # suspects are listed by rank, then in the order of ``MAIN_FILES``, then as declared
 
     # To report the defect before anything has failed.
-    warns: bool = False  # ``rmqha config check`` and the preflight report it; by itself, it is neither defect nor risk
-    defect_if: Callable[[Match], bool] | None = None  # the files prove the harm, so it never holds on a sound stack
-    risk_if: Callable[[Match], bool] | None = None  # otherwise: the harm depends on something that the files lack
-    depends_on: str = ""  # what that is, unless the text says it; it continues "the harm depends on"
-    predicts: Prediction | None = None  # a defect with the promise that will fail
+    claims: Mapping[Certainty, Condition] = field(default_factory=dict, hash=False)  # the plan states the strongest
+    depends_on: str = ""  # it continues "the harm depends on" for a risk, unless the text says that
+    predicts: Prediction | None = None  # the promise that will fail, which implies a defect
     values: Callable[[Match], Iterable[Extent]] | None = None  # for known failures; ``values.py`` has the default
     hides_settings: bool = False  # other rules may misread the file, so their silence shows no repair
     races: tuple[Race, ...] = ()  # if their test fails, a draft of known failures lists these checks too
@@ -234,10 +266,15 @@ class Rule:
         """The id under which plans and reports list it. Rules that ask for the same change share one."""
         return self.part_of or self.id
 
+    def can_claim(self, certainty: Certainty) -> bool:
+        """Return whether any match can have this certainty."""
+        is_implied = certainty is Certainty.DEFECT and self.predicts is not None
+        return certainty in self.claims or is_implied
+
     @property
     def is_stated(self) -> bool:
-        """Whether the plan can state it as a defect or a risk."""
-        return any((self.defect_if, self.risk_if, self.predicts))
+        """Whether the plan can state it as a defect or a risk in a file that its program accepts."""
+        return self.can_claim(Certainty.DEFECT) or self.can_claim(Certainty.RISK)
 
     @property
     def searched_files(self) -> tuple[str, ...]:
@@ -295,36 +332,41 @@ class Match:
     number: int  # WHOLE_FILE for a missing setting
     text: str  # the quote, in which secrets are not yet masked
     detail: str = ""  # a sentence specific to this place, if the rule has one
-    is_certain: bool = False  # the rule warns, and the files prove the defect here; otherwise it is only a suspect
+    at_most: Certainty = Certainty.FATAL  # the rule's stronger claims do not apply here; by default, all do
     is_duplicate: bool = False  # the warning for another match, such as the other side of a difference, covers this one
     related_line: int = WHOLE_FILE  # for a missing setting: the line of ``file`` that makes it necessary, if any
-    is_fatal: bool = False  # the program refuses the file, so the finding is an error and no run is started
-    is_only_suspect: bool = False  # the finder is not certain of this place, so the plan says nothing about it
     subject: str = ""  # what it is about, such as "queue orders in vhost /"; ``subjects.py`` has the default
     depends_on: str = ""  # what the files do not show about this place, which makes it a risk instead of a defect
 
     def is_at(self, line: ReadLine) -> bool:
         return line.number == self.number and line.file == self.file
 
+    def supports(self, certainty: Certainty) -> bool:
+        """Return whether the rule makes this claim, and it holds here. Only that claim's condition is tested."""
+        if certainty > self.at_most:
+            return False
+        if certainty is Certainty.DEFECT and self._meets_prediction():
+            return True
+        condition = self.rule.claims.get(certainty)
+        return condition is not None and condition(self)
+
     @property
     def kind(self) -> FindingKind | None:
         """Whether the plan states it as a defect or as a risk, or None if it does neither."""
-        rule = self.rule
-        if self.is_only_suspect:
-            return None
-        if self.depends_on:
-            return FindingKind.RISK if replace(self, depends_on="").kind else None
-        if self.is_fatal or self.is_predicted or (rule.defect_if and rule.defect_if(self)):
-            return FindingKind.DEFECT
-        return FindingKind.RISK if rule.risk_if and rule.risk_if(self) else None
+        if self.supports(Certainty.FATAL) or self.supports(Certainty.DEFECT):
+            return FindingKind.RISK if self.depends_on else FindingKind.DEFECT
+        return FindingKind.RISK if self.supports(Certainty.RISK) else None
 
     @property
     def is_predicted(self) -> bool:
         """Whether it is expected to break its rule's promise, if its listener is tested. No verdict depends on this."""
-        prediction = self.rule.predicts
-        if prediction is None or self.is_only_suspect or self.depends_on:
+        if self.at_most < Certainty.DEFECT or self.depends_on:
             return False
-        return prediction.when is None or prediction.when(self)
+        return self._meets_prediction()
+
+    def _meets_prediction(self) -> bool:
+        prediction = self.rule.predicts
+        return prediction is not None and prediction.when(self)
 
 
 DECLARED: list[Rule] = []

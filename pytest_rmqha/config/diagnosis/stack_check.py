@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.import_problems import list_import_problems
-from pytest_rmqha.config.diagnosis.rule import Match, Rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Match, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID, WARNING_RULES
 from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
 from pytest_rmqha.config.diagnosis.subjects import DEFINITIONS, name_subject
@@ -77,7 +77,7 @@ def check_member_files(
     if imported is not None:
         searched.append([imported])
     for match in find_matches(WARNING_RULES, searched, _assume_mnesia(series), facts=facts):
-        if match.is_certain and not match.is_duplicate:
+        if match.supports(Certainty.WARNING) and not match.is_duplicate:
             findings.append(make_warning(match))
     return list(dict.fromkeys(findings))
 
@@ -98,7 +98,7 @@ def make_warning(match: Match) -> Finding:
     """Return a match as ``rmqha config check`` reports it: as a warning, or as an error if it is fatal."""
     rule = match.rule
     text = match.detail or f"{match.text}: {rule.message}"
-    severity = ERROR if match.is_fatal else WARNING
+    severity = ERROR if match.supports(Certainty.FATAL) else WARNING
     if match.file is None:
         finding = Finding(file=rule.file, line=0, severity=severity, text=text, source=rule.source)
     else:

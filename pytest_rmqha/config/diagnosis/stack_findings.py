@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis.certainty import list_client_backends, list_tested_instances
-from pytest_rmqha.config.diagnosis.rule import WHOLE_FILE, Match, Rule
+from pytest_rmqha.config.diagnosis.rule import WHOLE_FILE, Certainty, Match, Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.diagnosis.rules.definitions_routes import UNBOUND_ROUTE
 from pytest_rmqha.config.diagnosis.stack_check import (
@@ -132,7 +132,7 @@ def _expect_failure(match: Match) -> str:
 
 def anchor(match: Match) -> Match:
     """Give a missing setting the heading of the section, instance or service in which it belongs."""
-    if match.rule.warns:  # it must equal the warning of ``check_stack``
+    if match.rule.can_claim(Certainty.WARNING):  # it must equal the warning of ``check_stack``
         return match
     files = match.context.stack.configuration
     has_no_file = match.file is None or match.file.is_generated

@@ -15,7 +15,7 @@ from pathlib import PurePosixPath
 from pytest_rmqha.base.location import MAX_SHOWN, Location, format_locations
 from pytest_rmqha.config.diagnosis.context import Context, ListenerContext
 from pytest_rmqha.config.diagnosis.rule import WHOLE_FILE as WHOLE_FILE
-from pytest_rmqha.config.diagnosis.rule import Match, Place, Rule, describe_unread
+from pytest_rmqha.config.diagnosis.rule import Certainty, Match, Place, Rule, describe_unread
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.searched_lines import select_lines
 from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
@@ -109,8 +109,7 @@ def find_matches(
                     matches += _apply_rule(prepared, context)
     # Such a match stays suspect. Without it, a known defect would count as repaired, and a failure lose its cause.
     return [
-        replace(match, is_only_suspect=True, is_certain=False) if _misses_scripted_setting(match) else match
-        for match in matches
+        replace(match, at_most=Certainty.SUSPECT) if _misses_scripted_setting(match) else match for match in matches
     ]
 
 
@@ -181,11 +180,9 @@ def _match_place(rule: Rule, context: Context, place: Place) -> Match:
         number=place.number,
         text=quote,
         detail=place.detail,
-        is_certain=rule.warns and place.is_certain,
+        at_most=place.at_most,
         is_duplicate=place.is_duplicate,
         related_line=place.related_line,
-        is_fatal=place.is_fatal,
-        is_only_suspect=not place.is_certain,
         subject=place.subject,
         depends_on=place.depends_on or (_name_unread_settings(rule, context) if place.number == WHOLE_FILE else ""),
     )
@@ -207,7 +204,7 @@ def _search_lines(rule: Rule, context: Context) -> Iterator[Match]:
         for file, lines in lines_by_file.items():
             for number, text in lines:
                 for quote in _quote_matches(rule, file, number, text, context):
-                    yield Match(rule=rule, context=context, file=file, number=number, text=quote, is_certain=rule.warns)
+                    yield Match(rule=rule, context=context, file=file, number=number, text=quote)
 
 
 def _meets_conditions(rule: Rule, lines: Lines, context: Context) -> bool:
@@ -239,7 +236,6 @@ def _match_missing_setting(rule: Rule, context: Context, files: Sequence[ConfigF
         file=files[0] if files else None,
         number=WHOLE_FILE,
         text=f"{rule.setting} is not set",
-        is_certain=rule.warns,
         depends_on=_name_unread_settings(rule, context),
     )
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.instance_inventory import InstanceInventory, Words, take_inventory
+from pytest_rmqha.config.diagnosis.rule import Certainty
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES, WARNING_RULES
 from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.config.diagnosis.suspects import find_matches
@@ -178,7 +179,8 @@ def _refuse_rival_announcements(change: _InstanceChange) -> None:
         return
     stack = change.context.stack
     disagreement_rules = [rule for rule in WARNING_RULES if Symptom.HELD_ONCE in rule.symptoms]
-    if any(match.is_certain for match in find_matches(disagreement_rules, stack.members, facts=stack.facts)):
+    disagreements = find_matches(disagreement_rules, stack.members, facts=stack.facts)
+    if any(match.supports(Certainty.WARNING) for match in disagreements):
         raise NotEditable("the balancers ignore each other, so both would keep announcing the VIP")
 
 

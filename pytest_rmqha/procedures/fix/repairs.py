@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from pytest_rmqha.config.diagnosis.edits.keepalived import NEEDS_OF_REQUEST
-from pytest_rmqha.config.diagnosis.rule import Edit, Match, Rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Edit, Match, Rule
 from pytest_rmqha.config.diagnosis.stack_check import match_configuration
 from pytest_rmqha.config.editing.changes import Change, NotEditable, Splice
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -34,7 +34,7 @@ class Basis(Enum):
     """A promise has failed, and the rule has found a suspect line."""
 
     def covers(self, match: Match) -> bool:
-        if self is Basis.FAILURE or match.is_certain:
+        if self is Basis.FAILURE or match.supports(Certainty.WARNING):
             return True
         rule = match.rule
         if rule.predicts and self is Basis.FILES:  # the agreement or an earlier run may overrule it

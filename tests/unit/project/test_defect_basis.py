@@ -7,18 +7,21 @@ import pytest
 import yaml
 
 from pytest_rmqha.config.diagnosis.import_problems import ImportDefect
+from pytest_rmqha.config.diagnosis.rule import Certainty
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 
 MUTATION = Path(__file__).parents[2] / "mutation"
 BASES = yaml.safe_load((MUTATION / "defect_basis.yaml").read_bytes())
 MUTANT_RESULTS = json.loads((MUTATION / "results.json").read_bytes())
 STACK_RUNS = json.loads((MUTATION / "ordinary_results.json").read_bytes())
-FATAL_RULES = {*ImportDefect, "definitions.undefined-reference"} - {ImportDefect.LENIENT_JSON}
-"""Their finders yield fatal places, which are defects without any condition."""
 
 
 def test_table_lists_exactly_the_rules_that_can_state_a_defect():
-    assert set(BASES) == {rule.id for rule in ALL_RULES if rule.defect_if or rule.predicts} | FATAL_RULES
+    defect_rules = {rule.id for rule in ALL_RULES if rule.can_claim(Certainty.DEFECT)}
+    fatal_rules = {rule.id for rule in ALL_RULES if rule.can_claim(Certainty.FATAL)}
+    fatal_rules.remove(ImportDefect.LENIENT_JSON)  # its finder holds every place at a warning
+
+    assert set(BASES) == defect_rules | fatal_rules
 
 
 @pytest.mark.parametrize("rule_id", BASES)

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits.haproxy import provide_monitor_page
 from pytest_rmqha.config.diagnosis.instance_inventory import take_inventory
-from pytest_rmqha.config.diagnosis.rule import Match, edit
+from pytest_rmqha.config.diagnosis.rule import Certainty, Match, edit
 from pytest_rmqha.config.diagnosis.tracked_checks import (
     ScriptCheck,
     asks_monitor_page,
@@ -305,7 +305,7 @@ def check_more_often(match: Match, _: Configuration) -> Iterator[Change]:
 @edit("Advertise every second, so that the backup takes over within four.", caution=_IN_ONE_STEP)
 def advertise_every_second(match: Match, _: Configuration) -> Iterator[Change]:
     statement = _find_statement(match)
-    if match.is_certain or statement.outer_name not in list_foreign_instances(match.context):
+    if match.supports(Certainty.WARNING) or statement.outer_name not in list_foreign_instances(match.context):
         value = 1 if statement.keyword == "advert_int" else DEFAULT_MISSED_ADVERTISEMENTS
         yield _set_value(statement.line, statement.keyword, value)
 

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from pytest_rmqha.config.diagnosis.rule import DECLARED, MAIN_FILES, Rule
+from pytest_rmqha.config.diagnosis.rule import DECLARED, MAIN_FILES, Certainty, Rule
 from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
     characters,
     definitions,
@@ -64,5 +64,5 @@ ALL_RULES = _sort_rules()
 RULES_BY_ID = {rule.id: rule for rule in ALL_RULES}
 RULES = _group_by_symptom()
 """The rules for each symptom, in the same order."""
-WARNING_RULES = [rule for rule in ALL_RULES if rule.warns]
+WARNING_RULES = [rule for rule in ALL_RULES if rule.can_claim(Certainty.WARNING)]
 """The rules whose defects the files alone can prove."""

@@ -16,7 +16,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     rabbitmq_conf,
     text_file,
 )
-from pytest_rmqha.config.diagnosis.rule import FIRST, Match, Place, finder_rule
+from pytest_rmqha.config.diagnosis.rule import FIRST, Certainty, Match, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.rules.release_series import get_version
 from pytest_rmqha.config.rabbitmq.broker_settings import find_quoted_values
 from pytest_rmqha.config.source.comments import is_cuttlefish
@@ -60,7 +60,7 @@ def _select_files(context: Context, *endings: str) -> list[ConfigFile]:
 @finder_rule(
     id="files.unrendered-template",
     title="A template has not been rendered",
-    warns=True,
+    claims={Certainty.WARNING: always},
     rank=FIRST,
     source=INSPECTION,
     message="the program reads a template's placeholders as they are written",
@@ -85,11 +85,10 @@ def _stops_haproxy(match: Match) -> bool:
 @finder_rule(
     id="files.byte-order-mark",
     title="A file begins with a byte order mark",
-    warns=True,
     rank=FIRST,
     source=INSPECTION,
     severity=Severity.NO_START,
-    defect_if=_stops_haproxy,
+    claims={Certainty.DEFECT: _stops_haproxy, Certainty.WARNING: always},
     message="the program reads a byte order mark (BOM) as part of the first word",
     fix="Save the file as UTF-8 without BOM.",
     example=Example(before=rabbitmq_conf("\ufeffheartbeat = 20"), after=rabbitmq_conf("heartbeat = 20")),
@@ -107,7 +106,7 @@ def find_byte_order_marks(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="files.pasted-character",
     title="A line has a typographic character",
-    warns=True,
+    claims={Certainty.WARNING: always},
     rank=FIRST,
     source=INSPECTION,
     message="a typographic quote, dash or space is read as part of a word",
@@ -129,7 +128,7 @@ def find_pasted_characters(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="rabbitmq.quoted-value",
     title="Quotes become part of a setting",
-    warns=True,
+    claims={Certainty.WARNING: always},
     rank=FIRST,
     source="conf_parse.peg",
     message="double quotes become part of the value, and so do single quotes before RabbitMQ 3.13.7",
@@ -155,7 +154,7 @@ def find_quotes(context: Context) -> Iterator[Place]:
     id="rabbitmq.carriage-return",
     title="Windows line endings become part of a setting",
     file="rabbitmq-env.conf",
-    warns=True,
+    claims={Certainty.WARNING: always},
     rank=FIRST,
     source=INSPECTION,
     message="a carriage return at the end of a line becomes part of the value",

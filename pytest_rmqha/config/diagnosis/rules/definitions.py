@@ -23,6 +23,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     rabbitmq_conf,
 )
 from pytest_rmqha.config.diagnosis.rule import (
+    Certainty,
     EntryFilter,
     Match,
     Place,
@@ -30,6 +31,7 @@ from pytest_rmqha.config.diagnosis.rule import (
     always,
     finder_rule,
     rule,
+    suspect_unless,
 )
 from pytest_rmqha.config.diagnosis.subjects import name_entry
 from pytest_rmqha.config.diagnosis.values import measure_too_low
@@ -87,7 +89,9 @@ def _place_policy_key(policy: DefinedEntry, key: str, effect: str, context: Cont
     doubt = min(doubts, default="the queues that applications declare" if context.stack.queues else "")
     is_in_force = "ha-mode" in policy.settings and len(context.stack.brokers) > 1
     reaches_queues = policy.entry.get("apply-to", "all") in CLASSIC_QUEUE_TARGETS
-    return policy.place(key, f"{policy.subject} {effect}", is_certain=is_in_force and reaches_queues, depends_on=doubt)
+    return policy.place(
+        key, f"{policy.subject} {effect}", at_most=suspect_unless(is_in_force and reaches_queues), depends_on=doubt
+    )
 
 
 @finder_rule(
@@ -97,7 +101,7 @@ def _place_policy_key(policy: DefinedEntry, key: str, effect: str, context: Cont
     pattern=r'.*"ha-promote-on-(failure|shutdown)":\s*"always"',
     needs="has_mirrors",
     symptoms=[Symptom.LOSS, Symptom.FAILOVER_LOSS],
-    risk_if=always,
+    claims={Certainty.RISK: always},
     depends_on="whether the leader stops before a mirror has caught up",
     message="a mirror that lacks messages can become the leader",
     fix='Set it to "when-synced".',
@@ -139,7 +143,7 @@ rule(
     pattern=r'.*"ha-sync-mode":\s*"manual"',
     needs="has_mirrors",
     symptoms=[Symptom.SYNCHRONISED],
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     predicts=_MANUAL_SYNC_FAILS,
     message="mirrors are only synchronised by hand",
     edit=edits.synchronise_automatically,
@@ -158,7 +162,7 @@ def find_manual_synchronisation(context: Context) -> Iterator[Place]:
     pattern=r'.*"ha-(sync-)?mode"',
     needs="has_mirrors",
     symptoms=[Symptom.SYNCHRONISED],
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     predicts=_MANUAL_SYNC_FAILS,
     message="by default mirrors are only synchronised by hand",
     fix='Set "ha-sync-mode": "automatic" in the policy.',
@@ -202,7 +206,7 @@ def find_small_groups(context: Context) -> Iterator[Place]:
         yield queue.place(
             GROUP_SIZE,
             f"{queue.subject} has a group size of {size}, and needs three members to survive the loss of one",
-            is_certain=is_quorum and isinstance(size, int) and 0 < size < required,
+            at_most=suspect_unless(is_quorum and isinstance(size, int) and 0 < size < required),
             depends_on="whether membership reconciliation enlarges it" if may_grow else "",
         )
 
@@ -230,7 +234,7 @@ def _advise_waiting(context: Context) -> str:
     severity=Severity.LOSS,
     pattern=r'.*"x-queue-type"',
     symptoms=[Symptom.REPLICAS],
-    warns=True,
+    claims={Certainty.WARNING: always},
     source="rabbit_definitions.erl",
     predicts=Prediction("G3", confirmed_on=("3.10",), when=_stays_too_small),
     message="the first broker declares this queue before the others have joined",
@@ -311,11 +315,9 @@ def _refuses_mirroring_keys(match: Match) -> bool:
 @finder_rule(
     id="definitions.mirroring-removed",
     title="A policy relies on mirroring, which RabbitMQ 4 lacks",
-    warns=True,
     source="RabbitMQ 4.0 release notes",
     severity=Severity.LOSS,
-    defect_if=_refuses_mirroring_keys,
-    risk_if=always,
+    claims={Certainty.DEFECT: _refuses_mirroring_keys, Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="whether applications still use classic queues",
     message="mirroring was removed in 4.0",
     fix="Use quorum queues, and remove the ha-* keys, or the whole policy if it has no others.",
@@ -352,7 +354,7 @@ def find_mirroring_keys(context: Context) -> Iterator[Place]:
     needs="has_mirrors",
     rank=1,
     symptoms=[Symptom.LOSS, Symptom.REPLICAS, Symptom.FAILOVER_LOSS],
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     predicts=_ONE_COPY_FAILS,
     message="can leave a queue without a mirror",
     fix='Use "ha-mode": "all", or "exactly" with at least 2 replicas.',
@@ -367,13 +369,13 @@ def find_policies_with_one_copy(context: Context) -> Iterator[Place]:
     for policy in list_defined(context, "policies"):
         mode = policy.settings.get("ha-mode", "all")
         if mode not in ("all", "exactly"):
-            yield policy.place("ha-mode", is_certain=False)
+            yield policy.place("ha-mode", at_most=Certainty.SUSPECT)
         parameter = policy.settings.get("ha-params", MIN_MIRRORED_COPIES)
         copies = len(parameter) if isinstance(parameter, list) else parameter
         if mode != "all" and copies == 1:
             yield _place_policy_key(policy, "ha-params", "keeps one copy of each queue, and no mirror", context)
         elif not isinstance(parameter, int) or parameter < MIN_MIRRORED_COPIES:
-            yield policy.place("ha-params", is_certain=False)
+            yield policy.place("ha-params", at_most=Certainty.SUSPECT)
 
 
 @finder_rule(
@@ -458,7 +460,7 @@ def find_classic_queues(context: Context) -> Iterator[Place]:
         if any(declared.queue.type == "classic" for declared in queue.list_queues(context)):
             doubt = _find_type_doubt(queue, context)
             detail = _describe_one_copy(queue, "RabbitMQ 4 does not replicate classic queues", is_certain=not doubt)
-            yield queue.place("name", detail, is_certain=len(context.stack.brokers) > 1, depends_on=doubt)
+            yield queue.place("name", detail, at_most=suspect_unless(len(context.stack.brokers) > 1), depends_on=doubt)
 
 
 def is_in_another_vhost(policy: Entry, context: Context) -> bool:
@@ -537,7 +539,7 @@ def _leave_unmirrored(policies: list[Entry], queue: Entry, effective_policy: Ent
     severity=Severity.LOSS,
     pattern=r'.*"durable"\s*:\s*false',
     symptoms=[Symptom.LOST_DECLARATIONS],
-    warns=True,
+    claims={Certainty.WARNING: always},
     source="rabbitmq.com/docs/queues",
     predicts=Prediction("G11", confirmed_on=("3.10",)),
     message="is deleted when its broker stops",
@@ -557,7 +559,7 @@ def find_transient_entries(context: Context) -> Iterator[Place]:
             )
             yield defined.place("durable", detail)
         else:
-            yield defined.place("durable", is_certain=False)
+            yield defined.place("durable", at_most=Certainty.SUSPECT)
 
 
 class _JsonMember(NamedTuple):

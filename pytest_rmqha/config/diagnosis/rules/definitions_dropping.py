@@ -10,7 +10,7 @@ from pytest_rmqha.config.diagnosis.edits import definitions as edits
 from pytest_rmqha.config.diagnosis.edits.definitions import MIN_TTL_MILLISECONDS
 from pytest_rmqha.config.diagnosis.entries import DefinedEntry, find_policy_doubt, list_defined
 from pytest_rmqha.config.diagnosis.examples import Example, FileTexts, definitions_json, queue_json
-from pytest_rmqha.config.diagnosis.rule import Match, Place, Prediction, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Match, Place, Prediction, always, finder_rule
 from pytest_rmqha.config.diagnosis.values import measure_too_low
 from pytest_rmqha.config.rabbitmq.declared_queues import DeclaredQueue
 from pytest_rmqha.model.expectations.problems import Symptom
@@ -52,7 +52,7 @@ def _expires_in_loaded_queue(match: Match) -> bool:
     severity=Severity.LOSS,
     pattern=r'.*"(x-)?(message-ttl|expires|max-length(-bytes)?)"',
     symptoms=[Symptom.DROPPED],
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     predicts=Prediction("G12", confirmed_on=("3.10",), when=_expires_in_loaded_queue),
     message="drops messages before a consumer can reconnect",
     fix=RELAX_LIMIT,
@@ -68,7 +68,7 @@ def find_low_limits(context: Context) -> Iterator[Place]:
             if minimum is None or (isinstance(value, int) and value >= minimum):
                 continue
             places = list(_place_drops(source, key, context)) if isinstance(value, int) and value >= 0 else []
-            yield from places or [source.place(key, is_certain=False)]
+            yield from places or [source.place(key, at_most=Certainty.SUSPECT)]
 
 
 def _place_drops(source: DefinedEntry, key: str, context: Context) -> Iterator[Place]:
@@ -133,7 +133,7 @@ def _build_retry_queues(work_arguments: dict[str, object]) -> FileTexts:
     id=DEAD_LETTER_CYCLE,
     title="A dead-letter cycle drops messages",
     severity=Severity.LOSS,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     source="rabbitmq.com/docs/dlx",
     message=CYCLE_IS_DROPPED,
     fix=BREAK_CYCLE,
@@ -178,7 +178,7 @@ def _build_wildcard_binding(exchange_type: str) -> FileTexts:
     id="definitions.wildcard-on-direct",
     title="A binding of a direct exchange has a wildcard",
     severity=Severity.LOSS,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     depends_on="the keys that publishers use",
     source="rabbitmq.com/docs/exchanges",
     message="a direct exchange compares keys literally, so # and * are no wildcards",

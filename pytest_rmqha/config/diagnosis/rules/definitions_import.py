@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.examples import Example, FileTexts, definitions_json, definitions_text
 from pytest_rmqha.config.diagnosis.import_problems import ImportDefect, list_import_problems
-from pytest_rmqha.config.diagnosis.rule import FIRST, Place, finder_rule, rule
+from pytest_rmqha.config.diagnosis.rule import FIRST, Certainty, Place, always, finder_rule, rule
 from pytest_rmqha.config.diagnosis.rules.release_series import get_version
 from pytest_rmqha.config.loading.origin import find_boot_definitions, find_imported_definitions
 from pytest_rmqha.config.rabbitmq.definitions import Definitions, Entry, find_entry_line, read_definitions
@@ -42,7 +42,8 @@ def _find_problems(context: Context, defect: ImportDefect) -> Iterator[Place]:
 
 def _place_problem(file: ConfigFile, number: int, text: str, *, is_fatal: bool) -> Place:
     # The line is not quoted, because one line of JSON can hold the whole file.
-    return Place(file=file, number=number, text=text, detail=text, is_fatal=is_fatal)
+    at_most = Certainty.FATAL if is_fatal else Certainty.WARNING
+    return Place(file=file, number=number, text=text, detail=text, at_most=at_most)
 
 
 def _declare_rule(defect: ImportDefect, *, title: str, source: str, message: str, fix: str, example: Example) -> None:
@@ -51,7 +52,7 @@ def _declare_rule(defect: ImportDefect, *, title: str, source: str, message: str
         id=defect.value,
         title=title,
         severity=Severity.NO_START,
-        warns=True,
+        claims={Certainty.FATAL: always, Certainty.WARNING: always},
         rank=FIRST,
         source=source,
         message=message,
@@ -136,7 +137,7 @@ _declare_rule(
     id="definitions.undefined-reference",
     title="A permission refers to an undefined user or vhost",
     severity=Severity.NO_START,
-    warns=True,
+    claims={Certainty.FATAL: always, Certainty.WARNING: always},
     rank=FIRST,
     source=IMPORTER,
     message="a permission for a user or vhost that is not defined fails the import",

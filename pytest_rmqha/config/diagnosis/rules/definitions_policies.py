@@ -7,7 +7,7 @@ from functools import lru_cache
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.examples import Example, policy_json
-from pytest_rmqha.config.diagnosis.rule import FIRST, Place, finder_rule
+from pytest_rmqha.config.diagnosis.rule import FIRST, Certainty, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.subjects import name_entry
 from pytest_rmqha.config.loading.origin import find_imported_definitions
 from pytest_rmqha.config.rabbitmq.declared_queues import group_queue_names, match_policies
@@ -19,7 +19,7 @@ from pytest_rmqha.config.source.patterns import compile_policy_pattern, select_m
 @finder_rule(
     id="definitions.unused-policy",
     title="A policy applies to no queue",
-    warns=True,
+    claims={Certainty.WARNING: always},
     rank=FIRST,
     source="rabbitmq.com/docs/parameters",
     message="a policy has no effect on the defined queues if it matches none in its own vhost",

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.entries import list_defined
 from pytest_rmqha.config.diagnosis.examples import Example, FileTexts, definitions_json
-from pytest_rmqha.config.diagnosis.rule import Place, always, describe_unread, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, describe_unread, finder_rule
 from pytest_rmqha.config.rabbitmq.dead_letter_routes import (
     EXCHANGE,
     ROUTING_KEY,
@@ -39,7 +39,7 @@ def _build_binding(queue: str, key: str) -> FileTexts:
     id=UNBOUND_ROUTE,
     title="Dead letters reach no queue",
     severity=Severity.LOSS,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     source="rabbitmq.com/docs/dlx",
     message="the broker drops a dead letter that no binding routes to a queue",
     fix=BIND_ROUTE,
@@ -71,7 +71,7 @@ def _name_setting(route: DeadLetterRoute, section: str) -> str:
     id="definitions.binding-without-queue",
     title="A binding leads to a queue that is not defined",
     severity=Severity.LOSS,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     source="rabbit_definitions.erl",
     message="RabbitMQ 4 refuses to import a binding whose queue is missing, and earlier releases drop it silently",
     fix="Define the queue, or remove the binding.",

@@ -13,11 +13,13 @@ from pytest_rmqha.config.diagnosis.examples import (
     definitions_json,
 )
 from pytest_rmqha.config.diagnosis.rule import (
+    Certainty,
     Match,
     Place,
     always,
     finder_rule,
     rule,
+    suspect_unless,
 )
 from pytest_rmqha.config.diagnosis.stack_context import GUEST
 from pytest_rmqha.config.loading.origin import find_boot_definitions
@@ -31,7 +33,7 @@ from pytest_rmqha.model.severity import Severity
     pattern=r'.*"name":\s*"guest"',
     symptoms=[Symptom.OPEN_ENDPOINTS],
     severity=Severity.EXPOSURE,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     depends_on="whether guest may log in from other hosts, as the official image allows",
     message="defines the well-known default user",
     fix="Replace guest with a user of your own.",
@@ -45,7 +47,7 @@ def find_guest(context: Context) -> Iterator[Place]:
     is_local = all(broker.get_value("loopback_users.guest") == "true" for broker in context.stack.brokers)
     for user in list_defined(context, "users"):
         if user.entry.get("name") == GUEST:
-            yield user.place("name", is_certain=has_default_login(context) and not is_local)
+            yield user.place("name", at_most=suspect_unless(has_default_login(context) and not is_local))
 
 
 def _has_users_without_permissions(match: Match) -> bool:
@@ -62,7 +64,7 @@ def _has_users_without_permissions(match: Match) -> bool:
     setting="permissions",
     symptoms=[Symptom.LOGINS],
     severity=Severity.OUTAGE,
-    risk_if=_has_users_without_permissions,
+    claims={Certainty.RISK: _has_users_without_permissions},
     depends_on="whether something else grants permissions",
     message="none of your users has permissions, and a broker that loads definitions creates no default user",
     fix="Grant your application's user permissions on its vhost.",

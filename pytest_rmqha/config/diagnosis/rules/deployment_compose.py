@@ -14,7 +14,7 @@ from pytest_rmqha.config.diagnosis.deployment_examples import (
     compose_project,
 )
 from pytest_rmqha.config.diagnosis.examples import Example, rabbitmq_conf
-from pytest_rmqha.config.diagnosis.rule import Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.whole_deployment import (
     BROKERS,
     advise_new_cluster,
@@ -62,7 +62,7 @@ def _name_unread(container: Container, variable: str) -> str:
     id="deployment.data-not-kept",
     title="The brokers' data is lost with their containers",
     severity=Severity.LOSS,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     message="a broker whose data is in no named volume or host folder starts empty after 'docker compose down'",
     fix=advise_new_cluster("give each broker a named volume or a host folder for its data"),
     example=Example(before=compose_project(HOSTNAME), after=compose_project(HOSTNAME, DATA_VOLUME)),
@@ -85,7 +85,7 @@ def find_data_not_kept(files: Configuration, _: Context) -> Iterator[Place]:
     id="deployment.changing-node-name",
     title="A recreated broker does not find its data",
     severity=Severity.LOSS,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     message="a broker keeps its data under its node name, which by default has the container's id",
     fix=advise_new_cluster("give each broker's service a hostname"),
     example=Example(before=compose_project(DATA_VOLUME), after=compose_project(HOSTNAME, DATA_VOLUME)),
@@ -123,7 +123,7 @@ _FIXED_FOLDER = "environment: {RABBITMQ_MNESIA_DIR: /var/lib/rabbitmq/node}"
     id="deployment.shared-data-folder",
     title="Brokers overwrite each other's data",
     severity=Severity.LOSS,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     message="brokers that use one data folder overwrite each other's files",
     fix=advise_new_cluster("give each broker a volume of its own"),
     example=Example(
@@ -141,7 +141,7 @@ def find_shared_data_folders(files: Configuration, _: Context) -> Iterator[Place
 @finder_rule(
     id="deployment.shared-volume",
     title="All replicas are in one volume",
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="replicas that are in one volume are lost together",
     fix="Stop the brokers, and move each one's folder, with a copy of .erlang.cookie, to a volume of its own.",
     example=Example(before=compose_project(_SHARED_VOLUME), after=compose_project(DATA_VOLUME)),
@@ -157,7 +157,7 @@ def find_shared_volumes(files: Configuration, _: Context) -> Iterator[Place]:
 @finder_rule(
     id="deployment.no-restart-policy",
     title="A container stays down after a crash",
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="a container without a restart policy stays down after a crash or a reboot",
     fix=f"{_ONCE_DATA_LASTS}, add 'restart: unless-stopped' to the service.",
     example=Example(before=compose_project(), after=compose_project("restart: unless-stopped")),
@@ -174,7 +174,7 @@ def find_missing_restart_policies(files: Configuration, _: Context) -> Iterator[
     id="deployment.different-cookies",
     title="The brokers have different Erlang cookies",
     severity=Severity.NO_START,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     message="brokers whose Erlang cookies differ cannot form a cluster",
     fix=f"{_ONCE_DATA_LASTS}, give them all the same Erlang cookie.",
     example=Example(
@@ -210,7 +210,7 @@ def _may_replace_entrypoint(service: Service) -> bool:
     id="deployment.removed-variable",
     title="The brokers' image refuses a variable",
     severity=Severity.NO_START,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     message="the official image, since 3.9, exits if a variable that it no longer supports is set",
     fix="Move the setting to rabbitmq.conf, and remove the variable.",
     source="docker-entrypoint.sh of the official image",
@@ -239,7 +239,7 @@ def find_removed_variables(files: Configuration, context: Context) -> Iterator[P
     id="deployment.brokers-not-joined",
     title="Nothing joins the brokers into one cluster",
     severity=Severity.INCONSISTENCY,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="brokers that nothing joins are separate clusters, each with queues of its own",
     fix="List the brokers' node names in cluster_formation.classic_config.nodes before their first start.",
     example=Example(
@@ -263,7 +263,7 @@ def find_brokers_not_joined(files: Configuration, context: Context) -> Iterator[
     id="deployment.data-erased-at-start",
     title="A container erases its broker's data at each start",
     severity=Severity.LOSS,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     message="a broker that is reset at each start loses its messages and its replicas of quorum queues",
     fix="Remove that command, and form the cluster with peer discovery.",
     example=Example(
@@ -284,7 +284,7 @@ def find_data_erased_at_start(files: Configuration, _: Context) -> Iterator[Plac
 @finder_rule(
     id="deployment.broker-in-background",
     title="A container outlives its crashed broker",
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="a container that outlives its broker is not restarted when the broker crashes",
     fix=f"{_ONCE_DATA_LASTS}, run rabbitmq-server as the main process, and form the cluster with peer discovery.",
     example=Example(

@@ -11,7 +11,7 @@ from pytest_rmqha.config.diagnosis.deployment_examples import (
     stateful_set,
 )
 from pytest_rmqha.config.diagnosis.examples import Example, FileTexts, text_file
-from pytest_rmqha.config.diagnosis.rule import Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.whole_deployment import (
     BROKERS,
     advise_new_cluster,
@@ -62,7 +62,7 @@ def _iter_risks(files: Configuration, *texts: str) -> Iterator[Place]:
     id="deployment.pod-loses-data",
     title="The brokers' data is lost with their pods",
     severity=Severity.LOSS,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     message="pods that are replaced together lose every message",
     fix=advise_new_cluster("give each pod a volume claim and a lasting node name"),
     example=Example(before=stateful_set("/var/lib/rabbitmq", "/data"), after=stateful_set()),
@@ -76,7 +76,7 @@ def find_pods_without_data(files: Configuration, _: Context) -> Iterator[Place]:
     id="deployment.pod-start-order",
     title="The pods cannot start after a full stop",
     severity=Severity.OUTAGE,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     message="after a full stop, the first pod waits for peers that start only when it is ready",
     fix="Set podManagementPolicy: Parallel, delete the StatefulSet with --cascade=orphan, and apply it again.",
     example=Example(before=stateful_set("Parallel", "OrderedReady"), after=stateful_set()),
@@ -90,7 +90,7 @@ def find_ordered_start(files: Configuration, _: Context) -> Iterator[Place]:
     id="deployment.pods-not-spread",
     title="The brokers' pods can share one node",
     severity=Severity.OUTAGE,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="the loss of one node stops a majority of the brokers if their pods share it",
     fix=(
         "Once each pod has a volume claim that can follow it to another node, add a podAntiAffinity or a topology "
@@ -107,7 +107,7 @@ def find_pods_not_spread(files: Configuration, _: Context) -> Iterator[Place]:
     id="deployment.pod-forces-boot",
     title="A pod's forced boot can discard newer data",
     severity=Severity.LOSS,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="a broker that is forced to boot can discard its peers' newer data",
     fix="Start the pods with podManagementPolicy: Parallel, and then remove the forced boot.",
     example=Example(
@@ -124,7 +124,7 @@ def find_forced_boot(files: Configuration, _: Context) -> Iterator[Place]:
     id="deployment.pod-without-own-claim",
     title="A pod has no volume claim of its own",
     severity=Severity.LOSS,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="a hostPath does not follow its pod, and a shared claim holds every replica",
     fix=advise_new_cluster("replace the volume with volumeClaimTemplates"),
     example=Example(
@@ -153,7 +153,7 @@ def _with_watermark(size: str) -> FileTexts:
     id="deployment.high-memory-watermark",
     title="The memory watermark does not protect the brokers' pods",
     severity=Severity.OUTAGE,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     source="rabbitmq.com/docs/memory",
     message="the watermark only blocks publishers, and a broker that exceeds its container's limit is killed",
     fix="Lower the watermark to about half of the container's memory limit, or raise that limit.",
@@ -175,7 +175,7 @@ def _with_headless_service(name: str) -> FileTexts:
     id="deployment.misnamed-service",
     title="The pods get no names in DNS",
     severity=Severity.NO_START,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="pods get their names in DNS only from the Service that serviceName names",
     fix=ADD_SERVICE,
     example=Example(before=_with_headless_service("rmq-nodes"), after=_with_headless_service("rmq")),

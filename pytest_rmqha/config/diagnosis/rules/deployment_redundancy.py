@@ -13,7 +13,7 @@ from pytest_rmqha.config.diagnosis.deployment_examples import (
 from pytest_rmqha.config.diagnosis.examples import Example, haproxy_cfg
 from pytest_rmqha.config.diagnosis.mirroring import declares_mirroring
 from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
-from pytest_rmqha.config.diagnosis.rule import Match, Place, Prediction, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Match, Place, Prediction, always, finder_rule
 from pytest_rmqha.config.diagnosis.whole_deployment import (
     BROKERS,
     is_users_file,
@@ -32,7 +32,7 @@ from pytest_rmqha.model.severity import Severity
     id="deployment.single-proxy",
     title="The only proxy is a single point of failure",
     severity=Severity.OUTAGE,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     predicts=Prediction("G13", confirmed_on=(), metric="failover", lacks_redundancy=True),
     message="the only proxy is a single point of failure",
     fix="Add a second proxy, and share a VIP between the two or give clients both addresses.",
@@ -81,7 +81,7 @@ def _fails_under_any_agreement(match: Match) -> bool:
     title="The cluster cannot survive the loss of one host",
     prefers_fix_of_check=True,
     severity=Severity.OUTAGE,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     predicts=Prediction("G14", confirmed_on=(), when=_fails_under_any_agreement, lacks_redundancy=True),
     message="the brokers that remain after the loss of one host cannot serve clients",
     fix="Run at least three brokers, each on its own host, and let any pause_if_all_down list two or more of them.",

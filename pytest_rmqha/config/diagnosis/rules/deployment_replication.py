@@ -10,7 +10,7 @@ from pytest_rmqha.config.diagnosis.deployment_examples import (
     compose_project,
 )
 from pytest_rmqha.config.diagnosis.examples import Example, text_file
-from pytest_rmqha.config.diagnosis.rule import Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.whole_deployment import (
     BROKERS,
     locate_brokers,
@@ -77,7 +77,7 @@ def _has_replicating_default(files: Configuration, context: Context) -> bool:
     id="deployment.no-replication",
     title="Queues are not replicated by default",
     severity=Severity.LOSS,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="a queue that an application declares without a type has one copy, however many brokers there are",
     fix=(
         'Move to new queues with "x-queue-type": "quorum", because the broker refuses another type for an existing '
@@ -109,7 +109,7 @@ def find_no_replication(files: Configuration, context: Context) -> Iterator[Plac
     id="deployment.script-mirrors-in-vain",
     title="A script relies on mirroring, which RabbitMQ 4 lacks",
     severity=Severity.LOSS,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="RabbitMQ 4 has no mirrored queues, so a classic queue that relies on this policy has one copy",
     fix="Use quorum queues, and remove the ha-* keys from the command.",
     example=Example(
@@ -132,7 +132,7 @@ def find_removed_mirroring(files: Configuration, context: Context) -> Iterator[P
     id="deployment.script-manual-sync",
     title="A script sets a policy whose mirrors do not catch up",
     severity=Severity.LOSS,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="by default, a mirror that returns does not get the messages that are already in its queue",
     fix='Add "ha-sync-mode": "automatic" to the policy.',
     example=Example(
@@ -170,7 +170,7 @@ def _list_mirroring_policies(files: Configuration) -> list[SourceLine]:
     id="deployment.narrow-mirroring",
     title="The mirroring policy may miss queues",
     severity=Severity.LOSS,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="a classic queue whose name matches no mirroring policy has one copy",
     fix="Widen the pattern, or add an export of the definitions to the folder, so that your queues are checked.",
     example=Example(

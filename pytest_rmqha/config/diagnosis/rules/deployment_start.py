@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.deployment_examples import DATA_VOLUME, compose_project
 from pytest_rmqha.config.diagnosis.examples import Example, FileTexts, text_file
-from pytest_rmqha.config.diagnosis.rule import Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.whole_deployment import (
     BROKERS,
     locate_brokers,
@@ -44,7 +44,7 @@ def _with_script(*lines: str, entrypoint: str = "[sh, /start.sh]") -> FileTexts:
     id="deployment.script-not-executable",
     title="A start script is not executable",
     severity=Severity.NO_START,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="a container does not start if its start script is not executable",
     fix="Run 'chmod +x' on the script and commit that, or pass the script to its shell.",
     example=Example(
@@ -65,7 +65,7 @@ def find_scripts_not_executable(files: Configuration, _: Context) -> Iterator[Pl
     id="deployment.daemon-never-started",
     title="A start script never starts its program",
     severity=Severity.NO_START,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="a start script that waits forever does not reach its next command",
     fix="Remove the command that waits, and run the last program in the foreground.",
     example=Example(
@@ -88,7 +88,7 @@ _JOIN = ("rabbitmqctl stop_app", "rabbitmqctl join_cluster rabbit@rmq1", "rabbit
     id="deployment.join-before-boot",
     title="A script joins a broker before it has booted",
     severity=Severity.NO_START,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="rabbitmqctl fails on a broker that is not up yet, which then does not join its cluster",
     fix="Put 'until rabbitmqctl await_startup; do sleep 1; done' before stop_app, or use peer discovery.",
     example=Example(
@@ -108,7 +108,7 @@ def find_joins_before_boot(files: Configuration, _: Context) -> Iterator[Place]:
     id="deployment.overlapping-update",
     title="An update runs two brokers on the same data",
     severity=Severity.LOSS,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="with start-first, Swarm starts a broker while its predecessor still uses the same data",
     fix="Set deploy.update_config.order to stop-first.",
     example=Example(
@@ -135,7 +135,7 @@ def _enables_delay_plugin(files: Configuration, broker: str) -> bool:
     id="deployment.delayed-messages",
     title="Delayed messages have only one copy",
     severity=Severity.LOSS,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="the delayed-message plugin keeps each waiting message on one broker, whatever the type of its queue",
     fix="Delay messages in a quorum queue with a TTL and at-least-once dead-lettering, "
     "and disable the plugin only when it holds no more messages.",

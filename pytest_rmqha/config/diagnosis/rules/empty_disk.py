@@ -8,7 +8,7 @@ from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits.haproxy import check_membership
 from pytest_rmqha.config.diagnosis.empty_disk import explain_no_rejoin, is_guarded, list_broker_backends
 from pytest_rmqha.config.diagnosis.examples import SERVER_LINE, Example, haproxy_cfg
-from pytest_rmqha.config.diagnosis.rule import Match, Place, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Match, Place, finder_rule
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.objectives import USUAL_BROKERS
 from pytest_rmqha.model.severity import Severity
@@ -28,7 +28,7 @@ def _cannot_rejoin(match: Match) -> bool:
     pattern=r"\s*(tcp-check|http-check|option\s+httpchk)\s",
     symptoms=[Symptom.SECOND_CLUSTER],
     severity=Severity.RISK,
-    risk_if=_cannot_rejoin,
+    claims={Certainty.RISK: _cannot_rejoin},
     depends_on="whether a broker ever returns with an empty disk",
     message="its health check passes on a broker that has started as a cluster of one",
     fix="Make the check log in as a user that no file creates (see docs/empty-disk.md).",

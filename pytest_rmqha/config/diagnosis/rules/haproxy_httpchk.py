@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pytest_rmqha.config.diagnosis import haproxy_evidence as evidence
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.examples import SERVER_LINE, Example, haproxy_cfg
-from pytest_rmqha.config.diagnosis.rule import FIRST, Place, finder_rule
+from pytest_rmqha.config.diagnosis.rule import FIRST, Certainty, Place, always, finder_rule
 from pytest_rmqha.config.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
 from pytest_rmqha.config.haproxy.parser import (
     DEFAULT_AMQP_PORTS,
@@ -65,11 +65,10 @@ class _ApiRequest:
 @finder_rule(
     id="haproxy.check-without-login",
     title="HAProxy's health check does not log in",
-    warns=True,
     rank=FIRST,
     source=SOURCE,
     severity=Severity.OUTAGE,
-    defect_if=evidence.is_in_use,
+    claims={Certainty.DEFECT: evidence.is_in_use, Certainty.WARNING: always},
     message="the management API answers a check without credentials with status 401, so every server is DOWN",
     fix="Send an Authorization header for a user with the tag monitoring.",
     example=Example(
@@ -91,7 +90,7 @@ def find_checks_without_login(context: Context) -> Iterator[Place]:
     pattern=r"\s*(option\s+httpchk|http-check\s+send)\b",
     source=SOURCE,
     severity=Severity.OUTAGE,
-    risk_if=evidence.is_in_use,
+    claims={Certainty.RISK: evidence.is_in_use},
     depends_on="whether a broker that fails that test has to be taken out of service",
     message="without a method HAProxy sends OPTIONS, which RabbitMQ answers with 200 without running the test",
     fix=(
@@ -112,11 +111,10 @@ def find_checks_without_method(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="haproxy.http-check-of-amqp",
     title="HAProxy sends an HTTP check to the AMQP port",
-    warns=True,
     rank=FIRST,
     source=SOURCE,
     severity=Severity.OUTAGE,
-    defect_if=evidence.is_in_use,
+    claims={Certainty.DEFECT: evidence.is_in_use, Certainty.WARNING: always},
     message="the AMQP port does not answer an HTTP check, so every server is DOWN",
     fix="Set 'check port' to the management port.",
     example=Example(

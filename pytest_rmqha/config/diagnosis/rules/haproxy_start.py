@@ -9,7 +9,7 @@ from pytest_rmqha.config.diagnosis import certainty
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import haproxy as edits
 from pytest_rmqha.config.diagnosis.examples import SERVER_LINE, Example, FileTexts, haproxy_cfg, text_file
-from pytest_rmqha.config.diagnosis.rule import Match, Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Match, Place, always, finder_rule
 from pytest_rmqha.config.haproxy.parser import get_word
 from pytest_rmqha.config.haproxy.removed_keywords import find_removed_keywords
 from pytest_rmqha.model.expectations.series import find_newest_series
@@ -56,10 +56,8 @@ def _fails_in_own_image(match: Match) -> bool:
 @finder_rule(
     id="haproxy.removed-keyword",
     title="HAProxy no longer accepts a keyword",
-    warns=True,
     source="HAProxy changelog",
-    defect_if=_fails_in_own_image,
-    risk_if=always,
+    claims={Certainty.DEFECT: _fails_in_own_image, Certainty.RISK: always, Certainty.WARNING: always},
     message="a later HAProxy rejects this keyword, and does not start",
     fix=f"Replace the keyword, or {_OWN_IMAGE}.",
     example=Example(before=haproxy_cfg("contimeout 3s"), after=haproxy_cfg("timeout connect 3s")),
@@ -75,10 +73,8 @@ def find_rejected_keywords(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="haproxy.address-in-heading",
     title="A section of HAProxy has its address in the heading",
-    warns=True,
     source="HAProxy manual, bind",
-    defect_if=_fails_in_own_image,
-    risk_if=always,
+    claims={Certainty.DEFECT: _fails_in_own_image, Certainty.RISK: always, Certainty.WARNING: always},
     message="since HAProxy 1.6, an address needs a bind line",
     fix="Move the address to a bind line below the heading.",
     edit=edits.move_address_to_bind,
@@ -106,7 +102,7 @@ def _with_resolvers(files: FileTexts) -> FileTexts:
     id="haproxy.name-resolved-once",
     title="HAProxy loses a broker whose address changes",
     severity=Severity.OUTAGE,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="HAProxy resolves this name only when it starts, so it loses a broker whose container gets a new address",
     fix="Add a resolvers section with Docker's name server, 127.0.0.11:53, and name it in default-server.",
     example=Example(

@@ -12,6 +12,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     stats_page,
 )
 from pytest_rmqha.config.diagnosis.rule import (
+    Certainty,
     Place,
     always,
     finder_rule,
@@ -29,7 +30,7 @@ from pytest_rmqha.model.expectations.problems import Symptom
     pattern=r"\s*stats\s+(uri|auth)\b",
     all_sections=True,
     symptoms=[Symptom.OPEN_ENDPOINTS],
-    risk_if=evidence.admits_everyone,
+    claims={Certainty.RISK: evidence.admits_everyone},
     depends_on="who can reach its port",
     message="the statistics page requires no login",
     fix="Require a login for the page, or bind it to 127.0.0.1.",
@@ -63,9 +64,8 @@ def _is_protected(section: Section) -> bool:
 @finder_rule(
     id="haproxy.split-stats-uri",
     title="The URI of the statistics page has a space",
-    warns=True,
     source="cfgparse-listen.c",
-    risk_if=always,
+    claims={Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="what else is served under the shorter URI",
     message="HAProxy ignores what follows the first word of the URI",
     fix="Remove the space from the URI.",

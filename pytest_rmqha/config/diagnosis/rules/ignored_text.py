@@ -15,7 +15,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     rabbitmq_conf,
     text_file,
 )
-from pytest_rmqha.config.diagnosis.rule import FIRST, WHOLE_FILE, Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import FIRST, WHOLE_FILE, Certainty, Place, always, finder_rule
 from pytest_rmqha.config.haproxy.parser import has_unexpanded_variable
 from pytest_rmqha.config.keepalived.parser import ReadLine
 from pytest_rmqha.config.lint.vrrp import KEEPALIVED_MANUAL
@@ -26,10 +26,9 @@ from pytest_rmqha.model.severity import Severity
 @finder_rule(
     id="rabbitmq.ignored-file",
     title="RabbitMQ ignores a configuration file",
-    warns=True,
     rank=FIRST,
     source="rabbit_prelaunch_conf.erl",
-    risk_if=always,
+    claims={Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="whether the brokers need its settings",
     message="RabbitMQ ignores rabbitmq.conf and advanced.config if rabbitmq.config exists",
     fix="Move the settings of rabbitmq.config to the other two files, and delete it.",
@@ -51,7 +50,7 @@ def find_ignored_files(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="rabbitmq.ignored-include",
     title="RabbitMQ ignores an include",
-    warns=True,
+    claims={Certainty.WARNING: always},
     rank=FIRST,
     source="cuttlefish_conf.erl",
     message="an include that matches no file adds no settings",
@@ -70,7 +69,7 @@ def find_ignored_broker_includes(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="haproxy.unexpanded-variable",
     title="HAProxy does not expand a variable",
-    warns=True,
+    claims={Certainty.WARNING: always},
     rank=FIRST,
     source="HAProxy manual, 2.3",
     message="a variable outside double quotes is not expanded",
@@ -97,7 +96,7 @@ def _list_skipped_lines(context: Context) -> Sequence[tuple[ReadLine, str]]:
 @finder_rule(
     id="keepalived.ignored-include",
     title="keepalived ignores an include",
-    warns=True,
+    claims={Certainty.WARNING: always},
     rank=FIRST,
     source=KEEPALIVED_MANUAL,
     message="an include adds nothing if it matches no file, or only executable ones",
@@ -119,11 +118,10 @@ def _build_two_instances(second_name: str) -> FileTexts:
 @finder_rule(
     id="keepalived.duplicate-instance",
     title="Two VRRP instances have the same name",
-    warns=True,
     rank=FIRST,
     source=KEEPALIVED_MANUAL,
     severity=Severity.OUTAGE,
-    risk_if=always,
+    claims={Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="whether clients use an address that only the ignored instance has",
     message="keepalived ignores an instance that has the name of an earlier one",
     fix="Give each instance its own name.",

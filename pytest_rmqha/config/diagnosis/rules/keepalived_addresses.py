@@ -7,7 +7,7 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.examples import VIP, Example, keepalived_conf
-from pytest_rmqha.config.diagnosis.rule import Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.tracked_checks import list_statements
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.model.severity import Severity
@@ -20,7 +20,7 @@ ASSUMED_PREFIX_LENGTH = 22
     id="keepalived.vip-off-subnet",
     title="The VIP may be mistyped",
     severity=Severity.OUTAGE,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="the VIP is far from its host's address, so it may be mistyped",
     fix="Correct the VIP, unless the network routes it to the balancers.",
     example=Example(before=keepalived_conf(vips="198.19.0.9/24"), after=keepalived_conf(vips=f"{VIP}/24")),

@@ -15,7 +15,7 @@ from pytest_rmqha.config.diagnosis.examples import (
 )
 from pytest_rmqha.config.diagnosis.instance_inventory import TrackedCheck, take_inventory
 from pytest_rmqha.config.diagnosis.local_requests import find_fatal_request, find_unserved_requests
-from pytest_rmqha.config.diagnosis.rule import FIRST, Match, Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import FIRST, Certainty, Match, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.script_commands import ScriptRequest, list_requests
 from pytest_rmqha.config.diagnosis.script_syntax import find_syntax_problem
 from pytest_rmqha.config.diagnosis.tracked_checks import ScriptCheck, list_checks, list_serving_instances
@@ -51,7 +51,7 @@ def _describe_effect(check: TrackedCheck) -> str:
     rank=FIRST,
     symptoms=[Symptom.TAKE_OVER, Symptom.HELD_ONCE],
     severity=Severity.OUTAGE,
-    defect_if=always,
+    claims={Certainty.DEFECT: always},
     message="this check requests an address or a page that HAProxy does not serve, so it can never pass",
     fix="Use the same address, port and path in the check and in haproxy.cfg.",
     example=Example(before=_with_monitor_page("127.0.0.1:8404"), after=_with_monitor_page("127.0.0.1:8405")),
@@ -76,7 +76,7 @@ def _locate_request(request: ScriptRequest, definition: ScriptCheck, detail: str
     id="keepalived.check-misses-haproxy",
     title="keepalived's check does not reach HAProxy",
     severity=Severity.OUTAGE,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     message="a request of this check does not reach HAProxy, and fails unless another program answers it",
     fix="Request a monitor-uri at an address that HAProxy binds.",
     example=Example(before=keepalived_conf() | haproxy_cfg(), after=_with_monitor_page("127.0.0.1:8405")),
@@ -102,8 +102,7 @@ def _fails_in_every_shell(match: Match) -> bool:
     rank=FIRST,
     symptoms=[Symptom.TAKE_OVER, Symptom.HELD_ONCE],
     severity=Severity.OUTAGE,
-    defect_if=_fails_in_every_shell,
-    risk_if=always,
+    claims={Certainty.DEFECT: _fails_in_every_shell, Certainty.RISK: always},
     message="the shell cannot parse the script up to this line, so the check fails",
     fix="Correct what 'sh -n' or 'bash -n' reports, and begin a script that needs bash with #!/bin/bash.",
     example=Example(

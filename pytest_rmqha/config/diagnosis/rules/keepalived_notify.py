@@ -11,6 +11,7 @@ from pytest_rmqha.config.diagnosis.examples import (
 )
 from pytest_rmqha.config.diagnosis.rule import (
     NOTIFY_SCRIPTS,
+    Certainty,
     rule,
 )
 from pytest_rmqha.model.expectations.problems import Symptom
@@ -37,7 +38,7 @@ rule(
     pattern=f".*(?:{_STOPS_HAPROXY})",
     symptoms=[Symptom.HAPROXY],
     severity=Severity.OUTAGE,
-    risk_if=evidence.has_tested_vip,
+    claims={Certainty.RISK: evidence.has_tested_vip},
     depends_on="whether something starts HAProxy again before a takeover",
     message="stops HAProxy, and a balancer without HAProxy cannot take the VIP",
     edit=edits.keep_haproxy_running,
@@ -49,8 +50,7 @@ rule(
     pattern=rf"\s*notify(?!_stop)\w*\s.*(?:{_STOPS_HAPROXY})",
     symptoms=[Symptom.HAPROXY],
     severity=Severity.OUTAGE,
-    defect_if=evidence.keeps_standby_in_fault,
-    risk_if=evidence.has_tested_vip,
+    claims={Certainty.DEFECT: evidence.keeps_standby_in_fault, Certainty.RISK: evidence.has_tested_vip},
     depends_on="whether something starts HAProxy again before a takeover",
     message="stops HAProxy, and a balancer without HAProxy cannot take the VIP",
     fix="Keep HAProxy running on both balancers.",

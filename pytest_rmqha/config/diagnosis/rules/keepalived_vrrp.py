@@ -23,11 +23,13 @@ from pytest_rmqha.config.diagnosis.examples import (
     on_both_balancers,
 )
 from pytest_rmqha.config.diagnosis.rule import (
+    Certainty,
     Place,
     Prediction,
     always,
     finder_rule,
     rule,
+    suspect_unless,
 )
 from pytest_rmqha.config.diagnosis.rules.keepalived_takeover import SLOW_ADVERTS
 from pytest_rmqha.config.diagnosis.searched_lines import find_address_block
@@ -60,7 +62,7 @@ _EFFECT = "so both balancers will hold the VIP"
     title="The balancers differ in their router id or VRRP version",
     pattern=r"\s*(virtual_router_id|version|vrrp_version)\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
-    warns=True,
+    claims={Certainty.WARNING: always},
     source=KEEPALIVED_MANUAL,
     predicts=Prediction(START, confirmed_on=("3.10",)),
     severity=Severity.OUTAGE,
@@ -82,7 +84,7 @@ def find_differing_routers(context: Context) -> Iterator[Place]:
     title="The balancers differ in their VRRP authentication",
     pattern=r"\s*(auth_type|auth_pass)\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
-    warns=True,
+    claims={Certainty.WARNING: always},
     source=KEEPALIVED_MANUAL,
     predicts=Prediction(START, confirmed_on=("3.10",)),
     severity=Severity.OUTAGE,
@@ -105,10 +107,9 @@ def find_differing_authentication(context: Context) -> Iterator[Place]:
     title="A balancer advertises from the wrong address",
     pattern=r"\s*unicast_src_ip\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
-    warns=True,
     source=KEEPALIVED_MANUAL,
     severity=Severity.OUTAGE,
-    defect_if=always,
+    claims={Certainty.DEFECT: always, Certainty.WARNING: always},
     message=_INCONSISTENT,
     fix="Set unicast_src_ip to this balancer's own address.",
     edit=edits.correct_source,
@@ -132,10 +133,9 @@ def find_wrong_sources(context: Context) -> Iterator[Place]:
     title="A balancer advertises to the wrong address",
     pattern=r"\s*unicast_peer\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
-    warns=True,
     source=KEEPALIVED_MANUAL,
     severity=Severity.OUTAGE,
-    defect_if=evidence.misses_known_peer,
+    claims={Certainty.DEFECT: evidence.misses_known_peer, Certainty.WARNING: always},
     message=_INCONSISTENT,
     fix="List the other balancer's address in unicast_peer.",
     edit=edits.correct_peer,
@@ -158,7 +158,7 @@ def find_missing_peers(context: Context) -> Iterator[Place]:
                 peers, f"unicast_peer of {instance.name} does not list {source} ({partner.name}), {_EFFECT}"
             )
         else:
-            yield Place.at_line(peers, is_certain=False)
+            yield Place.at_line(peers, at_most=Certainty.SUSPECT)
 
 
 @finder_rule(
@@ -166,10 +166,9 @@ def find_missing_peers(context: Context) -> Iterator[Place]:
     title="The balancers list different VIPs",
     pattern=r"\s*virtual_ipaddress\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
-    warns=True,
     source=KEEPALIVED_MANUAL,
     severity=Severity.OUTAGE,
-    risk_if=always,
+    claims={Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="your version of keepalived",
     message=_INCONSISTENT,
     fix="List the same addresses in virtual_ipaddress on both balancers.",
@@ -185,7 +184,7 @@ def find_differing_addresses(context: Context) -> Iterator[Place]:
         yield Place.at_line(
             find_address_block(instance, "virtual_ipaddress", context),
             f"{difference}: keepalived before 2.3.3 ignores such a peer, {_EFFECT}",
-            is_certain=bool(instance.vips),
+            at_most=suspect_unless(bool(instance.vips)),
             is_duplicate=_comes_first(partner, context),
         )
 
@@ -195,7 +194,7 @@ def find_differing_addresses(context: Context) -> Iterator[Place]:
     title="The balancers advertise at different intervals",
     pattern=r"\s*advert_int\b",
     symptoms=[Symptom.HELD_ONCE],
-    warns=True,
+    claims={Certainty.WARNING: always},
     source=KEEPALIVED_MANUAL,
     predicts=Prediction(START, confirmed_on=("3.10",)),
     severity=Severity.OUTAGE,
@@ -228,7 +227,7 @@ def _find_differences(key: str, context: Context) -> Iterator[Place]:
         yield Place.at_line(
             _get_shared_setting(key, instance).line,
             _describe_difference(key, instance, partner),
-            is_certain=bool(instance.vips),  # otherwise the two have only their name in common
+            at_most=suspect_unless(bool(instance.vips)),  # otherwise the two have only their name in common
             is_duplicate=partner_reports_it,
         )
 
@@ -312,7 +311,7 @@ rule(
     pattern=r".*garp_master_refresh\s+0+\s*$",
     symptoms=[Symptom.ONE_HOLDER],
     severity=Severity.OUTAGE,
-    defect_if=evidence.leaves_arp_caches_stale,
+    claims={Certainty.DEFECT: evidence.leaves_arp_caches_stale},
     message="0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache",
     edit=edits.refresh_announcements,
     example=Example(before=keepalived_conf("garp_master_refresh 0"), after=keepalived_conf("garp_master_refresh 5")),

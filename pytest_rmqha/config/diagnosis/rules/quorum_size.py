@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits.quorum_size import raise_quorum_size
 from pytest_rmqha.config.diagnosis.examples import changed_setting
-from pytest_rmqha.config.diagnosis.rule import Match, Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Match, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.rules.definitions import GROUP_SIZE
 from pytest_rmqha.config.diagnosis.values import measure_too_low
 from pytest_rmqha.config.loading.site_settings import QUORUM_SIZE_KEY, RECONCILIATION_KEY, is_small_quorum
@@ -29,9 +29,8 @@ def _applies_to_declared_queue(match: Match) -> bool:
     severity=Severity.LOSS,
     pattern=rf"\s*{re.escape(QUORUM_SIZE_KEY)}\s*=",
     symptoms=[Symptom.REPLICAS],
-    risk_if=always,
+    claims={Certainty.DEFECT: _applies_to_declared_queue, Certainty.RISK: always},
     depends_on="whether quorum queues are declared without a size of their own",
-    defect_if=_applies_to_declared_queue,
     message="a quorum queue needs three members to survive the loss of one",
     fix="Set it to at least 3, and add members to the existing queues with 'rabbitmq-queues grow NODE all'.",
     edit=raise_quorum_size,

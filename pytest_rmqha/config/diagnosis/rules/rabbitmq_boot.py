@@ -20,6 +20,7 @@ from pytest_rmqha.config.diagnosis.examples import (
 )
 from pytest_rmqha.config.diagnosis.rule import (
     START_SCRIPTS,
+    Certainty,
     Match,
     rule,
 )
@@ -48,8 +49,7 @@ def _waits_briefly(match: Match) -> bool:
     pattern=r"\s*mnesia_table_loading_retry_(limit|timeout)\b",
     symptoms=[Symptom.CLUSTER_FORMATION],
     severity=Severity.OUTAGE,
-    defect_if=_waits_briefly,
-    risk_if=is_mnesia_cluster,
+    claims={Certainty.DEFECT: _waits_briefly, Certainty.RISK: is_mnesia_cluster},
     depends_on="how far apart the brokers start",
     message="shortens the time that a booting broker waits for its peers",
     fix="Let the retry limit times the retry timeout be at least 300 seconds.",
@@ -90,8 +90,7 @@ rule(
     pattern=r".*\bforce_(boot|load)\b",
     rank=1,
     symptoms=[Symptom.CLUSTER_FORMATION, Symptom.LOSS, Symptom.FAILOVER_LOSS],
-    defect_if=forces_each_boot,
-    risk_if=may_force_boot,
+    claims={Certainty.DEFECT: forces_each_boot, Certainty.RISK: may_force_boot},
     depends_on="whether the script reaches this line at a restart",
     message="the broker boots without its peers, so their newer data is lost",
     fix="Force a boot only by hand, when the peers are permanently lost.",
@@ -115,8 +114,7 @@ rule(
         Symptom.LOST_DECLARATIONS,
         Symptom.FAILOVER_LOSS,
     ],
-    defect_if=runs_at_each_start,
-    risk_if=may_run_at_each_start,
+    claims={Certainty.DEFECT: runs_at_each_start, Certainty.RISK: may_run_at_each_start},
     depends_on="whether the script reaches this line at a restart",
     message="a reset at each start deletes the broker's messages and its replicas of quorum queues",
     fix="Form the cluster with peer discovery, or reset only a broker that has never joined.",

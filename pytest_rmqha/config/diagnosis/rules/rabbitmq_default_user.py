@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.examples import LOAD_DEFINITIONS, Example, FileTexts, definitions_json, rabbitmq_conf
-from pytest_rmqha.config.diagnosis.rule import Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.rules.release_series import get_version
 from pytest_rmqha.config.loading.origin import LOAD_KEYS, find_boot_definitions
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
@@ -23,7 +23,7 @@ def _build_example(defined_user: str) -> FileTexts:
     id="rabbitmq.default-user-not-created",
     title="The default user is never created",
     severity=Severity.OUTAGE,
-    risk_if=always,
+    claims={Certainty.RISK: always},
     depends_on="whether something else creates that user",
     source="rabbit.erl",
     message="a new cluster that loads definitions at boot does not create the default user",

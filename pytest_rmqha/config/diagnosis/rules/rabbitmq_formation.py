@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.examples import BROKERS, Example, changed_setting, rabbitmq_conf
-from pytest_rmqha.config.diagnosis.rule import FIRST, Place, finder_rule
+from pytest_rmqha.config.diagnosis.rule import FIRST, Certainty, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.rules.release_series import get_version
 from pytest_rmqha.config.lint.peers import (
     BACKEND,
@@ -28,7 +28,7 @@ _PEER_LINES = [f"{NODES}{number} = rabbit@{host}" for number, host in enumerate(
 @finder_rule(
     id="rabbitmq.ram-node",
     title="A broker is a RAM node",
-    warns=True,
+    claims={Certainty.WARNING: always},
     rank=FIRST,
     source="rabbitmq.com/docs/clustering",
     message="RAM nodes are deprecated, and Khepri does not support them",
@@ -47,7 +47,7 @@ def find_ram_nodes(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="rabbitmq.platform-discovery",
     title="Peer discovery needs an API that a run lacks",
-    warns=True,
+    claims={Certainty.WARNING: always},
     rank=FIRST,
     source=FORMATION_MANUAL,
     message="a run lacks the API of AWS or Kubernetes that this peer discovery calls, so each broker boots alone",

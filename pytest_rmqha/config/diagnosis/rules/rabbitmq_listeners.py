@@ -16,6 +16,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     text_file,
 )
 from pytest_rmqha.config.diagnosis.rule import (
+    Certainty,
     Match,
     rule,
 )
@@ -41,7 +42,7 @@ rule(
     pattern=r"\s*listeners\.tcp\s*=\s*none\b",
     symptoms=[Symptom.LISTENING],
     severity=Severity.OUTAGE,
-    defect_if=_has_no_tls_listener,
+    claims={Certainty.DEFECT: _has_no_tls_listener},
     message="disables AMQP without TLS",
     fix="Use the same listeners on every broker.",
     example=Example(before=rabbitmq_conf("listeners.tcp = none"), after=rabbitmq_conf("listeners.tcp.default = 5672")),
@@ -64,7 +65,7 @@ def _serves_only_own_host(match: Match) -> bool:
     pattern=r"\s*(listeners\.(tcp|ssl)\.|management\.(tcp|ssl|listener)\.ip\b)",
     symptoms=[Symptom.LISTENING],
     severity=Severity.OUTAGE,
-    defect_if=_serves_only_own_host,
+    claims={Certainty.DEFECT: _serves_only_own_host},
     message="the broker does not listen on its own address",
     fix="Listen on all addresses, or on the broker's own.",
     edit=edits.listen_everywhere,
@@ -131,7 +132,7 @@ def _has_public_listener(context: Context, include_tls: bool) -> bool:
     rank=1,
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.NOT_MARKED_UP],
     severity=Severity.OUTAGE,
-    defect_if=gets_no_proxy_header,
+    claims={Certainty.DEFECT: gets_no_proxy_header},
     message="the broker expects the PROXY protocol, but not every balancer sends it",
     fix="Add send-proxy to HAProxy's AMQP servers, or remove this line.",
     edit=edits.stop_expecting_proxy,

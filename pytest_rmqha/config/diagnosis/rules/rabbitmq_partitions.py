@@ -17,11 +17,14 @@ from pytest_rmqha.config.diagnosis.examples import (
     rabbitmq_conf,
 )
 from pytest_rmqha.config.diagnosis.rule import (
+    Certainty,
     Match,
     Place,
     Prediction,
+    always,
     finder_rule,
     rule,
+    suspect_unless,
 )
 from pytest_rmqha.config.diagnosis.rules.rabbitmq_lines import (
     get_number,
@@ -58,7 +61,7 @@ def _never_pauses(match: Match) -> bool:
     needs="has_partition_strategies",
     symptoms=[Symptom.PARTITION, Symptom.WRONG_PAUSE],
     predicts=Prediction("P2", confirmed_on=("3.10",), when=_never_pauses),
-    defect_if=_serves_on_both_sides,
+    claims={Certainty.DEFECT: _serves_on_both_sides},
     message="only pause_minority with three or more brokers keeps just the majority serving",
     fix="Use pause_minority with at least three brokers.",
     edit=edits.pause_minority,
@@ -76,7 +79,7 @@ def mishandles_partitions(line: str, context: Context) -> bool:
     pattern=r"\s*net_ticktime\s*=",
     symptoms=[Symptom.PARTITION, Symptom.SILENT_PEER],
     severity=Severity.OUTAGE,
-    risk_if=lambda match: is_clustered(match) and get_number(match, "net_ticktime") > TICK_TIME,
+    claims={Certainty.RISK: lambda match: is_clustered(match) and get_number(match, "net_ticktime") > TICK_TIME},
     depends_on="how long your clients can wait",
     message="a silent partition is detected after up to 1.25 times this many seconds",
     fix="Set net_ticktime to about 10 on every broker.",
@@ -150,10 +153,9 @@ def _lists_no_broker(match: Match) -> bool:
     pattern=rf"{_STRATEGY}\.pause_if_all_down\.nodes\.",
     needs="has_partition_strategies",
     symptoms=[Symptom.HEALED],
-    warns=True,
     source="rabbitmq.com/docs/partitions",
     severity=Severity.LOSS,
-    defect_if=_lists_no_broker,
+    claims={Certainty.DEFECT: _lists_no_broker, Certainty.WARNING: always},
     message="no broker has this node name",
     fix="List the brokers' exact node names.",
     example=changed_setting(f"{PAUSE_NODES_PREFIX}1", before="rabbit@rqm1", after="rabbit@rmq1"),
@@ -172,7 +174,7 @@ def find_unknown_pause_nodes(context: Context) -> Iterator[Place]:
             f"{setting.value} is not a broker of this stack, so pause_if_all_down ignores it{effect}; "
             f"the brokers are {', '.join(stack.node_names)}"
         )
-        yield Place.at_setting(setting, detail, is_certain=stack.knows_all_node_names)
+        yield Place.at_setting(setting, detail, at_most=suspect_unless(stack.knows_all_node_names))
 
 
 rule(
@@ -204,7 +206,7 @@ rule(
     pattern=rf"{_STRATEGY}\.pause_if_all_down\.recover\s*=\s*ignore\b",
     needs="has_partition_strategies",
     symptoms=[Symptom.HEALED],
-    risk_if=_uses_pause_list,
+    claims={Certainty.RISK: _uses_pause_list},
     depends_on="whether a partition can separate the listed nodes",
     message="brokers that did not pause stay split after a partition",
     fix="Use pause_minority, or set recover to autoheal, which discards the messages of one side.",

@@ -15,6 +15,7 @@ from pytest_rmqha.config.diagnosis.examples import (
 )
 from pytest_rmqha.config.diagnosis.rule import (
     WHOLE_FILE,
+    Certainty,
     Place,
     Prediction,
     always,
@@ -65,7 +66,7 @@ def may_prevent_joining(line: str, _: Context) -> bool:
     pattern=_PEER,
     rank=1,
     symptoms=[Symptom.CLUSTER_FORMATION],
-    warns=True,
+    claims={Certainty.WARNING: always},
     source=FORMATION_MANUAL,
     predicts=Prediction(START, confirmed_on=("3.10",)),
     severity=Severity.NO_START,
@@ -82,7 +83,7 @@ def find_unknown_peers(context: Context) -> Iterator[Place]:
     for index, peer in enumerate(_list_unknown_peers(context)):
         boots_alone = _boots_alone(context)
         if not boots_alone and not _lists_no_other_broker(context):
-            yield Place.at_setting(peer, is_certain=False)
+            yield Place.at_setting(peer, at_most=Certainty.SUSPECT)
             continue
         detail = (
             f"{peer.value} is not a broker of this stack, so a node with this list finds no peer and boots alone; "
@@ -98,10 +99,9 @@ def find_unknown_peers(context: Context) -> Iterator[Place]:
     pattern=_PEER,
     rank=1,
     symptoms=[Symptom.CLUSTER_FORMATION],
-    warns=True,
     source=FORMATION_MANUAL,
     severity=Severity.NO_START,
-    risk_if=always,
+    claims={Certainty.RISK: always, Certainty.WARNING: always},
     message="a new broker boots alone unless it lists a member of the cluster",
     fix="List the brokers' node names in cluster_formation.classic_config.nodes.",
     edit=edits.list_peers,

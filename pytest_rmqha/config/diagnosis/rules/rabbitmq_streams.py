@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.examples import changed_setting
-from pytest_rmqha.config.diagnosis.rule import Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, finder_rule
 from pytest_rmqha.config.rabbitmq.plugin_listeners import find_plugin_setting, is_own_machine
 from pytest_rmqha.model.client_protocols import ClientProtocol
 from pytest_rmqha.model.severity import Severity
@@ -16,10 +16,9 @@ from pytest_rmqha.model.severity import Severity
     id="rabbitmq.stream-advertises-loopback",
     title="Stream clients are sent to their own machine",
     pattern=r"\s*stream\.advertised_(?:tls_)?host\s*=",
-    warns=True,
     source="rabbitmq.com/docs/stream#advertised-host-port",
     severity=Severity.OUTAGE,
-    risk_if=always,
+    claims={Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="whether stream clients on other hosts follow that advice",
     message="stream clients are told to connect to their own machine",
     fix="Advertise a name or an address at which clients reach this broker.",

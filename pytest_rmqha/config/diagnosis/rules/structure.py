@@ -18,7 +18,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     rabbitmq_conf,
     text_file,
 )
-from pytest_rmqha.config.diagnosis.rule import FIRST, Place, always, describe_unread, finder_rule
+from pytest_rmqha.config.diagnosis.rule import FIRST, Certainty, Place, always, describe_unread, finder_rule
 from pytest_rmqha.config.diagnosis.rules.characters import is_template
 from pytest_rmqha.config.diagnosis.rules.release_series import get_version
 from pytest_rmqha.config.haproxy.structure import find_undefined_backends, find_unmatched_conditions, list_certain_lines
@@ -77,11 +77,10 @@ def _report(problems: Sequence[LineProblem], context: Context) -> Iterator[Place
 @finder_rule(
     id="rabbitmq.not-a-setting",
     title="A line of rabbitmq.conf is not a setting",
-    warns=True,
     rank=FIRST,
     source="conf_parse.peg",
     severity=Severity.NO_START,
-    defect_if=always,
+    claims={Certainty.DEFECT: always, Certainty.WARNING: always},
     hides_settings=True,
     message="RabbitMQ does not start if a line is not a setting, an include or a comment",
     fix="Write the line as 'name = value', or remove it.",
@@ -103,11 +102,10 @@ def find_lines_without_setting(context: Context) -> Iterator[Place]:
     id="rabbitmq.invalid-terms",
     title="A file of Erlang terms has a syntax error",
     file="advanced.config",
-    warns=True,
     rank=FIRST,
     source="Erlang manual, file:consult/1",
     severity=Severity.NO_START,
-    defect_if=always,
+    claims={Certainty.DEFECT: always, Certainty.WARNING: always},
     hides_settings=True,
     message="RabbitMQ does not start if it cannot parse advanced.config, rabbitmq.config or enabled_plugins",
     fix="Close every bracket, separate the items with commas, and end the list with a full stop.",
@@ -150,11 +148,10 @@ def _route_to(backend: str) -> FileTexts:
 @finder_rule(
     id="haproxy.undefined-backend",
     title="HAProxy refers to a backend that is not defined",
-    warns=True,
     rank=FIRST,
     source="HAProxy manual, use_backend",
     severity=Severity.NO_START,
-    defect_if=always,
+    claims={Certainty.DEFECT: always, Certainty.WARNING: always},
     hides_settings=True,
     message="HAProxy does not start if default_backend or use_backend names no backend or listen section",
     fix="Correct the name, or supply the section that defines the backend.",
@@ -173,11 +170,10 @@ def find_references_to_undefined_backends(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="haproxy.broken-structure",
     title="The structure of haproxy.cfg is broken",
-    warns=True,
     rank=FIRST,
     source="HAProxy manual, 2.1 and 2.4",
     severity=Severity.NO_START,
-    defect_if=always,
+    claims={Certainty.DEFECT: always, Certainty.WARNING: always},
     hides_settings=True,
     message="HAProxy does not start with an unmatched .if or .endif, or with a line that begins with no keyword",
     fix="Give each .if one .endif, and remove stray lines such as the markers of a merge conflict.",
@@ -200,11 +196,10 @@ def find_broken_haproxy_structure(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="keepalived.broken-structure",
     title="The structure of keepalived.conf is broken",
-    warns=True,
     rank=FIRST,
     source=KEEPALIVED_MANUAL,
     severity=Severity.OUTAGE,
-    defect_if=always,
+    claims={Certainty.DEFECT: always, Certainty.WARNING: always},
     hides_settings=True,
     message="keepalived logs an unmatched brace or a conflict marker, and ignores settings that are in the wrong block",
     fix="Give each opening brace one closing brace, and resolve any merge conflict.",

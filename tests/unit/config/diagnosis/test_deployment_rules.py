@@ -14,6 +14,7 @@ from pytest_rmqha.config.diagnosis.capacity.judging import describe_limits
 from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
 from pytest_rmqha.config.diagnosis.deployment_examples import DATA_VOLUME, HOSTNAME, compose_project, stateful_set
 from pytest_rmqha.config.diagnosis.examples import LOAD_DEFINITIONS, haproxy_cfg, rabbitmq_conf
+from pytest_rmqha.config.diagnosis.rule import Certainty
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.diagnosis.stack_check import match_configuration
 from pytest_rmqha.config.diagnosis.stack_findings import list_findings
@@ -72,7 +73,7 @@ def test_rule_reports_its_example_only_before_the_correction(rule, tmp_path):
 
     finding, *_ = find(tmp_path / "before", example.before, rule.id, example.series)
 
-    assert finding.kind == ("defect" if rule.defect_if else "risk")
+    assert finding.kind == ("defect" if rule.can_claim(Certainty.DEFECT) else "risk")
     assert Path(finding.file).is_file() and finding.line and finding.subject
     assert clean(finding.text) == finding.text
     assert find(tmp_path / "after", example.after, rule.id, example.series) == []

@@ -20,7 +20,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     policy_json,
 )
 from pytest_rmqha.config.diagnosis.import_problems import ImportDefect
-from pytest_rmqha.config.diagnosis.rule import DECLARED, START_SCRIPTS, Match, Rule
+from pytest_rmqha.config.diagnosis.rule import DECLARED, START_SCRIPTS, Certainty, Match, Rule, always
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES, RULES, WARNING_RULES
 from pytest_rmqha.config.diagnosis.stack_check import check_importable, make_warning
 from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
@@ -145,10 +145,10 @@ def test_imported_definitions_get_the_same_findings_as_those_of_a_broker(defect:
 def test_a_rule_is_well_formed(rule: Rule) -> None:
     assert re.fullmatch(r"[a-z]+\.[a-z]+(-[a-z]+)*", rule.id)
     assert re.fullmatch(r"[A-Z].*\.", rule.fix) and ". " not in rule.fix
-    assert rule.symptoms or rule.warns or rule.is_stated
+    assert rule.symptoms or rule.claims or rule.predicts
     assert rule.pattern or rule.required or (rule.finder and not rule.symptoms)
     assert bool(rule.setting) == bool(rule.required)
-    assert rule.source or not rule.warns
+    assert rule.source or not rule.can_claim(Certainty.WARNING)
     assert clean(rule.fix) == rule.fix, "masking takes a word of the fix for a secret"
     if rule.finder:
         assert not any((rule.required, rule.also_in, rule.only_if, rule.unless, rule.entries)), "these have no effect"
@@ -168,7 +168,8 @@ def test_a_difference_is_matched_on_both_balancers_but_gets_one_warning(tmp_path
 
     first, second = match_example(rule, rule.example.before, tmp_path)
 
-    assert first.is_certain and second.is_certain
+    assert first.supports(Certainty.WARNING)
+    assert second.supports(Certainty.WARNING)
     assert check_example(rule, rule.example.before, tmp_path) == [make_warning(first)]
 
 
@@ -189,11 +190,11 @@ def test_a_broker_without_a_heartbeat_setting_has_the_default(tmp_path: Path) ->
 
 
 def test_a_warning_rule_without_a_finder_quotes_the_line(tmp_path: Path) -> None:
-    rule = replace(BY_ID["haproxy.http-mode"], warns=True)
+    rule = replace(BY_ID["haproxy.http-mode"], claims={Certainty.WARNING: always})
 
     match = match_example(rule, rule.example.before, tmp_path)[0]
 
-    assert match.is_certain
+    assert match.supports(Certainty.WARNING)
     assert make_warning(match).text == "mode http: AMQP needs mode tcp"
 
 

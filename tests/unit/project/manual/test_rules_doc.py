@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.config.diagnosis.examples import Example, changed_setting, rabbitmq_conf, text_file
-from pytest_rmqha.config.diagnosis.rule import Edit, Prediction, Rule
+from pytest_rmqha.config.diagnosis.rule import Certainty, Edit, Prediction, Rule, always
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES, RULES_BY_ID
 from pytest_rmqha.model.expectations.problems import Symptom
 from scripts import rules
@@ -61,7 +61,7 @@ def test_the_message_becomes_a_sentence(message, sentence):
     ("fields", "expected"),
     [
         ({}, "Only after a failure."),
-        ({"warns": True, "symptoms": ()}, "In the plan. Also by `rmqha config check`."),
+        ({"claims": {Certainty.WARNING: always}, "symptoms": ()}, "In the plan. Also by `rmqha config check`."),
         (
             {"predicts": Prediction("G6", confirmed_on=("3.10", "4.3"))},
             (

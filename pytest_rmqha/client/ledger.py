@@ -15,7 +15,7 @@ import time
 import zlib
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 from . import message
@@ -273,16 +273,16 @@ class StreamLedger:
 class Ledger:
     """All streams of a workload, and the deliveries of messages that it never published.
 
-    Each message carries the token of its workload. ``load`` is this workload's, and ``earlier`` are those of previous
-    ones, whose messages are counted only as left over.
+    Each message carries the token of its workload, and ``load`` is this one's. The messages of earlier workloads are
+    counted only as left over: a broker can enqueue an unconfirmed message after its queue has been purged.
 
     A consumer may ``hold`` messages without acknowledging them. If it calls ``acknowledge_held``, they are done with.
     If ``end_session`` comes first, the broker *owes* them: they count as missing until they ``arrive`` again.
     """
 
-    def __init__(self, load: str = "", earlier: Collection[str] = ()) -> None:
+    def __init__(self, load: str = "") -> None:
         self.load = load
-        self.earlier = frozenset(earlier)
+        self._began_at = time.monotonic()
         self.streams: dict[str, StreamLedger] = {}
         self.unexpected = SampledCount()
         self.left_over = 0
@@ -377,7 +377,7 @@ class Ledger:
 
         ``text`` is its body, if that is known. It is kept as an example if this workload never published the message.
         """
-        if load != self.load and load in self.earlier:
+        if self._is_left_over(load, text):
             self.left_over += 1
             return False
         if self._holders:
@@ -412,13 +412,20 @@ class Ledger:
 
     def record_swept(self, stream: str, number: int, text: bytes, load: str = "") -> None:
         """Record a message that was found in a queue, instead of being delivered to its consumer."""
-        if load != self.load and load in self.earlier:
+        if self._is_left_over(load, text):
             self.left_over += 1
         elif self._has_published(stream, number, load):
             self._check_body(stream, number, text)
             self.streams[stream].late.set(number)
         else:
             self._record_unexpected(text)
+
+    def _is_left_over(self, token: str, text: bytes) -> bool:
+        """Return whether another workload sent the message before this one began, possibly from another process."""
+        if token == self.load or not message.is_intact(text):
+            return False
+        sent = message.parse(text)
+        return bool(sent.load) and sent.at / 1e6 < self._began_at
 
     def _has_published(self, stream: str, number: int, token: str) -> bool:
         if token != self.load or stream not in self.streams:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 import os
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -123,10 +123,10 @@ def after_confirms(count: int) -> None:
         os._exit(CRASH_EXIT_CODE)
 
 
-def create_ledger(load: str, earlier: Collection[str]) -> Ledger:
+def create_ledger(load: str) -> Ledger:
     if "lose-one-per-stream" in ON:
-        return _LosingLedger(load, earlier)
-    return Ledger(load, earlier)
+        return _LosingLedger(load)
+    return Ledger(load)
 
 
 class _LosingLedger(Ledger):

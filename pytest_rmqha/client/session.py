@@ -58,16 +58,14 @@ class Session:
 
     def __init__(self) -> None:
         self.target: ConnectionTarget | None = None
-        self._workload_tokens: list[str] = []  # by these, the ledger recognises earlier workloads' messages
         self._begin_workload()
 
     def _begin_workload(self) -> None:
         sabotage.begin()
         token = secrets.token_hex(4)
-        self.ledger = sabotage.create_ledger(token, self._workload_tokens)
+        self.ledger = sabotage.create_ledger(token)
         self.meter = Meter()
         self.lock = threading.Lock()  # guards the deliveries in the ledger
-        self._workload_tokens.append(token)
         self.publishers: dict[str, Publisher] = {}
         self.roles: dict[str, Client] = {}  # all other clients
         self.ordinary: OrdinaryPair | None = None

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 import random
+import time
 
 import pytest
 
+from pytest_rmqha.client import message
 from pytest_rmqha.client.ledger import Bitmap, Ledger, StreamLedger
 from pytest_rmqha.workload.history import History
 
@@ -109,20 +111,49 @@ def test_held_copy_of_a_consumed_message_is_not_owed() -> None:
     assert list(to_history(ledger).streams[0].lost.ones()) == [1, 2]
 
 
-def test_message_of_an_earlier_load_is_ignored_and_a_foreign_one_is_a_phantom() -> None:
-    ledger = Ledger("now", ["before"])
+def make_body(*, load: bytes, at: float) -> bytes:
+    return message.body(b"p:", 0, at, 64, load)
+
+
+def make_ledger_with_one_confirm() -> Ledger:
+    ledger = Ledger("now")
     stream = ledger.stream("p", "q")
     stream.attempt()
     stream.confirm(0)
-    assert not ledger.arrive("p", 0, False, b"p:0:1:before:", "c", "before")
-    ledger.record_swept("p", 0, b"p:0:1:before:", "before")
-    recorded = to_history(ledger)
-    assert (recorded.left_over, recorded.unexpected.count, recorded.streams[0].lost.count()) == (2, 0, 1)
+    return ledger
 
-    assert not ledger.arrive("p", 0, False, b"p:0:1:strange:", "c", "strange")
+
+def test_message_of_any_earlier_workload_is_left_over_and_hides_no_loss() -> None:
+    """The ledger has never seen the token, as when another process has loaded the same queue."""
+    old = make_body(load=b"before", at=time.monotonic() - 1)
+    ledger = make_ledger_with_one_confirm()
+
+    assert not ledger.arrive("p", 0, False, old, "c", "before")
+    ledger.record_swept("p", 0, old, "before")
+
     recorded = to_history(ledger)
-    assert (recorded.unexpected.examples, recorded.streams[0].lost.count()) == (("p:0:1:strange:",), 1)
-    assert ledger.arrive("p", 0, False, b"p:0:1:now:", "c", "now")
+    assert recorded.left_over == 2
+    assert recorded.unexpected.count == 0
+    assert recorded.streams[0].lost.count() == 1
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        pytest.param(lambda: make_body(load=b"other", at=time.monotonic() + 1), id="sent meanwhile"),
+        pytest.param(lambda: make_body(load=b"now", at=1).replace(b"now", b"nov"), id="altered token"),
+        pytest.param(lambda: make_body(load=b"", at=1), id="no token"),
+    ],
+)
+def test_other_message_with_a_foreign_token_is_a_phantom(make) -> None:
+    ledger = make_ledger_with_one_confirm()
+    body = make()
+
+    assert not ledger.arrive("p", 0, False, body, "c", message.parse(body).load)
+
+    recorded = to_history(ledger)
+    assert recorded.unexpected.examples == (body.decode(),)
+    assert recorded.streams[0].lost.count() == 1
 
 
 def test_duplicate_is_counted_only_without_the_redelivered_flag() -> None:

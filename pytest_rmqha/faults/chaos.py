@@ -282,7 +282,7 @@ class Chaos:
         # A time outside the call is from another machine's clock, and cannot be used.
         if isinstance(reported_at, float) and began <= reported_at <= ended:
             at = reported_at
-        self._record(EventKind.FAULT_INJECTED, fault, at=at, took=ended - at, called=at - began)
+        self._record(EventKind.FAULT_INJECTED, fault, at=at, took=ended - at, called=at - began, kinds=fault.kinds)
 
     def _await_effect(self, fault: Fault) -> None:
         what = f"the fault “{fault}” to take effect"

@@ -17,10 +17,13 @@ from enum import StrEnum
 from typing import NamedTuple, Protocol
 
 from pytest_rmqha.backends.common.failed_checks import (
+    FAILED_ON_STANDBY,
+    PASSED_WITHOUT_HAPROXY,
     FaultPeriod,
     list_fault_periods,
     locate_checks,
     name_failing_checks,
+    name_passing_checks,
 )
 from pytest_rmqha.backends.common.quotes import BalancerState, Quote, quote_broker, quote_haproxy, quote_keepalived
 from pytest_rmqha.base.location import Diagnosis, Location
@@ -122,10 +125,10 @@ class _Case:
 
         self.brokers = [node.service for node in stack.nodes]
         # A takeover fails during a fault. What keepalived logs after the repair would only mislead.
-        periods = list_fault_periods(stack.timeline.events) if Symptom.TAKE_OVER in symptoms else []
+        self.periods = list_fault_periods(stack.timeline.events) if Symptom.TAKE_OVER in symptoms else []
         self.failed_checks: dict[str, set[str]] = {}
         failed_at = math.inf
-        for period in periods:
+        for period in self.periods:
             failed_at = period.end
             self.failed_checks = self._find_failed_checks(period)
             if self.failed_checks:
@@ -277,11 +280,20 @@ class _Case:
             *blamed.also_on_healthy,
             *differing.lines,
         ]
-        return tuple(dict.fromkeys(most_likely_first))  # a line that is in two groups keeps its first place
+        locations = most_likely_first or self._locate_blind_checks()
+        return tuple(dict.fromkeys(locations))  # a line that is in two groups keeps its first place
 
     def _locate_failed_checks(self) -> Iterator[Location]:
         for host, names in self.failed_checks.items():
-            yield from locate_checks(self.stack.config_files[host], names)
+            yield from locate_checks(self.stack.config_files[host], names, FAILED_ON_STANDBY)
+
+    def _locate_blind_checks(self) -> Iterator[Location]:
+        """Yield the checks of each suspect that still passed at the end of a fault of its own HAProxy."""
+        for period in self.periods:
+            for host in self.suspects:
+                if period.strikes_haproxy and host in period.targets and host in self.balancers:
+                    names = name_passing_checks(self._read_log(host, 0, period.end))
+                    yield from locate_checks(self.stack.config_files[host], names, PASSED_WITHOUT_HAPROXY)
 
     def _apply_rules(self) -> _BlamedLines:
         stack = self.stack

@@ -1,4 +1,4 @@
-"""Finds the checks of keepalived that failed on a balancer which a fault had spared, and their lines."""
+"""Finds the checks of keepalived whose result did not follow their own HAProxy during a fault, and their lines."""
 
 from __future__ import annotations
 
@@ -15,10 +15,15 @@ from pytest_rmqha.config.diagnosis.stack_context import StackContext
 from pytest_rmqha.config.diagnosis.tracked_checks import list_checks
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.findings import locate
+from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.stack.readiness import SCRIPT_RESULT
 
 FAILED_ON_STANDBY = "this check failed on the standby too, which therefore could not take the VIP"
-FIX_CHECK = "Make the check depend only on the HAProxy of its own host, so that it passes while its partner is down."
+PASSED_WITHOUT_HAPROXY = "keepalived did not see this check fail while the HAProxy of its host was down"
+FIX_CHECK = (
+    "Make the check depend only on the HAProxy of its own host: it must fail while that does not answer, and pass "
+    "while only its partner is down."
+)
 
 
 @dataclass(frozen=True)
@@ -28,6 +33,8 @@ class FaultPeriod:
     start: float
     end: float
     targets: frozenset[str]
+    strikes_haproxy: bool
+    """Whether HAProxy is down on the targets while their keepalived runs."""
 
 
 def list_fault_periods(events: Sequence[Event]) -> list[FaultPeriod]:
@@ -39,7 +46,14 @@ def list_fault_periods(events: Sequence[Event]) -> list[FaultPeriod]:
         if event.kind == EventKind.FAULT_INJECTED and event.at >= began:
             ends = [heal.at for heal in heals if heal.subject == event.subject and heal.at >= event.at]
             targets = frozenset(cast("Sequence[str]", event.data.get("targets", ())))
-            periods.append(FaultPeriod(event.at, min(ends, default=math.inf), targets))
+            kinds = cast("Sequence[str]", event.data.get("kinds", ()))
+            period = FaultPeriod(
+                start=event.at,
+                end=min(ends, default=math.inf),
+                targets=targets,
+                strikes_haproxy=FaultKind.HAPROXY in kinds,
+            )
+            periods.append(period)
     return periods
 
 
@@ -49,7 +63,14 @@ def name_failing_checks(log: str) -> set[str]:
     return {name for name, result in last_results.items() if result != "succeeded"}
 
 
-def locate_checks(files: Files, names: set[str]) -> Iterator[Location]:
+def name_passing_checks(log: str) -> set[str]:
+    """Return the checks of the log if the last result of each is a success, and otherwise none."""
+    if name_failing_checks(log):
+        return set()
+    return {name for name, _ in SCRIPT_RESULT.findall(log)}
+
+
+def locate_checks(files: Files, names: set[str], why: str) -> Iterator[Location]:
     """Yield the lines with which these checks make their requests, or else their ``script`` lines."""
     for check in list_checks(Context(StackContext([files]), files)):
         if check.name not in names:
@@ -58,4 +79,4 @@ def locate_checks(files: Files, names: set[str]) -> Iterator[Location]:
         for script in check.scripts:
             lines += [(script, number, text) for number, text in script.bare_lines if any(list_requests([text]))]
         for file, number, text in lines or [(check.command.file, check.command.number, check.command.text)]:
-            yield locate(file, number, text.strip(), FAILED_ON_STANDBY, FIX_CHECK)
+            yield locate(file, number, text.strip(), why, FIX_CHECK)

@@ -18,7 +18,7 @@ from pytest_rmqha.config.diagnosis.differences import compare
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.expectations.series import Series
 from tests.mutation.edits import Added, Mode, OwnCopy, Removed, Replaced, Shared
 from tests.mutation.mutant import write_reference
@@ -60,10 +60,10 @@ def configure(tmp_path):
 def explain(world, configure):
     """Return the evidence and the places. Without arguments, the steady state supplies them."""
 
-    def explain(edits, measures=None, hosts=(), *, faulted="", after_repair=()):
+    def explain(edits, measures=None, hosts=(), *, faulted="", kind=FaultKind.HOST, after_repair=()):
         timeline = Timeline()
         if faulted:
-            timeline.add(EventKind.FAULT_INJECTED, "a fault", targets=(faulted,))
+            timeline.add(EventKind.FAULT_INJECTED, "a fault", targets=(faulted,), kinds=(kind,))
             timeline.add(EventKind.FAULT_HEALED, "a fault", targets=(faulted,))
 
         def logs(host, since, until=None):
@@ -140,6 +140,28 @@ def test_check_that_fails_on_the_standby_too_is_named_with_the_log_before_the_re
     assert evidence == f"; on lb2, keepalived logged “{' | '.join(FAILING)}”"
     assert locations(places) == ["config/check_haproxy.sh:3"]
     assert "failed on the standby too" in places[0]
+
+
+def test_shared_check_that_passes_without_its_haproxy_is_named(explain):
+    edits = [Replaced("check_haproxy.sh", "127.0.0.1", "198.18.40.51")]
+
+    _, places = explain(edits, ["take-over"], ["lb2"], faulted="lb2", kind=FaultKind.HAPROXY)
+
+    assert locations(places) == ["config/check_haproxy.sh:3"]
+    assert "did not see this check fail" in places[0]
+
+
+@pytest.mark.parametrize(
+    ("kind", "log"),
+    [(FaultKind.HAPROXY, (*PASSING, *FAILING)), (FaultKind.HAPROXY, ()), (FaultKind.KEEPALIVED, PASSING)],
+    ids=["it failed", "no log", "HAProxy ran"],
+)
+def test_check_of_the_faulted_balancer_is_not_named_without_evidence(world, explain, kind, log):
+    world.containers.lines["lb2"] = keepalived_log(*log)
+
+    _, places = explain([], ["take-over"], ["lb2"], faulted="lb2", kind=kind)
+
+    assert places == ()
 
 
 def test_check_that_fails_only_on_the_faulted_balancer_is_not_blamed(world, explain):

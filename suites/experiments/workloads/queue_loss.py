@@ -74,7 +74,9 @@ class QueueLoss:
 
         overflowed = [target.queue for target, stream in losing if _was_not_rejected(target.queue, stream)]
         began, ended = history.window
-        limits = self.locate_limits([target for target, _ in losing], max(LONG_TIMER, ended - began))
+        # A message that was held from the start is read only after the boot and the absence that follow the traffic.
+        longest_stay = ended - began + LONG_TIMER
+        limits = self.locate_limits([target for target, _ in losing], longest_stay)
         locations = (*self.locate_overflow(overflowed), *limits)
         if locations:
             return replace(verdict, reason=f"{reason}. {IF_INTENDED}", locations=locations)

@@ -42,14 +42,23 @@ def prepare(declared, applied, *others, series="4.3"):
     return importlib.import_module("queue_checks").QueueChecks(stack), target
 
 
-def lose_messages(checks, target):
+def lose_messages(checks, target, traffic_lasted=0.0):
     sent = Bitmap.first(10)
-    history = History((Stream("backlog.0", target.queue.name, 10, sent, delivered=Bitmap.first(0)),))
+    stream = Stream("backlog.0", target.queue.name, 10, sent, delivered=Bitmap.first(0))
+    history = History((stream,), window=(0.0, traffic_lasted))
     return checks.check_all_messages(history, [target], "without consumers").locations
 
 
 def list_blamed(locations):
     return [(location.rule, location.text) for location in locations]
+
+
+def test_ttl_that_runs_out_after_the_traffic_is_the_only_cause_of_its_loss():
+    checks, target = prepare(queue("pay.cache", message_ttl=60000), None)
+
+    locations = lose_messages(checks, target, traffic_lasted=54.0)
+
+    assert list_blamed(locations) == [(DROPS_MESSAGES, '"x-message-ttl": 60000')]
 
 
 @pytest.mark.parametrize("priority", [0, 1])

@@ -44,7 +44,7 @@ pytestmark = [
 @pytest.mark.rmq_scenario(
     "B1",
     title="a cluster started in reverse stop order keeps all data",
-    situation="cluster restarted in reverse order",
+    situation="cluster restarted in the right order",
     traits=["restarts_cluster"],
 )
 @pytest.mark.rmq_on_servers(several_members=True)

@@ -49,7 +49,10 @@ OUTCOMES = {
     Arrival.STAYED_DOWN: "it returned with an empty disk, and did not start",
 }
 ALONE_UNTIL_JOINED = "with an empty disk, it may accept clients as a cluster of one until its start script joins it"
-WITHOUT_HAPROXY = "Put HAProxy with a membership check before the brokers, or let them rejoin (see docs/empty-disk.md)."
+WITHOUT_HAPROXY = (
+    "Put HAProxy with a membership check before the brokers, or let them rejoin "
+    "(see 'A broker that returns with an empty disk' in the manual)."
+)
 OTHER_PROTOCOLS = "HAProxy sends their clients to a broker that has returned with an empty disk, as a cluster of one"
 
 

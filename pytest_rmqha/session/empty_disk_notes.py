@@ -12,7 +12,7 @@ from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, Note
 
 SECOND_CLUSTER = (
     "a broker that returns with an empty disk is expected to serve clients as a cluster of one, because {reason} "
-    "(see docs/empty-disk.md)"
+    "(see 'A broker that returns with an empty disk' in the manual)"
 )
 MEMBER_USER_EXISTS = (
     f"the user {MEMBER_USER} of HAProxy's health check was created on the copy. "

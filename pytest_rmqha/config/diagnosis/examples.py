@@ -41,9 +41,9 @@ def rabbitmq_conf(*lines: str) -> FileTexts:
     return text_file("rabbitmq.conf", *lines)
 
 
-def changed_setting(key: str, *, before: object, after: object) -> Example:
+def changed_setting(key: str, *, before: object, after: object, series: str = Example.series) -> Example:
     """Return an example in which one value in rabbitmq.conf changes."""
-    return Example(before=rabbitmq_conf(f"{key} = {before}"), after=rabbitmq_conf(f"{key} = {after}"))
+    return Example(before=rabbitmq_conf(f"{key} = {before}"), after=rabbitmq_conf(f"{key} = {after}"), series=series)
 
 
 def definitions_json(**sections: list[dict[str, object]]) -> FileTexts:

@@ -55,10 +55,16 @@ def _advise_classic(queue: Queue, series: Series, required: int) -> str:
     return f'{mirror} Or delete it and declare it with "x-queue-type": "quorum", which RabbitMQ 4 also replicates.'
 
 
-def _advise_quorum(queue: Queue, series: Series) -> str:
-    unsupported = [name for name in CLASSIC_ARGUMENTS if name in queue.arguments]
+def list_classic_settings(queue: Queue) -> list[str]:
+    """Return the settings that the queue must lose in order to become a quorum queue."""
+    settings = [name for name in CLASSIC_ARGUMENTS if name in queue.arguments]
     if queue.auto_delete:
-        unsupported.append("auto_delete")
+        settings.append("auto_delete")
+    return settings
+
+
+def _advise_quorum(queue: Queue, series: Series) -> str:
+    unsupported = list_classic_settings(queue)
     without = f", and without {', '.join(unsupported)}" if unsupported else ""
     sentences = [f'Declare the queue with "x-queue-type": "quorum"{without}.']
     if "x-max-priority" in queue.arguments:

@@ -30,7 +30,10 @@ DEFINITIONS = RolloutPhase.DEFINITIONS
 PROXIES = RolloutPhase.PROXIES
 BROKERS = RolloutPhase.BROKERS
 
-CREATE_MEMBER_USER = f"First create the user {MEMBER_USER} (docs/empty-disk.md), or every broker goes out of service."
+CREATE_MEMBER_USER = (
+    f"First create the user {MEMBER_USER}, or every broker goes out of service "
+    "(see 'A broker that returns with an empty disk' in the manual)."
+)
 REVISE_CHANGE = "Correct or revert this change. If it is right, apply it in a maintenance window instead of under load."
 
 

@@ -73,7 +73,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "haproxy.unexpanded-variable": ("HAProxy 未展开变量", "用双引号括起该词。"),
     "haproxy.no-membership-check": (
         "HAProxy 接受磁盘被清空后重新上线的节点",
-        "让健康检查以一个不由任何文件创建的用户登录（见 docs/empty-disk.md）。",
+        "让健康检查以一个不由任何文件创建的用户登录（见手册中的 'A broker that returns with an empty disk'）。",
     ),
     "haproxy.closed-server-port": ("HAProxy 转发到未开放的端口", "使用节点正在监听的端口。"),
     "haproxy.closed-check-port": ("HAProxy 检查未开放的端口", "让健康检查使用节点的 AMQP 端口。"),
@@ -88,7 +88,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "haproxy.checks-another-port": ("HAProxy 未检查 AMQP 端口", "让健康检查使用节点的 AMQP 端口。"),
     "haproxy.read-only-check": (
         "HAProxy 将客户端转发到被隔离的节点",
-        "按照 docs/draining-an-isolated-node.md 中的步骤，改用通过管理 API 执行写入的健康检查。",
+        "改用通过管理 API 执行写入的健康检查（见手册中的 'Detecting an isolated broker'）。",
     ),
     "haproxy.undefined-backend": ("HAProxy 引用了未定义的后端", "修正名称，或提供定义该后端的配置段。"),
     "haproxy.broken-structure": ("haproxy.cfg 的结构有误", "为每个 .if 配一个 .endif，并删除合并冲突标记等多余的行。"),
@@ -298,8 +298,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "经典队列只有一个副本",
         (
             '队列的类型无法更改，因此先消费完消息并删除该队列，再以 "x-queue-type": "quorum" 声明；'
-            "声明时去掉 auto_delete、x-max-priority、x-queue-mode、x-queue-version 和 x-queue-master-locator，"
-            "如有 reject-publish-dlx 则改为 reject-publish；"
+            "声明时去掉计划中列为不支持的设置；"
             "客户端中的声明也要同样修改。"
         ),
     ),

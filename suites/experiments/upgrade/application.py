@@ -25,7 +25,9 @@ from pytest_rmqha.testing import (
 )
 
 CHANGE_APPLICATION = "Change what the application asks of the broker, or permit the deprecated feature that it uses."
-HARDEN_APPLICATION = "Make the application confirm its messages and reconnect promptly (docs/applications.md)."
+HARDEN_APPLICATION = (
+    "Make the application confirm its messages and reconnect promptly (see 'Testing your application' in the manual)."
+)
 REFUSAL = re.compile(
     r"operation (?P<operation>\w+\.\w+) caused a \w+ exception (?:internal_error|precondition_failed|not_implemented): "
     r'"?(?P<reason>[^\\\x1b]+)'  # up to an escaped line break or a colour code

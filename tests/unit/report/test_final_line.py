@@ -63,7 +63,7 @@ def test_passing_run_is_safe_and_shows_its_worst_figures() -> None:
     assert render_final_lines(KILL, COLD, SHOWN, shares) == (
         "SAFE: every promise passed. No confirmed message was lost. "
         "Longest outage from a single failure: 4.2 s (queue leader killed). "
-        "Longest outage from several failures at once: 38.0 s (cluster restarted in reverse order)."
+        "Longest outage from several failures at once: 38.0 s (cluster restarted in the right order)."
     )
 
 

@@ -308,7 +308,7 @@ def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
     caution=(
         f"Create the user by hand, with the tag {MEMBER_TAG}, before you reload HAProxy and whenever you rebuild the "
         "cluster. Without it, or if the balancers cannot reach the management port, the check takes every broker out "
-        "of service. Follow docs/empty-disk.md."
+        "of service. Follow 'A broker that returns with an empty disk' in the manual."
     ),
     question="May the health of the brokers depend on their management API, and on a user that no file creates?",
     tested_by="C17",

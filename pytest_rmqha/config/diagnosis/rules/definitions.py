@@ -22,6 +22,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     queue_json,
     rabbitmq_conf,
 )
+from pytest_rmqha.config.diagnosis.replication import list_classic_settings
 from pytest_rmqha.config.diagnosis.rule import (
     Certainty,
     EntryFilter,
@@ -52,6 +53,7 @@ from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.severity import Severity
 
 REPLICATED_QUEUE_TYPES = ("quorum", "stream")
@@ -446,8 +448,7 @@ rule(
     message="RabbitMQ 4 keeps a classic queue on one broker",
     fix=(
         'Drain and delete the queue, because its type cannot change, and declare it with "x-queue-type": "quorum", '
-        "in your clients too, without any auto_delete, x-max-priority, x-queue-mode, x-queue-version or "
-        "x-queue-master-locator, and with reject-publish in place of any reject-publish-dlx."
+        "in your clients too, leaving out any setting that the plan names as unsupported."
     ),
     edit=edits.use_quorum_queues,
     example=Example(before=queue_json({}), after=queue_json({"x-queue-type": "quorum"}), series="4.0"),
@@ -457,10 +458,20 @@ def find_classic_queues(context: Context) -> Iterator[Place]:
     if series is None or not releases.MIRRORS_REMOVED.is_in(series.name):
         return
     for queue in list_defined(context, "queues"):
-        if any(declared.queue.type == "classic" for declared in queue.list_queues(context)):
+        classic = [declared.queue for declared in queue.list_queues(context) if declared.queue.type == "classic"]
+        if classic:
             doubt = _find_type_doubt(queue, context)
             detail = _describe_one_copy(queue, "RabbitMQ 4 does not replicate classic queues", is_certain=not doubt)
+            detail += _describe_unsupported(classic[0])
             yield queue.place("name", detail, at_most=suspect_unless(len(context.stack.brokers) > 1), depends_on=doubt)
+
+
+def _describe_unsupported(queue: Queue) -> str:
+    """Return a clause with the settings that a quorum queue cannot take over, or "" if there are none."""
+    settings = list_classic_settings(queue)
+    if queue.setting("overflow") == "reject-publish-dlx":
+        settings.append("reject-publish-dlx (use reject-publish)")
+    return f"; unsupported in a quorum queue: {', '.join(settings)}" if settings else ""
 
 
 def is_in_another_vhost(policy: Entry, context: Context) -> bool:

@@ -35,7 +35,7 @@ def _applies_to_declared_queue(match: Match) -> bool:
     fix="Set it to at least 3, and add members to the existing queues with 'rabbitmq-queues grow NODE all'.",
     edit=raise_quorum_size,
     values=measure_too_low,
-    example=changed_setting(QUORUM_SIZE_KEY, before=2, after=3),
+    example=changed_setting(QUORUM_SIZE_KEY, before=2, after=3, series="4.3"),
 )
 def find_small_quorum_size(context: Context) -> Iterator[Place]:
     """Yield the setting unless it already gives a queue a member on every broker."""

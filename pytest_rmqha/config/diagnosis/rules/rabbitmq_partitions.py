@@ -15,6 +15,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     Example,
     changed_setting,
     rabbitmq_conf,
+    text_file,
 )
 from pytest_rmqha.config.diagnosis.rule import (
     Certainty,
@@ -115,7 +116,10 @@ rule(
     message="a pausing broker waits this long for a mirrored queue that is stuck synchronising",
     fix="Lower classic_queue_shutdown_timeout to a few seconds.",
     edit=edits.shorten_queue_shutdown,
-    example=changed_setting("classic_queue_shutdown_timeout", before=600000, after=5000),
+    example=Example(
+        before=text_file("advanced.config", "[{rabbit, [{classic_queue_shutdown_timeout, 600000}]}]."),
+        after=text_file("advanced.config", "[{rabbit, [{classic_queue_shutdown_timeout, 5000}]}]."),
+    ),
 )
 def pauses_slowly(line: str, _: Context) -> bool:
     milliseconds = parse_number(line)

@@ -105,6 +105,24 @@ def test_replication_of_a_queue_without_a_type(stack, expected, tmp_path):
     assert summarise(tmp_path, queues=[queue()], **stack) == expected
 
 
+@pytest.mark.parametrize(
+    ("arguments", "ending"),
+    [
+        ({}, "does not replicate classic queues"),
+        ({"max_priority": 5}, "; unsupported in a quorum queue: x-max-priority"),
+        (
+            {"overflow": "reject-publish-dlx"},
+            "; unsupported in a quorum queue: reject-publish-dlx (use reject-publish)",
+        ),
+    ],
+)
+def test_classic_queue_is_told_only_its_own_unsupported_settings(arguments, ending, tmp_path):
+    findings = list_stated(tmp_path, series="4.3", queues=[queue(**arguments)])
+
+    [finding] = [finding for finding in findings if finding.rule == "definitions.classic-queue"]
+    assert finding.text.endswith(ending)
+
+
 def test_each_queue_is_a_finding_unless_it_is_lossy(tmp_path):
     [orders] = list_stated(tmp_path, queues=[queue("log"), queue("orders")], lossy=[LossyQueues("^log$", "cheap")])
 

@@ -14,6 +14,8 @@ FOLDERS = ("compose", "docs", "examples", "pytest_rmqha", "scripts", "suites", "
 PATTERNS = ("*.md", "reports/README.md", *(f"{folder}/**/*.md" for folder in FOLDERS))
 PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern))
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```$", re.MULTILINE | re.DOTALL)
+NAMED_PAGE = re.compile(r"'([^'\n]+)' in the manual")
+"""Matches ``'Leaving mirrored queues' in the manual``."""
 
 
 def read_prose(page: Path) -> str:
@@ -92,3 +94,15 @@ def test_a_missing_file_or_anchor_is_found(tmp_path: Path) -> None:
     )
 
     assert find_broken_links(page) == ["gone.md", "#comment"]
+
+
+def test_messages_name_pages_of_the_manual_by_their_titles() -> None:
+    """An installed package has no folder docs, so a message cannot give a path."""
+    titles = {read_prose(page).partition("\n")[0].removeprefix("# ") for page in DOCS.glob("*.md")}
+    named = set()
+    for folder in ("pytest_rmqha", "suites"):
+        for source in (ROOT / folder).rglob("*.py"):
+            named.update(NAMED_PAGE.findall(source.read_text(encoding="utf-8")))
+
+    assert named
+    assert named <= titles

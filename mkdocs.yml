@@ -64,4 +64,3 @@ nav:
       - contributing/stored-results.md
       - contributing/performance.md
       - contributing/observations.md
-      - contributing/public-sample.md

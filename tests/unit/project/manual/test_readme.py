@@ -1,4 +1,4 @@
-"""The README shows a recipe of the guide. It and the page of limits have the benchmark's figures."""
+"""The README shows a recipe of the guide. It also has the benchmark's figures."""
 
 from __future__ import annotations
 
@@ -11,13 +11,7 @@ from tests.support.doc_blocks import list_python_blocks
 
 ROOT = Path(__file__).resolve().parents[4]
 README = " ".join((ROOT / "README.md").read_text(encoding="utf-8").split())
-LIMITS = " ".join((ROOT / "docs" / "limits.md").read_text(encoding="utf-8").split())
 METHOD, BENCHMARK = (ROOT / "tests" / "mutation" / "README.md").read_text(encoding="utf-8").split("\n## Results\n")
-
-PREDICTED = re.compile(r"the promise that fails for (\d+) of the mutants")
-"""Matches ``the promise that fails for 31 of the mutants``."""
-WHOLE_GATES = re.compile(r"(\d+) of the (\d+) shapes passed the whole gate")
-"""Matches ``5 of the 6 shapes passed the whole gate``."""
 
 
 def count_column(column: str, *groups: str) -> Counter[str]:
@@ -49,38 +43,15 @@ def test_gates_that_got_the_same_result() -> None:
 
     for stack in ordinary.STACKS:
         assert not ordinary.list_shortfalls([result for result in agreeing if result.stack == stack])
-    assert f"{len(safe)} of {len(sound)} gates if they were sound" in README
-    assert f"{len(agreeing)} of {len(agreeing) + len(differing)} if they had defects" in README
+    assert f"was SAFE in {len(safe)} of {len(sound)} gates" in README
+    assert f"failed the same promises in {len(agreeing)} of {len(agreeing) + len(differing)}" in README
 
 
-def test_mistakes_that_are_detected_and_predicted() -> None:
+def test_mistakes_that_are_detected() -> None:
     outcomes = count_column("outcome", "Mutants")
     detected = outcomes["caught"] + outcomes["rejected"]
-    [predicted] = PREDICTED.findall(BENCHMARK)
 
     assert f"A run detects {detected} of {outcomes.total()} configuration mistakes." in README
-    assert f"Of its {outcomes.total()} configuration mistakes" in LIMITS
-    assert f"a run detects {detected}, and the plan alone predicts {predicted}." in LIMITS
-
-
-def test_mistakes_that_are_corrected() -> None:
-    fixes = count_column("fix", "Mutants")
-    corrected = fixes["passes"] + fixes["restores the reference"]
-
-    assert f"corrects {corrected}, and drafts a correction of {fixes['passes after a decision']} more" in LIMITS
-
-
-def test_sound_stacks_that_passed_a_whole_gate() -> None:
-    [(passed, total)] = WHOLE_GATES.findall(BENCHMARK)
-
-    assert f"Of {total} sound stacks of different shapes, {passed} passed the whole gate." in LIMITS
-
-
-def test_sound_edits_that_passed_a_whole_gate() -> None:
-    [(passed, total)] = re.findall(r"(\d+) of the (\d+) sound edits", BENCHMARK)
-    rows = BENCHMARK.partition("| cases on one stack |")[2].count("\n| ")
-
-    assert f"{passed} of {total} sound edits of the shipped stack, which were combined into {rows} runs." in LIMITS
 
 
 def test_the_code_is_a_recipe_of_the_guide() -> None:

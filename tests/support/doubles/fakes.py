@@ -16,9 +16,11 @@ from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.protocols import ClientWire
+from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.stack.balancers import LIST_PROCESSES_SCRIPT, Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Detour, Link, Links
@@ -362,10 +364,17 @@ class FakeStack:
         """The configuration line that governs each measure."""
 
     @functools.cached_property
+    def config_files(self) -> dict[str, list[ConfigFile]]:
+        return {member.service: [] for member in self.topology.members}
+
+    @functools.cached_property
+    def topology(self) -> Topology:
+        return make_topology(len(self.cluster.nodes), balancers=len(self.balancers))
+
+    @functools.cached_property
     def configuration(self) -> Configuration:
         """Return a configuration in which no member has a file."""
-        topology = make_topology(len(self.cluster.nodes), balancers=len(self.balancers))
-        return make_configuration(topology, {member.service: [] for member in topology.members})
+        return make_configuration(self.topology, {member.service: [] for member in self.topology.members})
 
     def api_at(self, address: str) -> FakeApi:
         return self.api

@@ -26,6 +26,7 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.testing.checks import diagnose_all
 from pytest_rmqha.testing.oracle import STALL_SYMPTOMS
 from tests.mutation.scenarios import SUITES
+from tests.support.stages import make_stage
 
 ORDINARY = SUITES.parent / "tests/mutation/ordinary_stacks"
 STACKS = {
@@ -186,8 +187,10 @@ def test_loss_in_a_power_cut_has_a_rule_only_if_its_remedy_helps(stacks, monkeyp
     monkeypatch.setattr(module, "find_agreed_point", lambda *_: None)
     cut = Mock(targets={"live": Mock(queue=stacks[name].queues[queue], kind=())})
     streams = [SimpleNamespace(name="live")]
+    stage = make_stage()
+    stage.stack = stacks[name]
 
-    verdict = module._report_loss(Mock(stack=stacks[name]), cut, module.History(()), streams, has_survivors)
+    verdict = module._report_loss(stage, cut, module.History(()), streams, has_survivors)
 
     assert [location.rule for location in verdict.locations] == [rule]
 

@@ -17,7 +17,8 @@ from pytest_rmqha.execution import scenario
 from pytest_rmqha.execution.overload import is_timed
 from pytest_rmqha.model.queues.queue import Queue
 from tests.support.doubles.fake_evidence import A, B, Evidence
-from tests.support.doubles.fakes import FakeClock, FakeStack, World
+from tests.support.doubles.fakes import FakeClock, World
+from tests.support.stages import make_stage
 
 
 @pytest.fixture
@@ -47,10 +48,8 @@ def experiments():
 @pytest.fixture
 def stage(world, monkeypatch):
     monkeypatch.setattr(dialling, "probe", lambda *_: PortState.OPEN)
-    injection = world.timeline.add(EventKind.FAULT_INJECTED, "fault")
-    return SimpleNamespace(
-        name="test", cluster=world.cluster, stack=FakeStack(world), timeline=world.timeline, events=[injection]
-    )
+    world.timeline.add(EventKind.FAULT_INJECTED, "fault")
+    return make_stage(world)
 
 
 @pytest.mark.parametrize(

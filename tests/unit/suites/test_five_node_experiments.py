@@ -2,63 +2,32 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import importlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NotHealed, NoVerdict, ToolFailed
-from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.cluster import killed_whole, stopped_whole
-from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.network import slowed
-from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.replicas import Replicas
+from pytest_rmqha.model.topology import Services
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.node import EVALUATED
 from tests.support.doubles.fakes import Answer, World
+from tests.support.stages import make_stage, stub
 
 
 @pytest.fixture
 def suite() -> Callable[[str], Any]:
     return importlib.import_module
-
-
-def stage_of(world: World, version: str = "3.10") -> Any:
-    """Return a stage whose workload is always served. Faults are only listed, by title, in ``struck``."""
-    struck: list[str] = []
-
-    @contextlib.contextmanager
-    def inject(fault: Fault) -> Iterator[None]:
-        struck.append(fault.title)
-        yield
-
-    load = MagicMock()
-    load.running.return_value = contextlib.nullcontext()
-    return SimpleNamespace(
-        is_disposable=True,
-        cluster=world.cluster,
-        links=world.links,
-        series=Series(version),
-        balancers=(),
-        started=1.0,
-        services=SimpleNamespace(management_at_vip=None),
-        events=[SimpleNamespace(kind=kind, at=1.0, data={}) for kind in ("fault.injected", "fault.healed")],
-        chaos=SimpleNamespace(inject=inject),
-        workload=lambda *_queues, **_options: load,
-        replicated=lambda name, home: name,
-        quorum=lambda name, home: name,
-        struck=struck,
-    )
 
 
 # the whole cluster
@@ -77,8 +46,7 @@ def restart_cluster(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[...
         actions = world.containers.done
         errors = [error] if error else []
         load = MagicMock(confirm_late_messages=lambda: actions.append("confirm"))
-        stage = stage_of(world, version)
-        stage.chaos = Chaos(Timeline())
+        stage = make_stage(world, version=version, balancers=(), services=Services(management_at_vip=None))
         monkeypatch.setattr(experiments, "WrongOrderLoad" if is_test else "RestartLoad", MagicMock(return_value=load))
 
         def watch(node: Any, *_: Any) -> Any:
@@ -227,15 +195,14 @@ def test_search_for_a_mirror_is_longer_in_a_larger_cluster(
     suite: Any, monkeypatch: pytest.MonkeyPatch, size: int, tries: int
 ) -> None:
     home, victim, elsewhere, *_ = World(size=size).nodes
-    declared: list[str] = []
-    stage = stage_of(World(size=size))
-    stage.mirrored = lambda name, **_policy: declared.append(name)
+    stage = make_stage(World(size=size))
+    declare = stub(stage, "mirrored")
     pair = frozenset({home.name, elsewhere.name})
     monkeypatch.setattr(Cluster, "replicas", lambda *_: Replicas(home.name, pair, pair, "running", 0))
 
     with pytest.raises(NoVerdict, match=f"none of {tries} queues .* its mirror placed on rmq2"):
         suite("experiments.node_failure.leader_killed")._declare_with_mirror_on(victim, home, stage)
-    assert len(declared) == tries
+    assert declare.call_count == tries
 
 
 @pytest.mark.parametrize("size", [3, 5])
@@ -246,6 +213,7 @@ def test_consumer_queue_has_the_default_three_quorum_members(
     monkeypatch.setattr(Cluster, "await_synced", lambda _self, queue, copies: waited.append((queue, copies)))
     monkeypatch.setattr("experiments.waits.await_match", lambda *_, **__: 20)
     world = World(size=size)
+    stage = make_stage(world)
 
-    assert experiments.start_single_active_consumers(stage_of(world), MagicMock(), world.nodes[1], world.nodes[0]) == 20
+    assert experiments.start_single_active_consumers(stage, MagicMock(), world.nodes[1], world.nodes[0]) == 20
     assert waited == [(experiments.IN_LINE, 3)]

@@ -17,6 +17,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.expectations import Series
 from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.workload.history import Connect, History, TrafficGap
+from tests.support.stages import make_stage, stub
 
 REFUSED = "(404, \"NOT_FOUND - home node 'rabbit@rmq2' of durable queue 'plain' is down or inaccessible\")"
 
@@ -98,7 +99,9 @@ def test_default_publishers_outage_is_measured_separately_from_the_fault(suite: 
     def summarise(*, hits_leader: bool) -> Any:
         kill = Strike(title="killed", start=100.0, healed=110.0, gone=120.0, hits_leader=hits_leader)
         record = OrdinaryRecord(history=history, heartbeat=20, strikes=(kill,))
-        return experiment.summarise(SimpleNamespace(collect_ordinary_clients=lambda: record))
+        stage = make_stage()
+        stub(stage, "collect_ordinary_clients", return_value=record)
+        return experiment.summarise(stage)
 
     summary = summarise(hits_leader=True)
 

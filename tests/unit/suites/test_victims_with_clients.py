@@ -5,7 +5,8 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from tests.support.doubles.fakes import World
+from pytest_rmqha.workload.workload import Workload
+from tests.support.stages import make_stage, stub
 
 
 class FaultReached(Exception):
@@ -19,10 +20,12 @@ def stop_at(fault):
 @pytest.fixture
 def stage():
     """Provide a stage whose clients all reach the first broker."""
-    world = World()
-    stage = MagicMock(cluster=world.cluster)
-    stage.choose_broker_with_clients = lambda _preferred: world.nodes[0]
-    stage.chaos.inject = stop_at
+    stage = make_stage()
+    stub(stage, "find_serving_brokers", return_value=stage.cluster.nodes[:1])
+    stub(stage, "workload", return_value=MagicMock(spec=Workload))
+    stub(stage, "quorum")
+    stub(stage, "mirrored")
+    stub(stage.chaos, "inject", side_effect=stop_at)
     return stage
 
 

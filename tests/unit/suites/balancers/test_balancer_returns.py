@@ -10,12 +10,14 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.model.topology import Services
 from tests.mutation.mutant import REFERENCE
 from tests.mutation.mutants import BY_ID
-from tests.support.doubles.fakes import FakeClock
+from tests.support.doubles.fakes import FakeClock, World
+from tests.support.stages import make_stage
 
 VIP = "192.0.2.100"
 
@@ -45,29 +47,15 @@ def test_preemption_window_follows_the_configured_delays(experiment: Any, lines:
     assert experiment("baseline.balancer_failover").preemption_window(lines) == pytest.approx(due)
 
 
-def stage_of(experiment: Any, folder: Path, timeline: Timeline) -> Any:
-    files = {name: list(load_member_files([folder], name, "balancer").values()) for name in ("lb1", "lb2")}
-    balancers = [SimpleNamespace(service=name) for name in files]
-    return SimpleNamespace(
-        stack=SimpleNamespace(config_files=files),
-        balancers=balancers,
-        vip=SimpleNamespace(address=VIP),
-        timeline=timeline,
-        events=timeline.events,
-        started=0.0,
-    )
-
-
 @pytest.mark.parametrize(("change", "due"), [(None, 12), ("K08b", 22), ("K06", 47), ("K27", 12)])
 def test_preemption_window_covers_the_files_of_every_balancer(
     experiment: Any, change: str | None, due: float, tmp_path: Path
 ) -> None:
     folder = BY_ID[change].write(tmp_path / "config") if change else REFERENCE
+    files = {name: list(load_member_files([folder], name, "balancer").values()) for name in ("lb1", "lb2")}
+    stage = make_stage(config_files=files)
 
-    assert (
-        experiment("baseline.balancer_failover")._read_preemption_window(stage_of(experiment, folder, Timeline()))
-        == due
-    )
+    assert experiment("baseline.balancer_failover")._read_preemption_window(stage) == due
 
 
 @pytest.fixture
@@ -90,7 +78,7 @@ def fake_clock(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     fake_clock.at = 110.0
     fake_clock.hold(monkeypatch, "waiting")
     monkeypatch.setattr(module, "await_match", importlib.import_module("pytest_rmqha.base.waiting").await_match)
-    monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now))
+    monkeypatch.setattr(clock, "now", fake_clock.now)
     return fake_clock
 
 
@@ -98,9 +86,10 @@ def fake_clock(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
 def test_management_only_vip_is_probed_with_management_requests(
     experiment: Any, fake_clock: FakeClock, name: str
 ) -> None:
-    stage = SimpleNamespace(services=Services(amqp_at_vip=None), name_through_the_vip=lambda: name, vip=VIP)
+    stage = make_stage(services=Services(amqp_at_vip=None))
+    stage.stack.api.cluster_name = name
 
-    assert experiment("baseline.balancer_failover").VipRound(stage, VIP, None)._is_served() is bool(name)
+    assert experiment("baseline.balancer_failover").VipRound(stage, stage.vip, None)._is_served() is bool(name)
 
 
 Counted = Callable[..., tuple[int, str | None]]
@@ -110,8 +99,7 @@ Counted = Callable[..., tuple[int, str | None]]
 def counted(experiment: Any, fake_clock: FakeClock, timeline: Timeline) -> Counted:
     def count(watched: float = 22.0, taken_after: float | None = 3.5) -> tuple[int, str | None]:
         turn = SimpleNamespace(failed="lb1", successors=("lb2",), taken_after=taken_after)
-        stage = stage_of(experiment, REFERENCE, timeline)
-        stage.timeline = SimpleNamespace(events=timeline.events, waiting=Timeline().waiting)
+        stage = make_stage(World(timeline=timeline))
         result: tuple[int, str | None] = experiment("baseline.balancer_failover")._watch_return(stage, turn, watched)
         return result
 

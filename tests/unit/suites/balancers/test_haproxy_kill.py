@@ -7,11 +7,12 @@ import pytest
 
 from pytest_rmqha.faults.vip import haproxy_killed
 from pytest_rmqha.stack.vip import Vip
+from tests.support.stages import make_stage
 
 
 @pytest.mark.parametrize(("pid_afterwards", "was_killed"), [(43, True), (42, False)])
 def test_kill_of_a_responding_haproxy_is_confirmed_only_by_a_new_process(pid_afterwards, was_killed):
-    stage = Mock(is_disposable=False)
+    stage = make_stage(is_disposable=False)
     unit = stage.manager.describe_unit.return_value
     unit.main_pid = 42
     kill = importlib.import_module("experiments.balancers.failover").HaproxyKill(stage, haproxy_killed)

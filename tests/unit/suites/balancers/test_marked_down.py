@@ -11,12 +11,14 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.base import waiting
-from pytest_rmqha.base.timeline import Event
+from pytest_rmqha.base import clock, waiting
+from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.scenarios.stage import Stage
 from tests.support.doubles.fake_statistics import PageWithAddresses
 from tests.support.doubles.fakes import FakeClock, World
+from tests.support.stages import make_stage
 
 AMQP, WEB = "192.0.2.3:5672", "192.0.2.3:15672"
 
@@ -25,13 +27,13 @@ AMQP, WEB = "192.0.2.3:5672", "192.0.2.3:15672"
 def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     """Return an importer of experiment modules whose waits use a fake clock."""
     fake_clock = FakeClock()
+    monkeypatch.setattr(clock, "now", fake_clock.now)
 
     def imported(name: str) -> Any:
         module = importlib.import_module(name)
         patched = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
         monkeypatch.setattr(module, "await_match", patched, raising=False)
         monkeypatch.setattr(waiting, "await_match", patched)
-        monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now), raising=False)
         return module
 
     return imported
@@ -68,23 +70,26 @@ def test_broker_without_a_haproxy_server_is_undecided(experiment: Any) -> None:
         experiment("test_7_balancers").amqp_servers(balancers(world, "UP", "UP")[0], world.nodes[0])
 
 
-def down(at: float, server: str) -> Event:
-    return Event(at, "backend", server, "DOWN", {"state": "DOWN"})
+def mark_down(stage: Stage, server: str, at: float) -> None:
+    stage.timeline.add(EventKind.BACKEND, server, "DOWN", at=at, state="DOWN")
 
 
 @pytest.mark.parametrize(
-    ("downs", "after"),
+    ("down_at", "after"),
     [
-        ([down(102, "lb1/rabbit/n3"), down(109, "lb1/web/n3")], 9.0),
-        ([down(102, "lb1/rabbit/n3")], math.inf),
-        ([down(99, "lb1/rabbit/n3"), down(103, "lb1/web/n3")], math.inf),
-        ([down(102, "lb2/rabbit/n3"), down(103, "lb2/web/n3")], math.inf),
+        ({"lb1/rabbit/n3": 52, "lb1/web/n3": 59}, 9.0),
+        ({"lb1/rabbit/n3": 52}, math.inf),
+        ({"lb1/rabbit/n3": 49, "lb1/web/n3": 53}, math.inf),
+        ({"lb2/rabbit/n3": 52, "lb2/web/n3": 53}, math.inf),
     ],
 )
 def test_a_killed_broker_is_down_when_the_last_of_its_servers_is(
-    experiment: Any, downs: list[Event], after: float
+    experiment: Any, down_at: dict[str, float], after: float
 ) -> None:
-    stage = SimpleNamespace(events=(Event(100, "fault.injected", "killed", "", {}), *downs))
+    stage = make_stage()
+    stage.timeline.add(EventKind.FAULT_INJECTED, "killed", at=50)
+    for server, at in down_at.items():
+        mark_down(stage, server, at)
 
     down_after = experiment("experiments.node_failure.leader_killed").await_marked_down(
         stage, {"lb1": frozenset({"rabbit/n3", "web/n3"})}
@@ -93,12 +98,14 @@ def test_a_killed_broker_is_down_when_the_last_of_its_servers_is(
     assert down_after == {"lb1": after}
 
 
-def test_only_the_victims_own_servers_may_be_down(experiment: Any) -> None:
+@pytest.mark.parametrize(("server", "expected"), [("lb1/rabbit/n3", True), ("lb1/rabbit/n1", False)])
+def test_only_the_victims_own_servers_may_be_down(experiment: Any, server: str, expected: bool) -> None:
     victim_servers = {"lb1": frozenset({"rabbit/n3"})}
     experiments = experiment("experiments.node_failure.leader_killed")
+    stage = make_stage()
+    mark_down(stage, server, at=1)
 
-    assert experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n3"),)), victim_servers)
-    assert not experiments.only_victim_was_down(SimpleNamespace(events=(down(1, "lb1/rabbit/n1"),)), victim_servers)
+    assert experiments.only_victim_was_down(stage, victim_servers) is expected
 
 
 def test_slow_check_of_another_port_is_a_known_risk(experiment: Any) -> None:

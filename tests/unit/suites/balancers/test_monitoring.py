@@ -16,8 +16,9 @@ import pytest
 from pytest_rmqha.base import waiting
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.model.topology import DEFAULT_SERVICES, ServiceEndpoint
+from pytest_rmqha.model.topology import ServiceEndpoint
 from tests.support.doubles.fakes import Answer, FakeClock, World
+from tests.support.stages import make_stage, stub
 
 
 @pytest.fixture
@@ -49,7 +50,9 @@ def stage_where(fake_clock: FakeClock, answers: Callable[[int], str]) -> Any:
         fake_clock.at += 1
         return answers(next(tries))
 
-    return SimpleNamespace(name_through_the_vip=name, entry_addresses=("127.0.0.1",), services=DEFAULT_SERVICES)
+    stage = make_stage()
+    stub(stage, "name_through_the_vip", side_effect=name)
+    return stage
 
 
 def served(_: int) -> str:
@@ -192,7 +195,7 @@ def test_late_page_is_recorded_and_not_raised(
     began = fake_clock.at
 
     monkeypatch.setattr(views, "await_reaction", lambda *_: True)
-    pages, serving = views._await_pages(world, world.balancers)
+    pages, serving = views._await_pages(make_stage(world), world.balancers)
 
     assert serving == {"rmq1": True, "rmq2": False, "rmq3": True}
     assert pages["lb1"]["rmq2"] == {"UP"}

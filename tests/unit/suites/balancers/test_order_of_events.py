@@ -1,7 +1,6 @@
 """A fail-back is left to G8, and a split brain ends in the order that leaves ARP caches stale."""
 
 import importlib
-from types import SimpleNamespace
 
 import pytest
 
@@ -9,6 +8,7 @@ from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.workload.history import History, TrafficGap
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.rewritten import file
+from tests.support.stages import make_stage
 
 FAILOVER = TrafficGap("p.load", "publish", 1, 4)
 FAIL_BACK = TrafficGap("p.load", "publish", 8.9, 25)
@@ -19,22 +19,21 @@ def experiments():
     return lambda name: importlib.import_module(f"experiments.balancers.{name}")
 
 
-def make_stage(world, setting="", *, is_disposable=True):
+def make_files(world, setting):
     text = f"vrrp_instance VI_1 {{\n{setting}\nvirtual_ipaddress {{\n{world.vip.address}\n}}\n}}\n"
-    files = {balancer.service: [file("keepalived.conf", text)] for balancer in world.balancers}
-    stack = SimpleNamespace(config_files=files)
-    return SimpleNamespace(vip=world.vip, stack=stack, is_disposable=is_disposable, events=world.timeline.events)
+    return {balancer.service: [file("keepalived.conf", text)] for balancer in world.balancers}
 
 
 @pytest.mark.parametrize(
     ("setting", "is_disposable", "expected"),
     [("", True, (FAILOVER,)), ("nopreempt", True, (FAILOVER, FAIL_BACK)), ("", False, (FAILOVER, FAIL_BACK))],
 )
-def test_only_a_fail_back_that_g8_will_judge_is_omitted(experiments, setting, is_disposable, expected):
+def test_only_a_fail_back_that_g8_will_judge_is_omitted(experiments, monkeypatch, setting, is_disposable, expected):
+    FakeClock().install(monkeypatch)
     world = World()
     world.timeline.add(EventKind.FAULT_HEALED, "fault", at=5.0)
     world.timeline.add(EventKind.VIP, world.vip.address, at=9.0, member="lb1", held=True)
-    stage = make_stage(world, setting, is_disposable=is_disposable)
+    stage = make_stage(world, config_files=make_files(world, setting), is_disposable=is_disposable)
     history = History((), gaps=(FAILOVER, FAIL_BACK), window=(0, 30))
 
     assert experiments("vip_moves").omit_fail_back(stage, history, world.balancers[0]).gaps == expected
@@ -50,7 +49,8 @@ def test_holder_is_heard_before_its_rival(experiments, monkeypatch, setting, exp
     world = World()
     muted_while_waiting = set()
     clock.then = lambda: muted_while_waiting.update(name for name, drops in world.filters.items() if drops.rules)
-    fault = experiments("failover")._drop_vrrp_in_order(make_stage(world, setting), world.balancers[0], world.vip)
+    stage = make_stage(world, config_files=make_files(world, setting))
+    fault = experiments("failover")._drop_vrrp_in_order(stage, world.balancers[0], world.vip)
     fault.inject()
     world.holders.append("lb2")
 

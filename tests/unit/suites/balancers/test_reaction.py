@@ -3,7 +3,6 @@
 import importlib
 import math
 from dataclasses import replace
-from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
@@ -17,6 +16,7 @@ from pytest_rmqha.workload.history import Connect, History
 from tests.support.doubles.fake_statistics import PageWithAddresses
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.rewritten import file
+from tests.support.stages import make_stage
 
 KILLED_AT = 100.0
 HAPROXY = "listen amqp\n  bind *:5672\n  timeout check 2s\n  server rmq1 198.18.0.1:5672 check inter 5s fall 3\n"
@@ -36,22 +36,27 @@ def clock(monkeypatch):
 
 
 @pytest.fixture
-def stage(clock):
+def is_disposable():
+    return True
+
+
+@pytest.fixture
+def stage(clock, is_disposable):
     world = World()
-    stack = MagicMock(config_files={"lb1": [file("haproxy.cfg", HAPROXY), file("keepalived.conf", KEEPALIVED)]})
-    injection = world.timeline.add(EventKind.FAULT_INJECTED, "kill", at=KILLED_AT)
-    return SimpleNamespace(
-        cluster=SimpleNamespace(nodes=world.nodes),
-        balancers=world.balancers[:1],
-        stack=stack,
-        timeline=world.timeline,
-        events=[injection],
-        is_disposable=True,
-    )
+    world.timeline.add(EventKind.FAULT_INJECTED, "kill", at=KILLED_AT)
+    files = {"lb1": [file("haproxy.cfg", HAPROXY), file("keepalived.conf", KEEPALIVED)]}
+    return make_stage(world, balancers=world.balancers[:1], config_files=files, is_disposable=is_disposable)
 
 
-def mark_down(stage, after, server="lb1/amqp/rmq1"):
-    stage.events.append(stage.timeline.add(EventKind.BACKEND, server, at=KILLED_AT + after, state="DOWN"))
+@pytest.fixture
+def mark_down(stage, clock):
+    """Provide a function that lets time pass until a server goes DOWN, ``after`` seconds after the kill."""
+
+    def mark(after, server="lb1/amqp/rmq1"):
+        clock.at = KILLED_AT + after
+        stage.timeline.add(EventKind.BACKEND, server, state="DOWN")
+
+    return mark
 
 
 def probe(*, fails_until):
@@ -80,8 +85,7 @@ def test_fault_outlasts_the_checks_of_haproxy_and_keepalived(experiments, stage,
 
 
 @pytest.mark.parametrize(("is_disposable", "expected"), [(True, 180), (False, 100)])
-def test_reaction_that_cannot_be_read_is_not_finished(experiments, stage, clock, is_disposable, expected):
-    stage.is_disposable = is_disposable
+def test_reaction_that_cannot_be_read_is_not_finished(experiments, stage, clock, expected):
     stage.balancers[0].page.changing = MagicMock(side_effect=ToolFailed("no page"))
 
     assert not experiments("balancers.reaction").await_reaction(stage, KILLED_AT)
@@ -90,7 +94,6 @@ def test_reaction_that_cannot_be_read_is_not_finished(experiments, stage, clock,
 
 def test_publishers_and_new_clients_are_judged_after_the_reaction(experiments, stage, clock, monkeypatch):
     module = experiments("baseline.queue_leader_killed")
-    stage.sharing = MagicMock()
     load = MagicMock()
     load.is_served = lambda *_, **__: clock.now() < KILLED_AT + 5
     monkeypatch.setattr(module, "_count_connected", lambda _workload: module.CROWD if load.is_served() else 0)
@@ -108,9 +111,9 @@ def test_detection_is_judged_for_a_kill_just_after_a_check(experiments, stage, m
 
 
 @pytest.mark.parametrize("down_after", [10.1, 14.9])
-def test_misrouted_connections_fail_one_check_whenever_the_kill_comes(experiments, stage, down_after):
+def test_misrouted_connections_fail_one_check_whenever_the_kill_comes(experiments, stage, mark_down, down_after):
     detection = experiments("balancers.detection")
-    mark_down(stage, down_after)
+    mark_down(down_after)
 
     history = detection.omit_misrouted(stage, probe(fails_until=down_after))
     misrouted = detection.find_misrouted(stage, probe(fails_until=down_after))
@@ -121,9 +124,9 @@ def test_misrouted_connections_fail_one_check_whenever_the_kill_comes(experiment
 
 
 @pytest.mark.parametrize("down_after", [None, 2, 30])
-def test_failures_that_the_timers_do_not_explain_stay_in_the_history(experiments, stage, down_after):
+def test_failures_that_the_timers_do_not_explain_stay_in_the_history(experiments, stage, mark_down, down_after):
     if down_after:
-        mark_down(stage, down_after)
+        mark_down(down_after)
     history = probe(fails_until=30)
 
     assert experiments("balancers.detection").omit_misrouted(stage, history) == history
@@ -132,14 +135,13 @@ def test_failures_that_the_timers_do_not_explain_stay_in_the_history(experiments
 def list_ports_on_page(stage, **ports):
     address = stage.cluster.nodes[0].address
     servers = {f"{backend}/rmq1": ("UP", f"{address}:{port}") for backend, port in ports.items()}
-    stage.balancers = [replace(stage.balancers[0], page=PageWithAddresses(servers))]
+    stage.stack.balancers = (replace(stage.balancers[0], page=PageWithAddresses(servers)),)
 
 
 @pytest.mark.parametrize(
     ("ports", "expected"), [({"amqp": 5672, "tls": 5671, "web": 15672}, {"web/rmq1"}), ({"unknown": 7000}, set())]
 )
 def test_only_servers_that_cannot_carry_amqp_are_left_out(experiments, stage, ports, expected):
-    stage.stack.topology.brokers = [SimpleNamespace(service="rmq1", environment={})]
     stage.stack.config_files["rmq1"] = [file("rabbitmq.conf", "listeners.ssl.default = 5671\n")]
     list_ports_on_page(stage, **ports)
 
@@ -150,19 +152,19 @@ def test_only_servers_that_cannot_carry_amqp_are_left_out(experiments, stage, po
     assert servers == expected
 
 
-def test_quick_check_of_the_management_port_hides_no_misrouted_connection(experiments, stage):
+def test_quick_check_of_the_management_port_hides_no_misrouted_connection(experiments, stage, mark_down):
     list_ports_on_page(stage, amqp=5672, web=15672)
-    mark_down(stage, 1.5, "lb1/web/rmq1")
-    mark_down(stage, 12)
+    mark_down(1.5, "lb1/web/rmq1")
+    mark_down(12)
 
     assert len(experiments("balancers.detection").find_misrouted(stage, probe(fails_until=12))) == 3
 
 
-def test_slow_check_of_the_management_port_excuses_no_failed_connection(experiments, stage):
+def test_slow_check_of_the_management_port_excuses_no_failed_connection(experiments, stage, mark_down):
     management = "listen web\n  bind *:15672\n  server rmq1 198.18.0.1:15672 check inter 20s fall 3\n"
     stage.stack.config_files["lb1"] = [file("haproxy.cfg", HAPROXY + management)]
     list_ports_on_page(stage, amqp=5672, web=15672)
-    mark_down(stage, 30)
+    mark_down(30)
     history = probe(fails_until=30)
 
     assert experiments("balancers.detection").omit_misrouted(stage, history) == history
@@ -229,26 +231,22 @@ def test_freeze_is_prolonged_only_until_survivors_are_checked(experiments, stage
 
 @pytest.mark.parametrize(
     ("has_confirms", "crowd", "hosts"),
-    [(True, 24, [None]), (True, 0, ["198.18.0.2"]), (False, 0, ["198.18.0.2"]), (False, 24, [])],
+    [(True, 24, [None]), (True, 0, ["192.0.2.2"]), (False, 0, ["192.0.2.2"]), (False, 24, [])],
 )
-def test_backlog_bypasses_an_entry_point_that_refuses_clients(experiments, has_confirms, crowd, hosts):
+def test_backlog_bypasses_an_entry_point_that_refuses_clients(experiments, stage, has_confirms, crowd, hosts):
     module = experiments("baseline.queue_leader_killed")
-    stage = MagicMock()
-    stage.cluster.any_answering().address = "198.18.0.2"
     load = MagicMock()
     service = module._Service(has_confirms=has_confirms, crowd=crowd, has_settled=True)
 
-    filled = module._leave_backlog(stage, load, ["orders"], "rmq1", service)
+    filled = module._leave_backlog(stage, load, ["orders"], stage.cluster.nodes[0], service)
 
     assert [call.kwargs.get("host") for call in load.leave_backlog.call_args_list] == hosts
     assert bool(filled) == bool(hosts)
 
 
-def test_unreplicated_queue_is_declared_at_a_surviving_broker(experiments):
-    stage = MagicMock()
-    stage.cluster.any_answering().address = "198.18.0.2"
+def test_unreplicated_queue_is_declared_at_a_surviving_broker(experiments, stage):
     workload = MagicMock()
 
-    experiments("probes.unreplicated_queues").try_declarations(stage, workload, "plain", "rmq1")
+    experiments("probes.unreplicated_queues").try_declarations(stage, workload, "plain", stage.cluster.nodes[0])
 
-    assert [call.kwargs["host"] for call in workload.declare.call_args_list] == ["198.18.0.2", "198.18.0.2"]
+    assert [call.kwargs["host"] for call in workload.declare.call_args_list] == ["192.0.2.2", "192.0.2.2"]

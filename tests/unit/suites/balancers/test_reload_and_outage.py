@@ -12,7 +12,9 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.vip import haproxy_reloaded, list_haproxy_workers
 from pytest_rmqha.workload.history import PROBER, Connect
+from pytest_rmqha.workload.workload import Workload
 from tests.support.doubles.fakes import format_process
+from tests.support.stages import make_stage, stub
 
 HARD_STOP = Location("haproxy.cfg", 5, "hard-stop-after 1h", why="sessions are cut", fix="Remove it.")
 PROBES = (Connect(PROBER, 1, 0.1, True), Connect(PROBER, 11, 0.1, True))
@@ -104,8 +106,12 @@ def test_a_reload_is_in_effect_only_with_a_new_process():
 
 
 def test_outage_that_did_not_affect_clients_is_undecided(suite, monkeypatch):
-    stage = MagicMock(entry_proxies=(Mock(shares_host=False), Mock(shares_host=False)))
-    stage.workload().shorten_heartbeats().count_confirms_within.return_value = 3
+    stage = make_stage()
+    workload = MagicMock(spec=Workload)
+    workload.shorten_heartbeats().count_confirms_within.return_value = 3
+    stub(stage, "workload", return_value=workload)
+    stub(stage, "quorum")
+    stub(stage.chaos, "inject")
     monkeypatch.setattr(suite, "start_and_time_confirm", lambda *_: 1)
     for name in ("together", "await_healthy", "verify"):
         monkeypatch.setattr(suite, name, Mock())

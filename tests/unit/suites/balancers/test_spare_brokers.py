@@ -8,11 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.model.objectives import Objectives
-from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.testing import judge, skip_diagnosis
-from tests.support.doubles.fakes import FakeStack, World
+from tests.support.doubles.fakes import World
 from tests.support.rewritten import file
+from tests.support.stages import make_stage, stub
 
 
 @pytest.fixture
@@ -21,15 +20,14 @@ def suite():
 
 
 class OrderedBackends:
-    """A stage whose balancer sends all clients to the first of the ``servers`` whose ports are open."""
-
-    objectives = Objectives()
+    """A balancer that sends all clients to the first of the ``servers`` whose ports are open."""
 
     def __init__(self, *servers):
-        self.cluster = World().cluster
-        self.chaos = self
         self.servers = servers
         self.closed = set()
+        self.stage = make_stage()
+        stub(self.stage.chaos, "inject", side_effect=self.inject)
+        stub(self.stage, "sample_clients", side_effect=self.sample_clients)
 
     @contextmanager
     def inject(self, fault):
@@ -39,16 +37,16 @@ class OrderedBackends:
 
     def sample_clients(self, **_):
         available = [server for server in self.servers if server not in self.closed]
-        return Counter({self.cluster.node(server): 9 for server in available[:1]})
+        return Counter({self.stage.cluster.node(server): 9 for server in available[:1]})
 
 
 @pytest.fixture
 def judge_spares(suite, monkeypatch):
     experiment = suite("experiments.baseline.spare_brokers")
 
-    def try_and_judge(stage, is_noticed=True):
+    def try_and_judge(backends, is_noticed=True):
         monkeypatch.setattr(experiment, "await_health_checks", lambda *_: is_noticed)
-        spares = experiment.try_spare_brokers(stage)
+        spares = experiment.try_spare_brokers(backends.stage)
         if not spares.is_conclusive:
             return None
         judge(suite("test_0_promises").check_spare_brokers(spares, SimpleNamespace(holders=()), skip_diagnosis))
@@ -58,10 +56,10 @@ def judge_spares(suite, monkeypatch):
 
 
 def test_each_backup_is_reached_by_taking_down_those_before_it(judge_spares):
-    stage = OrderedBackends("rmq2", "rmq3", "rmq1")
+    backends = OrderedBackends("rmq2", "rmq3", "rmq1")
 
-    assert judge_spares(stage) == ["rmq2", "rmq3"]
-    assert not stage.closed
+    assert judge_spares(backends) == ["rmq2", "rmq3"]
+    assert not backends.closed
 
 
 def test_broker_that_can_never_get_a_client_fails(judge_spares):
@@ -84,9 +82,9 @@ def test_broker_without_clients_must_be_up_on_the_standby_too(suite, monkeypatch
     monkeypatch.setattr(experiment, "list_listeners", lambda _stack: [world.nodes[0].services.amqp])
     world.pages["lb1"].servers["amqp/rmq3"] = "UP"
     weightless = file("haproxy.cfg", "listen amqp\n server rmq2 rmq2:5672 check weight 0\n")
-    stack = SimpleNamespace(config_files={"lb1": [], "lb2": [weightless]})
+    stage = make_stage(world, config_files={"lb2": [weightless]})
 
-    problems = experiment.describe_unready(SimpleNamespace(balancers=world.balancers, stack=stack), world.nodes[1:])
+    problems = experiment.describe_unready(stage, world.nodes[1:])
 
     assert problems == (
         "lb2 gives rmq2 the weight 0",
@@ -99,7 +97,7 @@ def test_broker_without_clients_must_be_up_on_the_standby_too(suite, monkeypatch
 )
 def test_preferred_victim_is_replaced_if_clients_rarely_reach_it(counts, victim):
     world = World()
-    stage = Stage("test", FakeStack(world), world.cluster, chaos=None, started=0.0)
-    stage.sample_clients = lambda: Counter(dict(zip(world.nodes, counts, strict=True)))
+    stage = make_stage(world)
+    stub(stage, "sample_clients", return_value=Counter(dict(zip(world.nodes, counts, strict=True))))
 
     assert str(stage.choose_broker_with_clients(world.cluster.node("rmq2"))) == victim

@@ -8,15 +8,18 @@ import importlib
 from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.base import waiting
-from pytest_rmqha.base.timeline import Event
+from pytest_rmqha.base import clock, waiting
+from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.model.topology import HostSpec
+from pytest_rmqha.model.topology import HostSpec, Topology
 from pytest_rmqha.stack import vip as vips
+from pytest_rmqha.stack.member import CLIENT
 from tests.support.doubles.fakes import Answer, FakeClock, World
+from tests.support.stages import make_stage, stub
 
 LINK = "02:00:00:00:00:01"
 HEALED = 130.0
@@ -26,6 +29,7 @@ HEALED = 130.0
 def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
     module = importlib.import_module("experiments.balancers.failover")
     fake_clock = FakeClock()
+    monkeypatch.setattr(clock, "now", lambda: HEALED + 60)  # the stage lists only past events
     waits = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
     monkeypatch.setattr(waiting, "await_match", waits)
     monkeypatch.setattr(vips, "await_match", waits)
@@ -36,26 +40,29 @@ def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 class Split:
-    """A stage with a split brain. ``final_holders`` have the VIP afterwards; ``cached`` is the client's ARP entry."""
+    """A split brain and its workload. ``final_holders`` keep the VIP; ``cached`` is the client's ARP entry."""
 
-    is_disposable = True
-    is_rebuild_requested = False
-
-    def __init__(self, final_holders: list[str], cached: str, served: bool = True) -> None:
-        self.world, self.final_holders, self.cached, self.served = World(), final_holders, cached, served
-        self.vip, self.chaos, self.timeline = self.world.vip, self, SimpleNamespace(events=())
-        hosts = [HostSpec(balancer.hostname, balancer.address, "ens192") for balancer in self.world.balancers]
-        client = SimpleNamespace(try_run=lambda *command: self.respond("client", command))
-        self.stack = SimpleNamespace(topology=SimpleNamespace(hosts=hosts), client=client)
-        self.cluster, self.expect_two_holders = self.world.cluster, lambda fault: fault
-        self.workload_led_by = self.shorten_heartbeats = lambda *_: self
-        self.events = (Event(HEALED, "fault.healed", "split", "", {"took": 2.0}),)
+    def __init__(self, final_holders: list[str], cached: str, served: bool = True, is_disposable: bool = True) -> None:
+        self.final_holders = final_holders
+        self.cached = cached
+        self.served = served
         spans = ((HEALED - 9, HEALED - 1), (HEALED - 3, HEALED + 2), (HEALED + 0.4, HEALED + 49.4))
         self.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
-        self.default_response, self.world.containers.says = self.world.containers.says, self.respond
 
-    def request_rebuild(self) -> None:
-        self.is_rebuild_requested = True
+        self.world = World()
+        self.world.timeline.add(EventKind.FAULT_HEALED, "split", at=HEALED, took=2.0)
+        self.world.containers.states[CLIENT] = "running"
+        self.default_response = self.world.containers.says
+        self.world.containers.says = self.respond
+
+        self.stage = make_stage(self.world, is_disposable=is_disposable)
+        hosts = [HostSpec(balancer.hostname, balancer.address, "ens192") for balancer in self.world.balancers]
+        self.stage.stack.topology = Mock(spec=Topology, hosts=hosts)
+        stub(self.stage.chaos, "inject", side_effect=self.inject)
+        stub(self.stage, "workload_led_by", return_value=self)
+
+    def shorten_heartbeats(self) -> Split:
+        return self
 
     def respond(self, service: str, command: tuple[str, ...]) -> Answer:
         if command == ("cat", "/sys/class/net/ens192/address"):
@@ -80,7 +87,7 @@ class Split:
 
 
 def run_split_brain(experiments: Any, split: Split) -> Any:
-    return experiments._run_split_brain(split, lambda *_: None)
+    return experiments._run_split_brain(split.stage, make_fault=Mock())
 
 
 def test_a_recovery_is_measured_from_the_end_of_the_heal(experiments: Any) -> None:
@@ -106,8 +113,8 @@ def test_lasting_split_brain_is_recorded_and_not_raised(experiments: Any) -> Non
 class PreferredStandby(Split):
     """lb2 has the higher priority, so it keeps the VIP. The client's ARP cache points to whoever took the VIP last."""
 
-    def __init__(self) -> None:
-        super().__init__(["lb2"], LINK)
+    def __init__(self, is_disposable: bool = True) -> None:
+        super().__init__(["lb2"], LINK, is_disposable=is_disposable)
         self.splits = 0
 
     @contextlib.contextmanager
@@ -120,25 +127,24 @@ class PreferredStandby(Split):
 
 
 def run_repeatable_split(experiments: Any, split: Split) -> Any:
-    return experiments._run_split_brain(split, lambda *_: None, repeats_if_vip_moves=True)
+    return experiments._run_split_brain(split.stage, make_fault=Mock(), repeats_if_vip_moves=True)
 
 
 def test_a_stale_arp_cache_is_found_although_the_standby_has_the_higher_priority(experiments: Any) -> None:
-    stage = PreferredStandby()
+    split = PreferredStandby()
 
-    observation = run_repeatable_split(experiments, stage)
+    observation = run_repeatable_split(experiments, split)
 
-    assert stage.splits == 2
+    assert split.splits == 2
     assert (observation.before, observation.after, observation.neighbour_is_holder) == ("lb2", {"lb2"}, False)
 
 
 def test_the_split_is_not_repeated_on_servers(experiments: Any) -> None:
-    stage = PreferredStandby()
-    stage.is_disposable = False
+    split = PreferredStandby(is_disposable=False)
 
-    run_repeatable_split(experiments, stage)
+    run_repeatable_split(experiments, split)
 
-    assert stage.splits == 1
+    assert split.splits == 1
 
 
 @pytest.mark.parametrize(
@@ -147,26 +153,26 @@ def test_the_split_is_not_repeated_on_servers(experiments: Any) -> None:
     ids=["the holder keeps the VIP", "stale ARP cache", "lasting split"],
 )
 def test_a_split_that_decides_the_promise_is_not_repeated(experiments: Any, final_holders, cached) -> None:
-    stage = Split(final_holders, cached)
-    faults = []
+    split = Split(final_holders, cached)
+    make_fault = Mock()
 
-    experiments._run_split_brain(stage, lambda holder, _: faults.append(str(holder)), repeats_if_vip_moves=True)
+    experiments._run_split_brain(split.stage, make_fault, repeats_if_vip_moves=True)
 
-    assert faults == ["lb1"]
+    assert [str(call.args[0]) for call in make_fault.call_args_list] == ["lb1"]
 
 
 def test_the_recovery_from_the_first_of_two_splits_is_measured_too(
     experiments: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    stage = PreferredStandby()
+    split = PreferredStandby()
     heals = iter(Event(at, "fault.healed", "split", "", {"took": 0.5}) for at in (10.0, 50.0))
     monkeypatch.setattr(experiments, "find_last_event", lambda *_: next(heals))
     monkeypatch.setattr(experiments, "clock", SimpleNamespace(now=iter((30.0, 60.0)).__next__))
     # The second gap lies within the second split, whose outage has a limit of its own.
     spans = ((9.0, 22.0), (32.0, 49.0), (50.0, 51.0))
-    stage.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
+    split.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
 
-    observation = run_repeatable_split(experiments, stage)
+    observation = run_repeatable_split(experiments, split)
 
     assert observation.served_again_after == pytest.approx(12)
     assert observation.recoveries == ((10.5, 30.0), (50.5, 60.0))
@@ -190,4 +196,4 @@ def test_stale_entry_is_not_left_to_the_next_scenario(experiments, served):
 
     run_split_brain(experiments, split)
 
-    assert split.is_rebuild_requested is not served
+    assert split.stage.is_rebuild_requested is not served

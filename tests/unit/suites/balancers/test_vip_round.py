@@ -1,19 +1,18 @@
 """G7 tries every balancer and every VIP for AMQP, whichever balancer takes over."""
 
 import importlib
-from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.base.timeline import EventKind, Timeline
+from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.model.topology import Services
 from pytest_rmqha.stack.vip import Vip
+from pytest_rmqha.workload.workload import Workload
 from tests.support.doubles.fakes import FakeClock, World
-from tests.support.inputs.topologies import make_topology
 from tests.support.rewritten import file
+from tests.support.stages import make_stage, stub
 
 MAIN = "198.18.0.200"
 SECOND = "198.18.0.201"
@@ -39,39 +38,46 @@ class ElectedVip(Vip):
 
 
 class ThreeBalancers:
-    """A stage on which VRRP elects at once. The ``faulty`` never take a VIP, and the ``blind`` have no check."""
-
-    services = Services()
+    """Balancers on which VRRP elects at once. The ``faulty`` never take a VIP, and the ``blind`` have no check."""
 
     def __init__(self, *, faulty=(), blind=(), preempts=False):
         self.faulty = faulty
         self.blind = blind
         self.preempts = preempts
-        self.chaos = self
         self.active = []
-        self.timeline = Timeline()
-        self.balancers = tuple(replace(World().balancers[0], service=name, hostname=name) for name in PRIORITIES)
-        self.balancers[2].service_control.states["lb3"] = "running"
         self.holders = {MAIN: "lb3", SECOND: "lb3"}
-        self.vip = ElectedVip(MAIN, self.balancers, holder_names=self.holders)
-        self.other_vips = (ElectedVip(SECOND, self.balancers, holder_names=self.holders),)
-        self.stack = SimpleNamespace(config_files={})
+
+        world = World()
+        world.containers.states["lb3"] = "running"
+        balancers = tuple(replace(world.balancers[0], service=name, hostname=name) for name in PRIORITIES)
+        files = {}
         for name, priority in PRIORITIES.items():
-            instance = format_instance(MAIN, priority, preempts=preempts)
-            self.stack.config_files[name] = [file("keepalived.conf", instance)]
+            files[name] = [file("keepalived.conf", format_instance(MAIN, priority, preempts=preempts))]
 
-    @property
-    def events(self):
-        return self.timeline.events
+        self.stage = make_stage(world, balancers=balancers, config_files=files)
+        self.stage.stack.vip = ElectedVip(MAIN, balancers, holder_names=self.holders)
+        self.stage.stack.other_vips = (ElectedVip(SECOND, balancers, holder_names=self.holders),)
+        inject = self.stage.chaos.inject
+        stub(self.stage.chaos, "inject", side_effect=lambda fault: inject(self._simulate(fault)))
 
-    @contextmanager
-    def inject(self, fault):
-        self.timeline.add(EventKind.FAULT_INJECTED, fault.title)
-        self.active.append(fault)
-        self._elect()
-        yield
-        self.active.remove(fault)
-        self._elect()
+    def _simulate(self, fault):
+        """Return the fault with an election as its only effect."""
+
+        def inject():
+            self.active.append(fault)
+            self._elect()
+
+        def heal():
+            self.active.remove(fault)
+            self._elect()
+
+        return replace(
+            fault,
+            inject=inject,
+            heal=heal,
+            in_effect=lambda: fault in self.active,
+            is_gone=lambda: fault not in self.active,
+        )
 
     def _elect(self):
         able = set(PRIORITIES) - set(self.faulty)
@@ -82,23 +88,29 @@ class ThreeBalancers:
         for address, holder in self.holders.items():
             if holder not in able or self.preempts:
                 self.holders[address] = max(able, key=PRIORITIES.get, default=None)
-                self.timeline.add(EventKind.VIP, address, "not held", member=holder)
+                self.stage.timeline.add(EventKind.VIP, address, "not held", member=holder)
 
 
 @pytest.fixture
-def suite(monkeypatch):
-    FakeClock().install(monkeypatch)
+def clock(monkeypatch):
+    fake_clock = FakeClock()
+    fake_clock.install(monkeypatch)
+    return fake_clock
+
+
+@pytest.fixture
+def suite(clock):
     return importlib.import_module
 
 
 @pytest.fixture
 def start_round(suite):
-    workload = SimpleNamespace(await_progress=lambda **_: None)
+    workload = Mock(spec=Workload)
     return lambda stage: suite("experiments.baseline.balancer_failover").VipRound(stage, stage.vip, workload)
 
 
 def test_balancer_with_the_lowest_priority_gets_the_vip_too(start_round):
-    vip_round = start_round(ThreeBalancers())
+    vip_round = start_round(ThreeBalancers().stage)
 
     vip_round.try_each_balancer()
 
@@ -114,7 +126,7 @@ def test_balancer_with_the_lowest_priority_gets_the_vip_too(start_round):
 @pytest.mark.parametrize("defect", ["faulty", "blind"])
 @pytest.mark.parametrize("host", ["lb1", "lb2"])
 def test_defect_of_any_standby_fails_on_that_host(start_round, defect, host):
-    vip_round = start_round(ThreeBalancers(**{defect: [host]}))
+    vip_round = start_round(ThreeBalancers(**{defect: [host]}).stage)
 
     vip_round.try_each_balancer()
 
@@ -123,7 +135,7 @@ def test_defect_of_any_standby_fails_on_that_host(start_round, defect, host):
 
 @pytest.mark.parametrize(("blind", "expected"), [([], False), (["lb3"], True)])
 def test_takeover_that_never_happens_marks_its_outage_without_any_check(start_round, blind, expected):
-    stage = ThreeBalancers(blind=blind)
+    stage = ThreeBalancers(blind=blind).stage
 
     start_round(stage).try_each_balancer()
 
@@ -131,7 +143,7 @@ def test_takeover_that_never_happens_marks_its_outage_without_any_check(start_ro
 
 
 def test_standbys_that_cannot_keep_the_vip_serve_once_and_are_listed(start_round):
-    vip_round = start_round(ThreeBalancers(preempts=True))
+    vip_round = start_round(ThreeBalancers(preempts=True).stage)
 
     vip_round.try_each_balancer()
 
@@ -141,7 +153,7 @@ def test_standbys_that_cannot_keep_the_vip_serve_once_and_are_listed(start_round
 
 @pytest.mark.parametrize(("router_id", "must_hold"), [(200, True), (220, False)])
 def test_balancer_with_another_address_fails_only_in_the_same_router(start_round, router_id, must_hold):
-    stage = ThreeBalancers(faulty=["lb1"])
+    stage = ThreeBalancers(faulty=["lb1"]).stage
     stage.stack.config_files["lb1"] = [file("keepalived.conf", format_instance("198.18.0.220", 1, router_id=router_id))]
     vip_round = start_round(stage)
 
@@ -152,10 +164,12 @@ def test_balancer_with_another_address_fails_only_in_the_same_router(start_round
 
 @pytest.mark.parametrize(("instance", "hosts"), [("vi_200", [("lb1",)]), ("database", [])])
 def test_keepalived_that_stays_in_fault_after_the_freeze_is_a_known_risk(start_round, monkeypatch, instance, hosts):
-    stage = ThreeBalancers()
+    stage = ThreeBalancers().stage
     vip_round = start_round(stage)
 
     def read_log(service, _count):
+        if service != "lb1":
+            return ""
         was_frozen = any(turn.failed == service for turn in vip_round.turns)
         return f"({instance}) Entering {'FAULT' if was_frozen else 'MASTER'} STATE"
 
@@ -166,8 +180,9 @@ def test_keepalived_that_stays_in_fault_after_the_freeze_is_a_known_risk(start_r
     assert [note.names for note in vip_round.notes] == hosts
 
 
-def test_takeover_is_not_timed_by_another_vip(suite):
-    stage = ThreeBalancers()
+def test_takeover_is_not_timed_by_another_vip(suite, clock):
+    stage = ThreeBalancers().stage
+    clock.at = 110.0
     stage.timeline.add(EventKind.VIP, SECOND, "held", 101.0, member="lb2", held=True)
     stage.timeline.add(EventKind.VIP, MAIN, "held", 109.0, member="lb2", held=True)
 
@@ -175,7 +190,7 @@ def test_takeover_is_not_timed_by_another_vip(suite):
 
 
 def test_ipv6_vip_is_listed_as_not_tested(suite):
-    stage = ThreeBalancers()
+    stage = ThreeBalancers().stage
     stage.stack.config_files["lb1"] = [file("keepalived.conf", format_instance("::1", 1, router_id=6))]
 
     notes = suite("experiments.balancers.vip_members").list_unwatched_vips(stage)
@@ -184,7 +199,7 @@ def test_ipv6_vip_is_listed_as_not_tested(suite):
 
 
 def test_every_vip_of_a_dead_host_must_move(start_round):
-    stage = ThreeBalancers()
+    stage = ThreeBalancers().stage
     vip_round = start_round(stage)
 
     vip_round.kill_host(stage.vip.holder())
@@ -206,8 +221,7 @@ def test_every_vip_of_a_dead_host_must_move(start_round):
     ],
 )
 def test_further_vip_carries_amqp_unless_it_has_another_purpose(suite, amqp_bind, web_bind, check, carries_amqp):
-    stage = ThreeBalancers()
-    stage.stack.topology = make_topology(3, balancers=3)
+    stage = ThreeBalancers().stage
     amqp = f"listen amqp\n bind {amqp_bind}:5672\n server a rmq1:5672\n"
     web = f"listen web\n bind {web_bind}:80\n server b web1:80\n"
     web += f"listen statistics\n bind {SECOND}:8404\n stats enable\n"
@@ -224,9 +238,9 @@ def test_further_vip_carries_amqp_unless_it_has_another_purpose(suite, amqp_bind
 
 @pytest.mark.parametrize("first_holder", ["lb2", "lb3"])
 def test_failed_round_has_the_same_subjects_whoever_holds_the_vip_first(suite, start_round, first_holder):
-    stage = ThreeBalancers(blind=tuple(PRIORITIES))
-    stage.holders[MAIN] = first_holder
-    vip_round = start_round(stage)
+    balancers = ThreeBalancers(blind=tuple(PRIORITIES))
+    balancers.holders[MAIN] = first_holder
+    vip_round = start_round(balancers.stage)
     vip_round.try_each_balancer()
 
     check_takeover = suite("test_0_promises").check_takeover

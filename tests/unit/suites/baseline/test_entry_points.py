@@ -8,25 +8,25 @@ import importlib
 import json
 from collections.abc import Iterator
 from datetime import date
-from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from pytest_rmqha.base import waiting
-from pytest_rmqha.base.timeline import Event, Timeline
+from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation, apply_deviations
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.topology import ServiceEndpoint, Services
-from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.stack.steady import SteadyState
 from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock, World
+from tests.support.stages import make_stage, stub
 
-BROKERS = ("198.18.0.1", "198.18.0.2", "198.18.0.3")
+BROKERS = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
 
 
 @pytest.fixture
@@ -39,19 +39,23 @@ def suite(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 class ProxiedLoad:
-    """A stage and its workload. While a proxy is down, only streams that begin with one of ``served`` get confirms."""
+    """A workload on its ``stage``. While a proxy is down, only streams that begin with one of ``served`` progress."""
 
     queue = "q"
 
     def __init__(self, proxies: int, served: tuple[str, ...] = (), resumes: bool = True) -> None:
-        self.entry_proxies = World().balancers[:proxies]
-        self.entry_addresses = tuple(proxy.address for proxy in self.entry_proxies)
-        self.stack = SimpleNamespace(vip=None, steady=SimpleNamespace(wait=lambda **_: None))
-        self.stack.series = Series("4.3")
+        self.served = served
+        self.resumes = resumes
+        self.is_down = False
+        self.confirms = {"p.q": 100}
+
+        world = World()
+        self.stage = make_stage(world, balancers=world.balancers[:proxies], version="4.3")
+        self.stage.stack.vip = None
         folder = SUITES.parent / "tests/mutation/ordinary_stacks/one-proxy"
-        self.stack.configuration = Configuration.of_deployment(load_deployment(folder))
-        self.chaos, self.timeline = self, Timeline()
-        self.served, self.resumes, self.is_down, self.confirms = served, resumes, False, {"p.q": 100}
+        self.stage.stack.configuration = Configuration.of_deployment(load_deployment(folder))
+        self.stage.stack.steady = Mock(spec=SteadyState)
+        stub(self.stage.chaos, "inject", side_effect=self.inject)
 
     @contextlib.contextmanager
     def inject(self, _: Any) -> Iterator[None]:
@@ -76,7 +80,7 @@ class ProxiedLoad:
 
 
 def judge_kill(suite: Any, load: ProxiedLoad) -> Any:
-    return suite("test_0_promises").kill_proxy_and_check(load, load, load.entry_proxies[0])
+    return suite("test_0_promises").kill_proxy_and_check(load.stage, load, load.stage.entry_proxies[0])
 
 
 def test_an_only_proxy_fails_with_its_name_and_a_deviation_that_accepts_it(suite: Any) -> None:
@@ -119,28 +123,20 @@ def probe_brokers(suite: Any, logins: tuple[str, ...], open_api: str = "") -> An
             return logins[BROKERS.index(request["host"])]
         return "\n".join(json.dumps([url, user, 200 if url == open_api else 401, False]) for url, user in request)
 
-    stage = SimpleNamespace(
-        services=Services(management=ServiceEndpoint(8080), amqp_at_vip=None, management_at_vip=None),
-        stack=SimpleNamespace(
-            client=SimpleNamespace(run=run),
-            front=",".join(BROKERS),
-            config_files={},
-            topology=SimpleNamespace(balancers=()),
-        ),
-        entry_addresses=BROKERS,
-        balancers=(),
-    )
+    services = Services(management=ServiceEndpoint(8080), amqp_at_vip=None, management_at_vip=None)
+    stage = make_stage(balancers=(), services=services)
+    stage.stack.vip = None
+    stage.stack.front = ",".join(BROKERS)
+    stub(stage.stack.client, "run", side_effect=run)
     return suite("experiments.baseline.healthy_stack")._probe_endpoints(stage)
 
 
 def test_guest_is_tried_on_every_broker_of_a_list(suite: Any) -> None:
-    open_endpoints, answered, guest = probe_brokers(
-        suite, ("out", "unknown", "in"), "http://198.18.0.2:8080/api/whoami"
-    )
+    open_endpoints, answered, guest = probe_brokers(suite, ("out", "unknown", "in"), "http://192.0.2.2:8080/api/whoami")
 
     assert list(open_endpoints) == [
-        "http://198.18.0.2:8080/api/whoami",
-        "198.18.0.3:5672",
+        "http://192.0.2.2:8080/api/whoami",
+        "192.0.2.3:5672",
     ]
     assert (answered, guest) == (8, "in")
 
@@ -153,16 +149,18 @@ def test_guest_is_locked_out_only_if_every_broker_refuses_it(suite: Any, last: s
 
 
 def test_down_state_is_not_awaited_without_haproxy(suite: Any) -> None:
-    stage = SimpleNamespace(events=[Event(1.0, "fault.injected", "kill", "", {})])
+    stage = make_stage(balancers=())
+    stage.timeline.add(EventKind.FAULT_INJECTED, "kill")
 
     assert suite("experiments.node_failure.leader_killed").await_marked_down(stage, {}) == {}
 
 
 def test_vip_check_gives_no_verdict_without_a_vip(suite: Any) -> None:
     check = suite("limits").check_vip_stays
-    stage = SimpleNamespace(stack=SimpleNamespace(vip=None))
+    stage = make_stage()
+    stage.stack.vip = None
 
-    assert check((Stage.find_vip_holder(stage),) * 2, Stage.count_vip_moves(stage)) == ()
+    assert check((stage.find_vip_holder(),) * 2, stage.count_vip_moves()) == ()
     assert [verdict.outcome for verdict in check(("lb1", "lb2"), 1)] == [Outcome.BROKEN]
 
 

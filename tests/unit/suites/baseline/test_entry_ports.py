@@ -25,8 +25,10 @@ from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.listeners import ports_closed
 from pytest_rmqha.model.topology import DEFAULT_SERVICES
+from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.workload.workload import Access
 from tests.support.inputs.certificates import make_pem
+from tests.support.stages import make_stage, stub
 
 VIP, STANDBY, BROKERS = "198.18.0.100", "198.18.0.12", ("rmq1", "rmq2", "rmq3")
 NOW = datetime.now(UTC)
@@ -46,16 +48,20 @@ def make_file(name, content, target):
 
 
 class Simulation:
-    """``backends`` maps (host, port) to the brokers behind it; any other port leads to all of them."""
+    """A stack and its workload. ``backends`` maps (host, port) to the brokers behind it, which are all by default."""
 
     def __init__(self, first, second=None, backends=None, *, notices=True):
         self.backends, self.notices, self.down, self.faults = backends or {}, notices, set(), []
-        self.access, self.timeline = Access(VIP, "user", "password"), Timeline()
-        nodes = [Member(service=name, name=name, address="", services=DEFAULT_SERVICES) for name in BROKERS]
-        for node in nodes:
-            node.kill, node.has_start_script = None, False
+        self.access = Access(VIP, "user", "password")
+        self.timeline = Timeline()
+        self.listeners = []
         api = SimpleNamespace(get=lambda *_: {"listeners": self.listeners})
-        self.listeners, self.cluster = [], SimpleNamespace(nodes=nodes, any_answering=lambda: SimpleNamespace(api=api))
+        nodes = [Member(service=name, name=name, address="", services=DEFAULT_SERVICES, api=api) for name in BROKERS]
+        for node in nodes:
+            node.kill = None
+            node.has_start_script = False
+            node.answers = lambda: True
+        self.cluster = Cluster(tuple(nodes), self.timeline)
         page = {"in_service": self._states, "servers_of": lambda node: {node.service}}
         self.balancers = tuple(Member(service=f"lb{n}", address=f"198.18.0.1{n}", **page) for n in (1, 2))
         self.vip = SimpleNamespace(address=VIP, holders=lambda: self.balancers[:1])
@@ -65,10 +71,18 @@ class Simulation:
             self.config_files[name] = [make_file(f"{name}/haproxy.cfg", text.encode(), "/etc/haproxy/haproxy.cfg")]
         specs = [SimpleNamespace(service=name, environment=()) for name in BROKERS]
         self.topology = SimpleNamespace(brokers=specs, member=lambda _: specs[0])
-        self.stack, self.chaos, self.front, self.entry_addresses = self, self, VIP, (VIP,)
-        self.services, self.other_vips, self.entry_proxies = DEFAULT_SERVICES, (), self.balancers
+        self.front = VIP
+        self.services = DEFAULT_SERVICES
+        self.other_vips = ()
+        self.entry_proxies = self.balancers
         self.prepare = self.open = self.status = lambda: None
-        self.workload, self.objectives = lambda: self, lambda *_: 0
+
+    def lease(self):
+        stage = make_stage(nodes=self.cluster.nodes, objectives=lambda *_: 0)
+        stage.stack = self
+        stub(stage, "workload", return_value=self)
+        stub(stage.chaos, "inject", side_effect=self.inject)
+        return stage
 
     def _states(self):
         return {name: "DOWN" if name in self.down and self.notices else "UP" for name in BROKERS}
@@ -100,22 +114,22 @@ def checks(monkeypatch):
     return importlib.import_module("experiments.probes.certificates")
 
 
-def run(checks, stage):
+def run(checks, stack):
     scenario = importlib.import_module("test_0_promises").test_every_amqp_port_serves_clients_while_each_broker_is_down
     notes = []
     with recording() as verdicts, contextlib.suppress(InvariantNotUpheld):
-        scenario(lambda experiment: experiment(stage), lambda *new_notes: notes.extend(new_notes))
+        scenario(lambda experiment: experiment(stack.lease()), lambda *new_notes: notes.extend(new_notes))
     (verdict,) = verdicts
     return verdict, [note.names[0] for note in notes if note.kind == "not_tested"]
 
 
 def test_sound_ports_pass_without_a_kill(checks):
-    stage = Simulation(MAIN + TLS.format(""))
+    stack = Simulation(MAIN + TLS.format(""))
 
-    verdict, untested = run(checks, stage)
+    verdict, untested = run(checks, stack)
 
     assert (verdict.outcome, untested) == (Outcome.HELD, [])
-    assert stage.faults == [f"ports of {name} closed" for name in BROKERS]
+    assert stack.faults == [f"ports of {name} closed" for name in BROKERS]
 
 
 @pytest.mark.parametrize(("host", "name"), [(VIP, "the entry point"), (STANDBY, "the standby lb2")])
@@ -159,12 +173,12 @@ def test_port_that_cannot_be_dialled_is_listed_and_not_blamed(checks, more, back
 
 
 def test_broker_is_killed_if_health_checks_miss_its_closed_ports(checks):
-    stage = Simulation(MAIN, backends={(VIP, 5672): ["rmq2"]}, notices=False)
+    stack = Simulation(MAIN, backends={(VIP, 5672): ["rmq2"]}, notices=False)
 
-    verdict, _ = run(checks, stage)
+    verdict, _ = run(checks, stack)
 
     assert verdict.outcome is Outcome.BROKEN
-    assert [title for title in stage.faults if "killed" in title] == ["rmq2 killed (SIGKILL)"]
+    assert [title for title in stack.faults if "killed" in title] == ["rmq2 killed (SIGKILL)"]
 
 
 def test_fault_is_not_confirmed_if_ports_stay_open(monkeypatch):
@@ -309,10 +323,10 @@ NGINX = b"""stream {
 
 
 def behind_nginx(content, backends=None):
-    stage = Simulation(MAIN, backends=backends)
-    stage.entry_proxies, stage.balancers = stage.balancers[:1], ()
-    stage.config_files["lb1"] = [make_file("nginx.conf", content, "/etc/nginx/nginx.conf")]
-    return stage
+    stack = Simulation(MAIN, backends=backends)
+    stack.entry_proxies, stack.balancers = stack.balancers[:1], ()
+    stack.config_files["lb1"] = [make_file("nginx.conf", content, "/etc/nginx/nginx.conf")]
+    return stack
 
 
 @pytest.mark.parametrize(
@@ -345,10 +359,12 @@ def test_certificate_on_a_further_port_of_nginx_is_read(checks, serve):
 
 @pytest.mark.parametrize(("crl_check", "outcome"), [("peer", Outcome.HELD), ("false", Outcome.BROKEN)])
 def test_brokers_tls_port_is_not_blamed_for_a_revocation_check(checks, crl_check, outcome):
-    stage = Simulation(MAIN, backends={(VIP, 5671): []})
-    stage.services, stage.balancers, stage.entry_proxies = replace(DEFAULT_SERVICES, amqp_at_vip=None), (), ()
-    stage.listeners.append({"port": 5671, "ip_address": "::"})
+    stack = Simulation(MAIN, backends={(VIP, 5671): []})
+    stack.cluster.nodes[0].services = replace(DEFAULT_SERVICES, amqp_at_vip=None)
+    stack.balancers = ()
+    stack.entry_proxies = ()
+    stack.listeners.append({"port": 5671, "ip_address": "::"})
     text = f"listeners.ssl.1 = 5671\nssl_options.crl_check = {crl_check}\n".encode()
-    stage.config_files["rmq1"] = [make_file("rabbitmq.conf", text, "/etc/rabbitmq/rabbitmq.conf")]
+    stack.config_files["rmq1"] = [make_file("rabbitmq.conf", text, "/etc/rabbitmq/rabbitmq.conf")]
 
-    assert run(checks, stage)[0].outcome is outcome
+    assert run(checks, stack)[0].outcome is outcome

@@ -7,6 +7,7 @@ import importlib
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -17,7 +18,8 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, BalancerSpec, BrokerSpec, Topology
-from pytest_rmqha.workload.workload import Access
+from pytest_rmqha.workload.workload import Access, Workload
+from tests.support.stages import make_stage, stub
 
 VIP, STANDBY = "198.18.0.100", "198.18.0.12"
 ADDRESSES = {"rmq1": "198.18.0.1", "rmq2": "198.18.0.2", "rmq3": "198.18.0.3"}
@@ -46,7 +48,7 @@ class Member(SimpleNamespace):
 
 
 class Simulation:
-    """``behind`` maps a port, or (address, port), to the brokers behind it. Any other port leads to all of them."""
+    """A stack. ``behind`` maps a port, or (address, port), to the brokers behind it, which are all by default."""
 
     def __init__(self, proxy, listeners, *, behind=None, standby=None, settings=None, program="haproxy"):
         self.behind, self.settings = behind or {}, settings or {}
@@ -55,9 +57,6 @@ class Simulation:
         self.loopback_ports, self.refuses = set(), False
         self.listeners = {name: {**LISTENERS, **listeners} for name in ADDRESSES}
 
-        nodes = [self._make_node(name) for name in ADDRESSES]
-        api = SimpleNamespace(get=lambda *_: {"listeners": list(self._list_listeners())})
-        self.cluster = SimpleNamespace(nodes=nodes, any_answering=lambda: SimpleNamespace(api=api))
         page = {"in_service": self._read_states, "servers_of": lambda node: {node.service}}
         self.entry_proxies = tuple(Member(service=f"lb{n}", address=f"198.18.0.1{n}", **page) for n in (1, 2) if proxy)
         self.balancers = self.entry_proxies if program == "haproxy" else ()
@@ -77,13 +76,17 @@ class Simulation:
             gateway="198.18.0.254",
             network="test",
         )
-        self.stack = self.chaos = self
-        self.front, self.entry_addresses, self.other_vips, self.timeline = VIP, (VIP,), (), Timeline()
-        self.objectives = lambda *_: 0
+        self.front = VIP
+        self.other_vips = ()
+        self.timeline = Timeline()
 
-    def workload(self):
-        access = Access(VIP, "user", "password")
-        return SimpleNamespace(access=access, prepare=dict, open=dict, declare=lambda *_, **__: None)
+    def lease(self):
+        stage = make_stage(nodes=[self._make_node(name) for name in ADDRESSES], objectives=lambda *_: 0)
+        stage.stack = self
+        self.cluster = stage.cluster
+        stub(stage, "workload", return_value=Mock(spec=Workload, access=Access(VIP, "user", "password")))
+        stub(stage.chaos, "inject", side_effect=self.inject)
+        return stage
 
     def _make_node(self, name):
         def evaluate(_):
@@ -91,8 +94,17 @@ class Simulation:
             settings |= self.settings.get("all", {}) | self.settings.get(name, {})
             return ",\n".join(f'{{rabbitmq_{key},"{value}"}}' for key, value in settings.items())
 
-        fields = {"services": DEFAULT_SERVICES, "evaluate": evaluate, "kill": None, "has_start_script": False}
-        return Member(service=name, name=f"rabbit@{name}", address=ADDRESSES[name], **fields)
+        return Member(
+            service=name,
+            name=f"rabbit@{name}",
+            address=ADDRESSES[name],
+            services=self.services,
+            api=SimpleNamespace(get=lambda *_: {"listeners": list(self._list_listeners())}),
+            answers=lambda: True,
+            evaluate=evaluate,
+            kill=None,
+            has_start_script=False,
+        )
 
     def _list_listeners(self):
         for name, listeners in self.listeners.items():
@@ -128,13 +140,13 @@ def run(monkeypatch):
     checks = importlib.import_module("experiments.probes.port_survey")
     experiment = importlib.import_module("experiments.baseline.entry_ports").try_ports_without_each_broker
 
-    def run_experiment(stage):
+    def run_experiment(stack):
         def greet(*arguments):
-            return None if stage.answers(*arguments) else checks.GreetingFailure("closed", is_refused=stage.refuses)
+            return None if stack.answers(*arguments) else checks.GreetingFailure("closed", is_refused=stack.refuses)
 
         monkeypatch.setattr("experiments.probes.plugin_ports.greet", greet)
-        monkeypatch.setattr(dialling, "probe", lambda *_: "refused" if stage.closes else "open")
-        survey = experiment(stage).plugins
+        monkeypatch.setattr(dialling, "probe", lambda *_: "refused" if stack.closes else "open")
+        survey = experiment(stack.lease()).plugins
         verdicts = checks.check_survey(survey)
         notes = [*checks.list_limits(survey), *checks.list_coverage(survey)]
         return SimpleNamespace(
@@ -147,13 +159,13 @@ def run(monkeypatch):
 
 
 def test_sound_port_passes_on_both_balancers_without_a_kill(run):
-    stage = Simulation(listen("1883", 1883), MQTT)
+    stack = Simulation(listen("1883", 1883), MQTT)
 
-    result = run(stage)
+    result = run(stack)
 
     assert (result.checks, result.failed) == (["every_port_answers"], {})
     assert result.noted("tested") == ["MQTT port 1883 of the entry point", "MQTT port 1883 of the standby lb2"]
-    assert stage.faults == [f"ports of {name} closed" for name in ADDRESSES]
+    assert stack.faults == [f"ports of {name} closed" for name in ADDRESSES]
 
 
 def test_port_with_one_broker_fails_at_its_line(run):
@@ -178,56 +190,56 @@ def test_sibling_ports_are_meant_for_one_broker_but_the_usual_port_is_not(run, f
 @pytest.mark.parametrize(("advertiser", "failed"), [("rmq1", []), ("rmq2", ["every_port_answers"])])
 def test_advertised_port_must_lead_to_the_broker_that_advertises_it(run, host, advertiser, failed):
     settings = {advertiser: {"stream,host": host, "stream,port": 5561}}
-    stage = Simulation(listen("5561", 5552, ["rmq1"]), STREAM, behind={5561: ["rmq1"]}, settings=settings)
+    stack = Simulation(listen("5561", 5552, ["rmq1"]), STREAM, behind={5561: ["rmq1"]}, settings=settings)
 
     if failed and host == VIP:  # a name from outside is not known to be the proxy
         failed = [*failed, "advertised_addresses_answer"]
 
-    assert list(run(stage).failed) == failed
+    assert list(run(stack).failed) == failed
 
 
 def test_default_advertised_port_does_not_excuse_a_single_server(run):
-    stage = Simulation(listen("5552", 5552, ["rmq1"]), STREAM, behind={5552: ["rmq1"]})
+    stack = Simulation(listen("5552", 5552, ["rmq1"]), STREAM, behind={5552: ["rmq1"]})
 
-    assert list(run(stage).failed) == ["every_port_answers"]
+    assert list(run(stack).failed) == ["every_port_answers"]
 
 
 @pytest.mark.parametrize(("key", "listeners"), [("host", STREAM), ("tls_host", {5551: "stream/ssl"})])
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1", "::1"])
 def test_advertised_loopback_fails_at_its_line_and_is_not_dialled(run, key, listeners, host):
-    stage = Simulation(listen("5672", 5672), listeners, settings={"all": {f"stream,{key}": host}})
+    stack = Simulation(listen("5672", 5672), listeners, settings={"all": {f"stream,{key}": host}})
     settings = make_file("rabbitmq.conf", f"\nstream.advertised_{key} = {host}\n")
-    stage.config_files |= {name: [replace(settings, target="/etc/rabbitmq/rabbitmq.conf")] for name in ADDRESSES}
+    stack.config_files |= {name: [replace(settings, target="/etc/rabbitmq/rabbitmq.conf")] for name in ADDRESSES}
 
-    verdict = run(stage).failed["advertised_addresses_answer"]
+    verdict = run(stack).failed["advertised_addresses_answer"]
 
     assert [location.position for location in verdict.locations] == ["mine/rabbitmq.conf:2"]
-    assert stage.greeted == []
+    assert stack.greeted == []
 
 
 @pytest.mark.parametrize("host", ["198.18.0.77", "rmq1.example.test", "localhost-mq.example.test"])
 def test_advertised_address_outside_the_stack_is_listed_and_not_dialled(run, host):
-    stage = Simulation(listen("5672", 5672), STREAM, settings={"all": {"stream,host": host}})
+    stack = Simulation(listen("5672", 5672), STREAM, settings={"all": {"stream,host": host}})
 
-    result = run(stage)
+    result = run(stack)
 
-    assert (result.checks, stage.greeted) == ([], [])
+    assert (result.checks, stack.greeted) == ([], [])
     assert result.noted("not_tested")[0] == f"stream address {host}:5552, which rmq1 advertises"
 
 
 @pytest.mark.parametrize("port", [5553, 25672])
 def test_advertised_address_of_the_stack_must_answer(run, port):
-    stage = Simulation(listen("5672", 5672), STREAM, settings={"rmq2": {"stream,port": port}})
+    stack = Simulation(listen("5672", 5672), STREAM, settings={"rmq2": {"stream,port": port}})
 
-    assert run(stage).failed["advertised_addresses_answer"].reason.startswith(f"rmq2 advertises rmq2:{port} ")
-    assert 25672 not in {port for _, port, _ in stage.greeted}
+    assert run(stack).failed["advertised_addresses_answer"].reason.startswith(f"rmq2 advertises rmq2:{port} ")
+    assert 25672 not in {port for _, port, _ in stack.greeted}
 
 
 def test_other_services_are_not_dialled(run):
     haproxy = "".join(listen(str(port), port) for port in (4369, 25672, 15692, 5432))
-    stage = Simulation(haproxy + "listen mosquitto\n  bind :1883\n  server a 198.18.0.77:1883\n", MQTT)
+    stack = Simulation(haproxy + "listen mosquitto\n  bind :1883\n  server a 198.18.0.77:1883\n", MQTT)
 
-    assert (run(stage).checks, stage.greeted) == ([], [])
+    assert (run(stack).checks, stack.greeted) == ([], [])
 
 
 def test_management_port_is_only_a_known_risk(run):
@@ -247,15 +259,15 @@ def test_management_port_is_only_a_known_risk(run):
 )
 def test_dead_port_names_the_mismatch(run, options, listeners, expects_proxy, why):
     settings = {"all": {"mqtt,proxy_protocol": expects_proxy}}
-    stage = Simulation(listen("1883", 1883, options=options), listeners, behind={1883: []}, settings=settings)
+    stack = Simulation(listen("1883", 1883, options=options), listeners, behind={1883: []}, settings=settings)
 
-    assert run(stage).failed["every_port_answers"].locations[1].why == why
+    assert run(stack).failed["every_port_answers"].locations[1].why == why
 
 
 def test_port_that_the_standby_lacks_fails(run):
-    stage = Simulation(listen("1883", 1883), MQTT, standby=listen("5672", 5672), behind={(STANDBY, 1883): []})
+    stack = Simulation(listen("1883", 1883), MQTT, standby=listen("5672", 5672), behind={(STANDBY, 1883): []})
 
-    assert run(stage).failed["every_port_answers"].locations[0].why == "the standby lb2 lacks this port"
+    assert run(stack).failed["every_port_answers"].locations[0].why == "the standby lb2 lacks this port"
 
 
 @pytest.mark.parametrize(
@@ -303,11 +315,11 @@ def test_greeting_suits_the_route(run, haproxy, expected):
 
 @pytest.mark.parametrize(("brokers", "failed"), [(ADDRESSES, []), (["rmq1"], ["every_port_answers"])])
 def test_brokers_listeners_are_the_entry_point_without_a_proxy(run, brokers, failed):
-    stage = Simulation("", {})
+    stack = Simulation("", {})
     for name in brokers:
-        stage.listeners[name] |= MQTT
+        stack.listeners[name] |= MQTT
 
-    result = run(stage)
+    result = run(stack)
 
     assert (list(result.failed), result.noted("tested")) == (failed, ["MQTT port 1883 of the brokers"])
 
@@ -334,20 +346,20 @@ def test_ports_of_nginx_are_greeted(run):
 
 
 def test_broker_is_killed_if_its_plugins_keep_listening(run):
-    stage = Simulation(listen("1883", 1883), MQTT)
-    stage.closes = False
+    stack = Simulation(listen("1883", 1883), MQTT)
+    stack.closes = False
 
-    run(stage)
+    run(stack)
 
-    assert len([title for title in stage.faults if "killed" in title]) == 3
+    assert len([title for title in stack.faults if "killed" in title]) == 3
 
 
 def test_broker_is_killed_if_health_checks_miss_its_closed_ports(run):
-    stage = Simulation(listen("1883", 1883), MQTT, behind={1883: ["rmq2"]})
-    stage.notices = False
+    stack = Simulation(listen("1883", 1883), MQTT, behind={1883: ["rmq2"]})
+    stack.notices = False
 
-    assert list(run(stage).failed) == ["every_port_answers"]
-    assert [title for title in stage.faults if "killed" in title] == ["rmq2 killed (SIGKILL)"]
+    assert list(run(stack).failed) == ["every_port_answers"]
+    assert [title for title in stack.faults if "killed" in title] == ["rmq2 killed (SIGKILL)"]
 
 
 PORTS_BY_BROKER = {"rmq1": 5561, "rmq2": 5562, "rmq3": 5563}
@@ -392,16 +404,16 @@ RATE_LIMIT = "  tcp-request connection reject if { src_conn_rate gt 5000 }\n"
     ids=["PROXY header", "no listener", "rule that is not met"],
 )
 def test_dead_port_has_no_excuse(run, haproxy, listeners):
-    stage = Simulation(haproxy, listeners, behind={1883: []}, settings={"all": {"mqtt,verify": "verify_peer"}})
+    stack = Simulation(haproxy, listeners, behind={1883: []}, settings={"all": {"mqtt,verify": "verify_peer"}})
 
-    assert list(run(stage).failed) == ["every_port_answers"]
+    assert list(run(stack).failed) == ["every_port_answers"]
 
 
 def test_refused_connection_has_no_excuse(run):
-    stage = Simulation(listen("1883 ssl crt a.pem verify required", 1883), MQTT, behind={1883: []})
-    stage.refuses = True
+    stack = Simulation(listen("1883 ssl crt a.pem verify required", 1883), MQTT, behind={1883: []})
+    stack.refuses = True
 
-    assert list(run(stage).failed) == ["every_port_answers"]
+    assert list(run(stack).failed) == ["every_port_answers"]
 
 
 @pytest.mark.parametrize(
@@ -412,10 +424,10 @@ def test_refused_connection_has_no_excuse(run):
     ],
 )
 def test_rule_that_may_be_met_excuses_a_route_that_fits(run, haproxy):
-    stage = Simulation(haproxy, MQTT | {15675: "http/web-mqtt"}, behind={1883: []})
-    del stage.listeners["rmq3"][1883]  # only a known risk while other brokers have it
+    stack = Simulation(haproxy, MQTT | {15675: "http/web-mqtt"}, behind={1883: []})
+    del stack.listeners["rmq3"][1883]  # only a known risk while other brokers have it
 
-    result = run(stage)
+    result = run(stack)
 
     assert (result.checks, len(result.noted("not_tested"))) == ([], 2)
 
@@ -445,13 +457,13 @@ NGINX_UI = (
     ],
 )
 def test_nginx_upstreams_of_one_name_are_told_apart(run, texts):
-    stage = Simulation(texts[0], {}, program="nginx")
+    stack = Simulation(texts[0], {}, program="nginx")
     files = [make_file(f"{number}.conf", text) for number, text in enumerate(texts)]
-    stage.config_files |= {"lb1": files, "lb2": files}
+    stack.config_files |= {"lb1": files, "lb2": files}
 
-    run(stage)
+    run(stack)
 
-    assert {port for _, port, _ in stage.greeted} == {80}
+    assert {port for _, port, _ in stack.greeted} == {80}
 
 
 @pytest.mark.parametrize(
@@ -463,29 +475,29 @@ def test_nginx_upstreams_of_one_name_are_told_apart(run, texts):
     ],
 )
 def test_advertised_port_with_an_unread_route_is_listed(run, program, proxy):
-    stage = Simulation(proxy, STREAM, settings={"all": {"stream,host": VIP}}, program=program)
+    stack = Simulation(proxy, STREAM, settings={"all": {"stream,host": VIP}}, program=program)
 
-    result = run(stage)
+    result = run(stack)
 
-    assert (result.checks, stage.greeted) == ([], [])
+    assert (result.checks, stack.greeted) == ([], [])
     assert f"stream address {VIP}:5552, which rmq1 advertises" in result.noted("not_tested")
 
 
 @pytest.mark.parametrize("server", ["rmq1:5672", "db:5432", "198.18.0.77:5552"])
 def test_advertised_port_that_ends_elsewhere_fails(run, server):
-    stage = Simulation(f"listen a\n  bind :5552\n  server a {server}\n", STREAM, settings={"all": {"stream,host": VIP}})
+    stack = Simulation(f"listen a\n  bind :5552\n  server a {server}\n", STREAM, settings={"all": {"stream,host": VIP}})
 
-    assert "where another service listens" in run(stage).failed["advertised_addresses_answer"].reason
-    assert stage.greeted == []
+    assert "where another service listens" in run(stack).failed["advertised_addresses_answer"].reason
+    assert stack.greeted == []
 
 
 @pytest.mark.parametrize(("proxied", "failed"), [(5551, []), (5552, ["advertised_addresses_answer"])])
 def test_loopback_listener_is_advertised_only_if_a_proxy_leads_to_it(run, proxied, failed):
     settings = {"all": {"stream,port": 5599}}  # nothing answers there
-    stage = Simulation(listen("5550", proxied), STREAM | {5551: "stream/ssl"}, settings=settings)
-    stage.loopback_ports = {5552}
+    stack = Simulation(listen("5550", proxied), STREAM | {5551: "stream/ssl"}, settings=settings)
+    stack.loopback_ports = {5552}
 
-    result = run(stage)
+    result = run(stack)
 
     assert list(result.failed) == failed
     assert "stream address rmq1:5551 with TLS, which rmq1 advertises" in result.noted("tested")

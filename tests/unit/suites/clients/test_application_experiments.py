@@ -5,12 +5,14 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_rmqha.base.timeline import Event
+from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.stack.applications.activity import PUBLISH, Activity, Connection, Counter
+from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.applications.profile import LISTEN, SUBSCRIBE, Duty, Profile
+from tests.support.doubles.fakes import World
+from tests.support.stages import make_stage, stub
 
 ORDERS = ("vhost", "orders")
 
@@ -20,14 +22,24 @@ def experiments():
     return importlib.import_module("test_10_application")
 
 
-def build_stage(profile):
-    stage = MagicMock(objectives=Objectives())
-    stage.events = [MagicMock(spec=Event, kind=kind, at=1.0) for kind in ("fault.injected", "fault.healed")]
-    application = stage.start_application.return_value
-    application.profile, application.read.return_value = profile, profile.activity
-    application.check_recovery.side_effect = lambda *_, **__: [Verdict(Outcome.HELD, "application_is_running", "")]
-    application.check_connections.return_value = application.check_messages.return_value = []
+@pytest.fixture
+def stage():
+    stage = make_stage(World(size=4))
+    stage.timeline.add(EventKind.FAULT_INJECTED, "fault")
+    stage.timeline.add(EventKind.FAULT_HEALED, "fault")
+    stub(stage.chaos, "inject")
     return stage
+
+
+def add_application(stage, profile):
+    """Return the application that the stage will start. It has this profile, and recovers from every fault."""
+    application = MagicMock(spec=Application, profile=profile)
+    application.read.return_value = profile.activity
+    application.check_recovery.side_effect = lambda *_, **__: [Verdict(Outcome.HELD, "application_is_running", "")]
+    application.check_connections.return_value = []
+    application.check_messages.return_value = []
+    stub(stage, "start_application", return_value=application)
+    return application
 
 
 def build_publishers(*nodes):
@@ -47,8 +59,8 @@ def build_publishers(*nodes):
         ("test_application_recovers_when_its_queue_leader_is_killed", Profile({Duty("a", LISTEN): 0}), "uses a queue"),
     ],
 )
-def test_a_fault_that_cannot_affect_the_application_does_not_apply(experiments, experiment, profile, reason):
-    stage = build_stage(profile)
+def test_a_fault_that_cannot_affect_the_application_does_not_apply(experiments, stage, experiment, profile, reason):
+    add_application(stage, profile)
 
     with pytest.raises(pytest.skip.Exception, match=reason):
         getattr(experiments, experiment)(MagicMock(), stage, MagicMock())
@@ -56,11 +68,11 @@ def test_a_fault_that_cannot_affect_the_application_does_not_apply(experiments, 
     stage.chaos.inject.assert_not_called()
 
 
-@pytest.mark.parametrize(("brokers", "missed"), [(1, []), (3, []), (4, [("the connection of shop to rmq3",)])])
-def test_the_broker_of_each_working_connection_is_killed(experiments, monkeypatch, brokers, missed):
-    nodes, victims = [f"rmq{number}" for number in range(brokers)], []
-    stage = build_stage(build_publishers(*nodes))
-    stage.cluster.node.side_effect = lambda name: type("Node", (), {"name": name})
+@pytest.mark.parametrize(("brokers", "missed"), [(1, []), (3, []), (4, [("the connection of shop to rabbit@host4",)])])
+def test_the_broker_of_each_working_connection_is_killed(experiments, stage, monkeypatch, brokers, missed):
+    nodes = [node.name for node in stage.cluster.nodes[:brokers]]
+    victims = []
+    add_application(stage, build_publishers(*nodes))
     monkeypatch.setattr(experiments, "killed", lambda cluster, node: victims.append(node.name))
 
     notes = []
@@ -69,23 +81,22 @@ def test_the_broker_of_each_working_connection_is_killed(experiments, monkeypatc
     assert (victims, [note.names for note in notes]) == (nodes[:3], missed)
 
 
-def test_an_idle_connection_through_the_vip_holder_proves_nothing(experiments):
+def test_an_idle_connection_through_the_vip_holder_proves_nothing(experiments, stage):
     profile = build_publishers("rmq1")
-    stage, idle = build_stage(profile), Connection("idle", "shop", "rmq1", "198.18.0.11", 5)
-    stage.vip.holder.return_value.address = idle.peer
-    activity = Activity((*profile.activity.connections, idle), profile.activity.counters)
-    stage.start_application.return_value.read.return_value = activity
+    application = add_application(stage, profile)
+    idle = Connection("idle", "shop", "rmq1", stage.vip.holder().address, 5)
+    application.read.return_value = Activity((*profile.activity.connections, idle), profile.activity.counters)
 
     with pytest.raises(NoVerdict, match="no working connection"):
         experiments.test_application_recovers_when_the_vip_holder_is_killed(stage, MagicMock())
 
 
-def test_messages_are_checked_although_the_alarm_blocked_no_publisher(experiments, monkeypatch):
-    stage = build_stage(build_publishers("rmq1"))
+def test_messages_are_checked_although_the_alarm_blocked_no_publisher(experiments, stage, monkeypatch):
+    application = add_application(stage, build_publishers("rmq1"))
     for name in ("hold_fault", "poll_until"):
         monkeypatch.setattr(experiments, name, MagicMock())
 
     with pytest.raises(NoVerdict, match="did not block"):
         experiments.test_application_recovers_from_a_memory_alarm(MagicMock(), stage, MagicMock())
 
-    stage.start_application.return_value.check_messages.assert_called_once()
+    application.check_messages.assert_called_once()

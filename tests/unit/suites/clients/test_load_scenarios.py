@@ -14,8 +14,11 @@ import pytest
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.model.topology import ServiceEndpoint, Services
+from pytest_rmqha.stack.vip import Vip
 from tests.support.client_limits import write_limited_folder
 from tests.support.inputs.fix_folders import open_workspace
+from tests.support.stages import make_stage
 
 
 @pytest.fixture
@@ -47,8 +50,8 @@ def test_only_established_sessions_to_the_vip_are_counted(load_module):
     count_sessions = load_module("experiments.clients.storm").count_sessions
     balancer = SimpleNamespace(run=lambda *command: subprocess.check_output(command, text=True))
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        front = SimpleNamespace(port=listener.getsockname()[1])
-        stage = SimpleNamespace(vip=SimpleNamespace(address="127.0.0.1"), services=SimpleNamespace(front=front))
+        stage = make_stage(services=Services(amqp_at_vip=ServiceEndpoint(listener.getsockname()[1])))
+        stage.stack.vip = Vip("127.0.0.1", ())
         assert count_sessions(stage, balancer) == 0
         with socket.create_connection(listener.getsockname()), listener.accept()[0]:
             assert count_sessions(stage, balancer) == 1
@@ -64,7 +67,7 @@ def test_error_names_the_line_that_limits_the_clients(load_module, monkeypatch, 
     workload = SimpleNamespace(census=lambda _role: (frozenset(), "timed out"))
 
     with pytest.raises(NoVerdict, match=rf"only 498 of 1000 .* allow 500 connections .*haproxy.cfg:{line} ") as caught:
-        storm.require_clients_through(SimpleNamespace(cluster=None), workload, "lb1", frozenset(), config=None)
+        storm.require_clients_through(make_stage(), workload, "lb1", frozenset(), config=None)
 
     assert [location.line for location in caught.value.locations] == [line]
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 import functools
 import importlib
 import math
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from pytest_rmqha.base import waiting
+from pytest_rmqha.base import clock, waiting
+from pytest_rmqha.base.timeline import EventKind
 from tests.support.doubles.fakes import FakeClock, World
+from tests.support.stages import make_stage
 
 
 @pytest.fixture
@@ -28,7 +29,7 @@ def suite(monkeypatch, fake_clock):
         monkeypatch.setattr(
             waiting, "await_match", functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
         )
-        monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now))
+        monkeypatch.setattr(clock, "now", fake_clock.now)
         return module
 
     return load
@@ -36,7 +37,8 @@ def suite(monkeypatch, fake_clock):
 
 def test_wait_for_a_temporary_name_ends_with_its_monitor(suite: Any, fake_clock: FakeClock) -> None:
     reconnection, world = suite("experiments.clients.reconnection"), World()
-    stage, began = SimpleNamespace(balancers=world.balancers), fake_clock.at
+    stage = make_stage(world)
+    began = fake_clock.at
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "DOWN"}
 
     assert reconnection._await_down(stage, world.nodes[1]) is False
@@ -50,12 +52,11 @@ def test_wait_for_a_temporary_name_ends_with_its_monitor(suite: Any, fake_clock:
 
 
 def test_client_that_does_not_reconnect_has_no_recovery_time(suite: Any) -> None:
-    reconnection, event = (
-        suite("experiments.clients.reconnection"),
-        SimpleNamespace(kind="client", text="first_confirm", subject="a", at=5.0),
-    )
+    reconnection = suite("experiments.clients.reconnection")
+    stage = make_stage()
+    stage.timeline.add(EventKind.CLIENT, "a", "first_confirm", at=5.0)
 
-    times = reconnection._await_events(SimpleNamespace(events=(event,)), "first_confirm", ("a", "b"), 1.0)
+    times = reconnection._await_events(stage, "first_confirm", ("a", "b"), 1.0)
 
     assert times == {"a": 5.0, "b": math.inf}
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Callable
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,8 +11,8 @@ import pytest
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.stack.steady import SteadyState
 from tests.support.doubles.fakes import Answer, FakeClock, World
+from tests.support.stages import make_stage, stub
 
 
 @pytest.fixture
@@ -21,15 +20,10 @@ def module() -> Callable[[str], Any]:
     return importlib.import_module
 
 
-def stage_of(world: World) -> Any:
-    steady = SteadyState(world.cluster, (), world.vip, None)
-    return SimpleNamespace(timeline=world.timeline, stack=SimpleNamespace(steady=steady))
-
-
 def test_broker_that_a_majority_depends_on_is_not_stopped(module: Any) -> None:
     world = World()
     world.containers.says = lambda _service, command: Answer(70, err="q1") if "await" in command[-1] else Answer()
-    stage = stage_of(world)
+    stage = make_stage(world, balancers=())
 
     with pytest.raises(InvariantNotUpheld, match="stopping rmq2 would leave a queue without a majority: q1"):
         module("experiments.maintenance.rolling_upgrade").await_quorum_without(stage, world.nodes[1])
@@ -44,7 +38,7 @@ def test_upgrade_does_not_continue_while_a_queue_lags(module: Any, monkeypatch: 
     names = world.names
     queue = world.has_queue("q", type="quorum", leader=names[0], members=names, online=names[:2], state="running")
     fake_clock.hold(monkeypatch, "steady")
-    stage = stage_of(world)
+    stage = make_stage(world, balancers=())
 
     with pytest.raises(InvariantNotUpheld, match="is not synchronised on rabbit@host3"):
         experiment.await_healthy(stage)
@@ -73,7 +67,8 @@ def test_all_brokers_must_change_to_one_version_of_the_target_series(module, fir
 def test_upgrade_waits_for_policies_to_identify_mirrored_queues(module: Any) -> None:
     fresh = {"vhost": "orders", "name": "ha.q", "durable": True}
     answers = [[fresh], [{**fresh, "effective_policy_definition": {"ha-mode": "all"}}]]
-    stage = SimpleNamespace(cluster=make_cluster(lambda: answers.pop(0)))
+    stage = make_stage()
+    stub(stage.cluster.nodes[0].api, "queues", side_effect=answers)
 
     [queue] = module("experiments.upgrade.inspection").read_user_queues(stage)
 
@@ -84,12 +79,8 @@ def test_queue_with_unknown_policies_is_not_assumed_to_be_unmirrored(
     module: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module("experiments.workloads.user_queues"), "REPORTED_WITHIN", seconds(0))
+    stage = make_stage()
+    stub(stage.cluster.nodes[0].api, "queues", return_value=[{"vhost": "orders", "name": "ha.q", "durable": True}])
 
     with pytest.raises(NoVerdict, match=r"no broker reported the policies of ha\.q"):
-        module("experiments.upgrade.inspection").read_user_queues(
-            SimpleNamespace(cluster=make_cluster(lambda: [{"vhost": "orders", "name": "ha.q", "durable": True}]))
-        )
-
-
-def make_cluster(queues: Any) -> Any:
-    return SimpleNamespace(any_answering=lambda: SimpleNamespace(api=SimpleNamespace(queues=queues)))
+        module("experiments.upgrade.inspection").read_user_queues(stage)

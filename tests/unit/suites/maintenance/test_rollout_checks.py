@@ -17,7 +17,6 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.deployment.compose.reading.files import read_project
 from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.queues.plan import Inventory, make_plan
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.procedures.rollout.state import compare_states
@@ -25,6 +24,7 @@ from pytest_rmqha.procedures.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.support.doubles.fakes import World
 from tests.support.inputs.configurations import read_configuration
+from tests.support.stages import make_stage, stub
 
 DAY = 86_400_000
 REJECTING = {"max-length": 10, "overflow": "reject-publish"}
@@ -60,7 +60,9 @@ def assess(traffic):
         stream = Stream("backlog.0", "orders", 1000, taken, Bitmap.first(1000) - taken)
         streams = replace(stream, delivered=Bitmap.first(min(confirmed, delivered))), Stream("live.0", "orders", 900)
         workload = Mock(history=History(streams, gaps=(TrafficGap("live.0", "publish", 1, 99),)))
-        load = traffic.QueueLoad(SimpleNamespace(workload=lambda **_: workload), targets)
+        stage = make_stage()
+        stub(stage, "workload", return_value=workload)
+        load = traffic.QueueLoad(stage, targets)
         return traffic.assess_backlogs(load, targets, [queue(old if new is None else new)], (), 100)
 
     return run
@@ -166,14 +168,7 @@ def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monk
     )
     monkeypatch.setattr(experiment, "_time_reaction", lambda *_: 0.0)
     monkeypatch.setattr(experiment, "read_state", Mock())
-    stage = SimpleNamespace(
-        rollout=Rollout(stack, old, old, {}, {}),
-        stack=stack,
-        balancers=world.balancers,
-        entry_proxies=world.balancers,
-        chaos=Chaos(world.timeline),
-        timeline=world.timeline,
-    )
+    stage = make_stage(world, rollout=Rollout(stack, old, old, {}, {}))
     world.containers.states["lb1"] = state
 
     run = experiment._run_pass(

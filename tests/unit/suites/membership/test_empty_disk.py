@@ -11,8 +11,8 @@ from pytest_rmqha.base import dialling
 from pytest_rmqha.base.location import Diagnosis
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.scenarios.stage import Stage
-from tests.support.doubles.fakes import Answer, FakeClock, FakeStack, World
+from tests.support.doubles.fakes import Answer, FakeClock, World
+from tests.support.stages import make_stage
 
 CONFIRMS_NOTHING = "second_cluster_confirms_nothing"
 OUT_OF_SERVICE = "second_cluster_is_out_of_service"
@@ -31,7 +31,7 @@ class EmptiedBroker:
         self.world = World()
         self.node = self.world.nodes[0]
         self.keeper = self.world.nodes[1]
-        self.stage = Stage("test", FakeStack(self.world), self.world.cluster, chaos=None, started=0.0)
+        self.stage = make_stage(self.world)
         self.answers = {}
         self.world.containers.says = self._answer
 

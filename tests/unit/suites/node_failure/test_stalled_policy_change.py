@@ -1,13 +1,16 @@
 """S12 avoids RabbitMQ's stalled hand-over, and names it only if the present leader has logged that it drops itself."""
 
 import importlib
+from dataclasses import replace
+from datetime import UTC, datetime
 from types import SimpleNamespace
-from unittest.mock import MagicMock
 
 import pytest
 
 from pytest_rmqha.base.waiting import await_match, is_timeout, seconds
-from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.errors import InvariantNotUpheld
+from tests.support.doubles.fakes import World
+from tests.support.stages import make_stage
 
 
 @pytest.fixture
@@ -17,28 +20,27 @@ def module():
 
 @pytest.fixture
 def fail_to_follow_policy(module, monkeypatch):
-    """Return a function that lets the wait for the queue "orders" time out, and returns the failure."""
+    """Return a function that lets the wait for the queue "orders" time out, and returns the failure.
+
+    The function takes a line of the leader's log.
+    """
 
     def time_out(*_arguments, limit):
         await_match(lambda: False, bool, what="the replicas", within=seconds(0.01), error=InvariantNotUpheld)
 
     monkeypatch.setattr(module, "await_replicas", time_out)
 
-    def run(stage):
+    def run(line, leader_name="rabbit@rmq1", *, has_leader=True):
+        world = World()
+        world.has_queue("orders", vhost="shop", node=leader_name if has_leader else None)
+        world.containers.lines["rmq1"] = [f"{datetime.now(UTC).isoformat()} {line}"]
+        stage = make_stage(world, nodes=[replace(world.nodes[0], called=leader_name)], vhost="shop")
+
         with pytest.raises(InvariantNotUpheld, match="the replicas") as raised:
             module.await_policy(stage, "nodes without the leader", "orders", bool)
         return raised.value
 
     return run
-
-
-def make_stage(line, leader_name="rabbit@rmq1"):
-    stage = MagicMock()
-    stage.cluster.vhost = "shop"
-    leader = stage.cluster.leader_of.return_value
-    leader.name = leader_name
-    leader.read_log.return_value = (line,)
-    return stage
 
 
 def format_drop(node, queue="orders", vhost="shop"):
@@ -54,14 +56,14 @@ def format_drop(node, queue="orders", vhost="shop"):
     ],
 )
 def test_leader_that_has_dropped_itself_is_a_known_bug(fail_to_follow_policy, line, leader_name):
-    failure = fail_to_follow_policy(make_stage(line, leader_name))
+    failure = fail_to_follow_policy(line, leader_name)
 
     [defect] = failure.known_defects
     assert "stalled while a policy moved its leader" in defect
 
 
 def test_stall_remains_a_timeout_that_a_starved_machine_can_excuse(fail_to_follow_policy):
-    assert is_timeout(fail_to_follow_policy(make_stage(format_drop("rabbit@rmq1"))))
+    assert is_timeout(fail_to_follow_policy(format_drop("rabbit@rmq1")))
 
 
 @pytest.mark.parametrize(
@@ -74,14 +76,11 @@ def test_stall_remains_a_timeout_that_a_starved_machine_can_excuse(fail_to_follo
     ],
 )
 def test_other_timeout_is_not_blamed_on_rabbitmq(fail_to_follow_policy, line):
-    assert fail_to_follow_policy(make_stage(line)).known_defects == ()
+    assert fail_to_follow_policy(line).known_defects == ()
 
 
 def test_scenario_still_fails_if_the_leader_is_unknown(fail_to_follow_policy):
-    stage = make_stage(format_drop("rabbit@rmq1"))
-    stage.cluster.leader_of.side_effect = ToolFailed("queue orders has no leader")
-
-    assert fail_to_follow_policy(stage).known_defects == ()
+    assert fail_to_follow_policy(format_drop("rabbit@rmq1"), has_leader=False).known_defects == ()
 
 
 def test_change_that_removes_the_leader_adds_no_mirror(module):

@@ -8,12 +8,15 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.workload.history import History
-from tests.support.doubles.fakes import Answer, World
+from pytest_rmqha.workload.workload import Workload
+from tests.support.doubles.fakes import Answer, FakeClock, World
+from tests.support.stages import make_stage, stub
 
 BUDGET = SimpleNamespace(of=lambda *_: seconds(10), following=lambda *_: seconds(10))
 
@@ -54,64 +57,89 @@ def no_diagnosis(_symptom):
     return None
 
 
-def make_stage(world, output, version="3.10"):
-    """Return a stage whose brokers print ``output``. Faults are only listed, in ``injected``."""
-    world.containers.says = lambda _service, _command: Answer(out=output)
-    workload = MagicMock(history=History(streams=()))
+@pytest.fixture
+def workload():
+    workload = MagicMock(spec=Workload, history=History(streams=()), queues=())
     workload.running.return_value = contextlib.nullcontext()
     workload.count_messages.return_value = (0, 0)
-    stage = MagicMock(cluster=world.cluster, links=world.links, series=Series(version), balancers=(), injected=[])
-    stage.events = [SimpleNamespace(kind=kind, at=-100.0, data={}) for kind in ("fault.injected", "fault.healed")]
-    stage.workload.return_value = stage.workload_led_by.return_value = workload
-    stage.chaos.inject = lambda fault: contextlib.nullcontext(stage.injected.append(fault.title))
-    stage.choose_broker_with_clients = lambda preferred: preferred
+    return workload
+
+
+@pytest.fixture
+def injected():
+    """Provide the titles of the faults, which the stage lists instead of injecting them."""
+    return []
+
+
+@pytest.fixture
+def stage(world, workload, injected, monkeypatch):
+    """Provide a stage on which every broker has clients, and whose fault was injected and healed long ago."""
+
+    @contextlib.contextmanager
+    def inject(fault):
+        injected.append(fault.title)
+        yield
+
+    FakeClock().install(monkeypatch)
+    world.timeline.add(EventKind.FAULT_INJECTED, "cut", at=0.0)
+    world.timeline.add(EventKind.FAULT_HEALED, "cut", at=0.0)
+    let_brokers_print(world, "60")
+
+    stage = make_stage(world, balancers=())
+    stub(stage, "workload", return_value=workload)
+    stub(stage, "workload_led_by", return_value=workload)
+    stub(stage, "quorum")
+    stub(stage, "mirrored")
+    stub(stage, "place_publishers", return_value=("placed.1",))
+    stub(stage, "find_serving_brokers", return_value=world.nodes)
+    stub(stage.chaos, "inject", side_effect=inject)
     return stage
 
 
-def test_whole_majority_must_answer_in_a_clean_isolation(chapter, world, monkeypatch):
+def let_brokers_print(world, output):
+    world.containers.says = lambda _service, _command: Answer(out=output)
+
+
+def test_whole_majority_must_answer_in_a_clean_isolation(chapter, world, stage, injected, monkeypatch):
     monkeypatch.setattr(chapter, "await_pause", lambda *_: 3.0)
-    stage, scenario = (
-        make_stage(world, "60"),
-        chapter.test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere,
-    )
+    scenario = chapter.test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere
 
     scenario(stage, BUDGET, no_diagnosis)
 
-    assert stage.injected == [f"rmq{len(world.nodes)} cleanly cut off from its peers"]
+    assert injected == [f"rmq{len(world.nodes)} cleanly cut off from its peers"]
     world.apis[-2].mute = True
     with pytest.raises(InvariantNotUpheld, match="not every broker in the majority"):
         scenario(stage, BUDGET, no_diagnosis)
 
 
-def test_whole_majority_must_answer_in_a_silent_isolation(suite, world, monkeypatch):
-    cuts, stage = suite("experiments.partitions.cuts"), make_stage(world, "60")
+def test_whole_majority_must_answer_in_a_silent_isolation(suite, world, stage, injected, monkeypatch):
+    cuts = suite("experiments.partitions.cuts")
     monkeypatch.setattr(cuts, "await_pause", lambda *_: 3.0)
 
     assert cuts.isolate_broker_silently(stage).others_answered
-    assert stage.injected == ["rmq2 silently cut off from its peers"]
+    assert injected == ["rmq2 silently cut off from its peers"]
     world.apis[-1].mute = True
     assert not cuts.isolate_broker_silently(stage).others_answered
 
 
-def test_clean_isolation_cuts_off_the_only_broker_with_clients(chapter, world, monkeypatch):
+def test_clean_isolation_cuts_off_the_only_broker_with_clients(chapter, world, stage, injected, monkeypatch):
     monkeypatch.setattr(chapter, "await_pause", lambda *_: 3.0)
-    stage = make_stage(world, "60")
-    stage.choose_broker_with_clients = lambda _preferred: world.nodes[0]
+    stage.find_serving_brokers.return_value = (world.nodes[0],)
     world.apis[0].mute = True
 
     chapter.test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(stage, BUDGET, no_diagnosis)
 
-    assert stage.injected == ["rmq1 cleanly cut off from its peers"]
+    assert injected == ["rmq1 cleanly cut off from its peers"]
 
 
-def test_silent_isolation_cuts_off_the_only_broker_with_clients(suite, world, monkeypatch):
-    cuts, stage = suite("experiments.partitions.cuts"), make_stage(world, "60")
+def test_silent_isolation_cuts_off_the_only_broker_with_clients(suite, world, stage, injected, monkeypatch):
+    cuts = suite("experiments.partitions.cuts")
     monkeypatch.setattr(cuts, "await_pause", lambda *_: 3.0)
-    stage.choose_broker_with_clients = lambda _preferred: world.nodes[0]
+    stage.find_serving_brokers.return_value = (world.nodes[0],)
     world.apis[0].mute = True
 
     assert cuts.isolate_broker_silently(stage).others_answered
-    assert stage.injected == ["rmq1 silently cut off from its peers"]
+    assert injected == ["rmq1 silently cut off from its peers"]
     assert stage.workload_led_by.call_args.args == (world.nodes[1],)
 
 
@@ -127,36 +155,34 @@ def isolate(request, suite, chapter, monkeypatch):
     return lambda stage: scenario(stage, BUDGET, no_diagnosis)
 
 
-def test_isolation_is_undecided_without_a_client_on_the_broker(isolate, world):
-    stage = make_stage(world, "60")
+def test_isolation_is_undecided_without_a_client_on_the_broker(isolate, stage, injected):
     stage.place_publishers.return_value = ()
 
     with pytest.raises(NoVerdict, match="none would have had to move"):
         isolate(stage)
-    assert stage.injected == []
+    assert injected == []
 
 
-def test_isolation_fails_if_only_the_clients_of_other_brokers_are_served(isolate, world):
+def test_isolation_fails_if_only_the_clients_of_other_brokers_are_served(isolate, stage, workload):
     def await_progress(*, streams=(), **_options):
         if "elsewhere.1" in streams:
             raise InvariantNotUpheld("clients are not served")
 
-    stage = make_stage(world, "60")
     stage.place_publishers.return_value = ("elsewhere.1",)
-    stage.workload_led_by.return_value.await_progress = await_progress
+    workload.await_progress = await_progress
 
     with pytest.raises(InvariantNotUpheld, match="clients are not served"):
         isolate(stage)
 
 
-def test_broker_that_does_not_pause_leaves_messages_on_each_side(isolate, suite, chapter, world, monkeypatch):
+def test_broker_that_does_not_pause_leaves_messages_on_each_side(
+    isolate, suite, chapter, world, stage, workload, monkeypatch
+):
     for module in (chapter, suite("experiments.partitions.cuts")):
         monkeypatch.setattr(module, "await_pause", lambda *_: math.inf)
     monkeypatch.setattr(chapter, "judge_minority_pause", lambda *_: None)
     monkeypatch.setattr(chapter.SplitRepair, "may_split", True)
-    stage = make_stage(world, "60")
-    stage.choose_broker_with_clients = lambda _preferred: world.nodes[2]
-    workload = stage.workload_led_by.return_value
+    stage.find_serving_brokers.return_value = (world.nodes[2],)
     workload.await_progress.side_effect = InvariantNotUpheld("clients are not served")
 
     isolate(stage)
@@ -166,38 +192,42 @@ def test_broker_that_does_not_pause_leaves_messages_on_each_side(isolate, suite,
     assert publishes[0].args[0] == publishes[1].args[0]
 
 
-def test_partial_partition_affects_the_only_broker_with_clients(chapter, world, monkeypatch):
-    stage = make_stage(world, "pause_minority")
-    stage.choose_broker_with_clients = lambda _preferred: world.nodes[0]
+def test_partial_partition_affects_the_only_broker_with_clients(chapter, world, stage, injected, monkeypatch):
+    let_brokers_print(world, "pause_minority")
+    stage.find_serving_brokers.return_value = (world.nodes[0],)
     monkeypatch.setattr(chapter, "await_pair_paused", lambda _cluster: frozenset({"rmq1", "rmq3"}))
 
     chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
 
-    assert stage.injected == ["link rmq3–rmq1 cleanly cut"]
+    assert injected == ["link rmq3–rmq1 cleanly cut"]
     homes = {call.args[0]: call.kwargs["home"] for call in stage.quorum.call_args_list}
     assert homes == {"quorum.load": world.nodes[1], "quorum.backlog": world.nodes[0]}
 
 
-def test_partial_partition_must_pause_exactly_its_two_brokers(chapter, world, monkeypatch):
-    stage, paused = make_stage(world, "pause_minority"), {"rmq2", "rmq3"}
+def test_partial_partition_must_pause_exactly_its_two_brokers(chapter, world, stage, injected, monkeypatch):
+    let_brokers_print(world, "pause_minority")
+    paused = {"rmq2", "rmq3"}
     monkeypatch.setattr(chapter, "await_pair_paused", lambda _cluster: frozenset(paused))
 
     chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
 
-    assert stage.injected == ["link rmq2–rmq3 cleanly cut"]
+    assert injected == ["link rmq2–rmq3 cleanly cut"]
     paused.add("rmq1")
     with pytest.raises(InvariantNotUpheld, match="between rmq2 and rmq3 was cut"):
         chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
 
 
 @pytest.mark.parametrize(("role", "silently", "victim"), [("leader", True, "rmq2"), ("follower", False, "rmq3")])
-def test_backend_is_chosen_by_its_role_in_the_metadata_store(suite, world, monkeypatch, role, silently, victim):
+def test_backend_is_chosen_by_its_role_in_the_metadata_store(
+    suite, world, stage, injected, monkeypatch, role, silently, victim
+):
     module = suite("experiments.partitions.isolated_backend")
     monkeypatch.setattr(module, "_find_unconfirmed", lambda *_: ())
-    stage = make_stage(world, "{rabbitmq_metadata,rabbit@host2}", "4.3")
+    let_brokers_print(world, "{rabbitmq_metadata,rabbit@host2}")
+    stage.stack.series = Series("4.3")
 
     assert module.isolate_backend(stage, role, silently=silently).victim == victim
-    assert stage.injected == [f"{victim} {'silently' if silently else 'cleanly'} cut off from its peers"]
+    assert injected == [f"{victim} {'silently' if silently else 'cleanly'} cut off from its peers"]
 
 
 @pytest.mark.parametrize(
@@ -205,15 +235,17 @@ def test_backend_is_chosen_by_its_role_in_the_metadata_store(suite, world, monke
     [(True, ["rmq2"], ["cut", "channel on rmq1", "confirmed"]), (False, [], ["channel on rmq2", "cut", "confirmed"])],
 )
 def test_ordinary_publisher_meets_a_silent_leader_or_stays_on_an_isolated_follower(
-    suite, world, monkeypatch, silently, leads_queue, expected_steps
+    suite, world, stage, monkeypatch, silently, leads_queue, expected_steps
 ):
     module = suite("experiments.partitions.isolated_backend")
     monkeypatch.setattr(module, "_find_unconfirmed", lambda *_: ())
-    stage = make_stage(world, "{rabbitmq_metadata,rabbit@host2}", "4.3")
+    let_brokers_print(world, "{rabbitmq_metadata,rabbit@host2}")
+    stage.stack.series = Series("4.3")
     steps = []
     cut = Fault("a cut", inject=lambda: steps.append("cut"), heal=list, in_effect=bool, is_gone=bool)
     monkeypatch.setattr(module, "isolated", lambda *_, **__: cut)
-    stage.connect_ordinary_publisher = lambda node: steps.append(f"channel on {node}")
+    stub(stage, "connect_ordinary_publisher", side_effect=lambda node: steps.append(f"channel on {node}"))
+    stub(stage, "aim_ordinary_clients")
 
     @contextlib.contextmanager
     def inject(fault):
@@ -221,7 +253,7 @@ def test_ordinary_publisher_meets_a_silent_leader_or_stays_on_an_isolated_follow
         steps.append("confirmed")
         yield
 
-    stage.chaos.inject = inject
+    stage.chaos.inject.side_effect = inject
 
     module.isolate_backend(stage, "leader", silently=silently)
 

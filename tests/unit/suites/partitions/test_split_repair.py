@@ -7,9 +7,9 @@ import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.stack.node import Node
 from tests.support.doubles.fakes import Answer, FakeClock, World
+from tests.support.stages import make_stage
 
 
 @pytest.mark.parametrize(
@@ -34,7 +34,7 @@ def test_only_the_minority_of_a_split_copy_is_restarted(monkeypatch, strategy, s
     restarted = []
     monkeypatch.setattr(Node, "running_peers", lambda node: minority if node.name in minority else majority)
     monkeypatch.setattr(Node, "start", lambda node: restarted.append(node.service))
-    stage = MagicMock(cluster=world.cluster, series=Series("3.10"), is_disposable=is_disposable)
+    stage = make_stage(world, is_disposable=is_disposable)
     cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: not stays_split)
     repair = split.SplitRepair(stage)
 

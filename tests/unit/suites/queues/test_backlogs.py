@@ -15,6 +15,7 @@ from pytest_rmqha.model.notes import NOT_TESTED
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.workload.load import Load
 from tests.support.inputs.definitions import inventory, queue
+from tests.support.stages import make_stage
 
 VICTIM = Mock(address="198.18.0.1")
 KEEPER = Mock(address="198.18.0.2")
@@ -159,7 +160,7 @@ def test_kind_is_represented_by_a_queue_whose_ttl_is_long_enough(load_user_queue
 
 def test_on_servers_only_look_alikes_are_loaded():
     module = importlib.import_module("experiments.workloads.user_queues")
-    stage = Mock(is_disposable=False, cluster=Mock(vhost="rmqha.b3"))
+    stage = make_stage(vhost="rmqha.b3", is_disposable=False)
     vhosts = ["shop", "rmqha.b3", "rmqha.b3.ordinary", "rmqha.b3.load", "rmqha.b3.like.shop"]
 
     is_loadable = module._get_loadable_filter(stage)

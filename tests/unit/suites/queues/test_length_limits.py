@@ -18,10 +18,11 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.overflow import EXCESS, list_bounded, plan_fills
 from pytest_rmqha.model.queues.plan import make_plan
+from pytest_rmqha.stack.node import Node
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.load import Load
-from tests.support.doubles.fakes import FakeClient
 from tests.support.inputs.definitions import export, inventory, policy, queue
+from tests.support.stages import make_stage, stub
 
 DEAD_LETTERS = {"dead_letter_exchange": "", "dead_letter_routing_key": "z"}
 OVERFLOW_LINE = '"x-overflow": "reject-publish-dlx"'
@@ -148,22 +149,21 @@ def test_known_risk_says_how_long_the_limit_lasts(limit, lasts):
     assert f"after {lasts} without consumers" in note.text
 
 
-def make_load(checks, target, api):
-    workload = SimpleNamespace(prepare=lambda: None, publish=lambda *_, **__: None, wire=FakeClient())
-    workload.status = lambda: {"streams": {"backlog.0": {"alive": False}}}
-    cluster = SimpleNamespace(any_answering=lambda: SimpleNamespace(api=api))
+def make_load(checks, target, *, statistics=None, ready=0):
+    """Return a load on a queue that has ``ready`` messages, although its ``statistics`` may say otherwise."""
+    stage = make_stage(version="4.3")
+    stage.stack.configuration = checks.stack.configuration
+    api = stage.cluster.any_answering().api
+    stub(api, "queue", return_value=statistics)
+    stub(api, "counts", return_value=(ready, 0))
 
-    def create_workload(**options):
-        vars(workload).update(options)
-        return workload
-
-    stage = SimpleNamespace(stack=checks.stack, cluster=cluster, workload=create_workload)
-    return importlib.import_module("experiments.workloads.queue_load").QueueLoad(stage, [target])
+    load = importlib.import_module("experiments.workloads.queue_load").QueueLoad(stage, [target])
+    stub(load.workload, "status", return_value={"streams": {"backlog.0": {"alive": False}}})
+    return load
 
 
 def test_check_of_the_lease_names_the_queue_and_its_line():
-    load = make_load(*prepare(queue("q", max_length=5000, overflow="reject-publish-dlx")), None)
-    load.stage.chaos = SimpleNamespace(confirmed=())
+    load = make_load(*prepare(queue("q", max_length=5000, overflow="reject-publish-dlx")))
     load.overfill(load.targets[0], "backlog", 5500, 64)
 
     verdict = load.workload.check_loss(History((stream(5500, lost=500),)))
@@ -174,18 +174,15 @@ def test_check_of_the_lease_names_the_queue_and_its_line():
 
 @pytest.mark.parametrize(("error", "holds"), [("RESOURCE_LOCKED - cannot obtain access", False), ("timed out", True)])
 def test_empty_queue_with_a_single_active_consumer_counts_as_drained(error, holds):
-    def counts(*_):
-        raise ToolFailed(error)
-
-    load = make_load(*prepare(queue("q")), SimpleNamespace(queue=lambda *_: {"messages": 0}, counts=counts))
+    load = make_load(*prepare(queue("q")), statistics={"messages": 0})
+    load.stage.cluster.any_answering().api.counts.side_effect = ToolFailed(error)
 
     assert load.workload.holds(["q"]) == holds
 
 
 @pytest.mark.parametrize("ready", [0, 7])
 def test_late_statistics_do_not_hide_that_a_filled_queue_is_drained(ready):
-    api = SimpleNamespace(queue=lambda *_: {"messages": 5000}, counts=lambda *_: (ready, 0))
-    load = make_load(*prepare(queue("q", max_length=5000)), api)
+    load = make_load(*prepare(queue("q", max_length=5000)), statistics={"messages": 5000}, ready=ready)
     load.overfill(load.targets[0], "backlog", 5500, 64)
 
     assert load.workload.holds(["q"]) == bool(ready)
@@ -200,16 +197,15 @@ def test_unsupported_overflow_in_a_policy_fails_without_a_warning_in_the_log(kin
 
 @pytest.mark.parametrize(("ready", "holds"), [(1319, False), (1300, True)])
 def test_stale_count_of_ready_messages_does_not_hide_a_loss(ready, holds):
-    api = SimpleNamespace(queue=lambda *_: {"messages": 1319, "messages_ready": ready}, counts=lambda *_: (0, 0))
+    load = make_load(*prepare(queue("q")), statistics={"messages": 1319, "messages_ready": ready})
 
-    assert make_load(*prepare(queue("q")), api).workload.holds(["q"]) is holds
+    assert load.workload.holds(["q"]) is holds
 
 
 @pytest.mark.parametrize("held", [0, 2])
-def test_stale_count_of_unacknowledged_messages_does_not_hide_a_loss(held):
-    api = SimpleNamespace(queue=lambda *_: {"messages": 2, "messages_unacknowledged": 2}, counts=lambda *_: (0, 0))
-    load = make_load(*prepare(queue("q")), api)
-    load.stage.cluster.any_answering = lambda: SimpleNamespace(api=api, evaluate=lambda _: str(held))
+def test_stale_count_of_unacknowledged_messages_does_not_hide_a_loss(monkeypatch, held):
+    load = make_load(*prepare(queue("q")), statistics={"messages": 2, "messages_unacknowledged": 2})
+    monkeypatch.setattr(Node, "evaluate", lambda _node, _expression: str(held))
 
     assert load.workload.holds(["q"]) is bool(held)
 

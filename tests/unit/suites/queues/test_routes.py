@@ -14,6 +14,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.queues.plan import build_routers
 from tests.support.inputs.definitions import bind, exchange, inventory, queue
+from tests.support.stages import make_stage
 
 HASH = "x-consistent-hash"
 SHARDS = (exchange("e", HASH), queue("q"), bind("e", "q", "1"))
@@ -31,6 +32,9 @@ class Broker:
     def __str__(self):
         return self.name
 
+    def answers(self):
+        return True
+
     def get(self, *_):
         return {"exchange_types": [{"name": name} for name in self.types]}
 
@@ -47,8 +51,7 @@ def publish():
     routes = importlib.import_module("experiments.baseline.routes")
 
     def run(entries, *brokers):
-        cluster = SimpleNamespace(nodes=brokers, any_answering=lambda: brokers[0])
-        results, notes = routes.publish_on_routes(SimpleNamespace(cluster=cluster), inventory(*entries))
+        results, notes = routes.publish_on_routes(make_stage(nodes=brokers), inventory(*entries))
         missing_types = routes.find_missing_types(brokers, inventory(*entries))
         return SimpleNamespace(results=results, notes=notes, missing_types=missing_types)
 

@@ -14,6 +14,7 @@ from pytest_rmqha.model.queues.passages import ShovelRouter
 from pytest_rmqha.model.queues.shovel import read_shovels
 from pytest_rmqha.workload.history import History, Stream
 from tests.support.inputs.definitions import bind, exchange, export, inventory, queue, shovel
+from tests.support.stages import make_stage
 
 ENTRIES = (
     *(queue("a"), queue("b"), queue("c"), exchange("out"), bind("out", "b", "good")),
@@ -71,7 +72,7 @@ def test_shovels_on_servers_are_only_listed(shovels):
 def test_shovel_that_is_not_running_is_listed(shovels, monkeypatch):
     monkeypatch.setattr(shovels, "await_running", lambda *_: {})
 
-    results = shovels.follow_shovels(MagicMock(is_disposable=True), INVENTORY)
+    results = shovels.follow_shovels(make_stage(), INVENTORY)
 
     assert [note.text for note in results.notes] == [shovels.NOT_RUNNING] * 2
     assert results.verdicts == []

@@ -12,7 +12,9 @@ from pytest_rmqha.client.consumer import OFFSET, Consumer
 from pytest_rmqha.client.ledger import Ledger
 from pytest_rmqha.client.meter import Meter
 from pytest_rmqha.model.queues.plan import limits_in_reach, make_plan
+from tests.support.doubles.fakes import World
 from tests.support.inputs.definitions import inventory, queue
+from tests.support.stages import make_stage, stub
 
 PLAN = make_plan(inventory(queue("log", "stream", max_length_bytes=1000), queue("orders")))
 LOG, ORDERS = sorted(PLAN.targets, key=lambda target: target.queue.name)
@@ -25,8 +27,11 @@ def module():
 
 @pytest.fixture
 def load(module):
-    stage = MagicMock()
-    stage.cluster.any_answering().api.queues.return_value = [{"vhost": "shop", "name": n} for n in ("log", "orders")]
+    world = World()
+    world.has_queue("log", vhost="shop")
+    world.has_queue("orders", vhost="shop")
+    stage = make_stage(world)
+    stub(stage, "workload", return_value=MagicMock())
     load = module.QueueLoad(stage, [LOG, ORDERS])
     load.await_backlog = load._await_roles = Mock()
     return load
@@ -62,7 +67,7 @@ def test_stream_has_been_read_only_once_its_last_message_has_arrived(load, progr
 
 
 def test_deleted_stream_holds_nothing(load):
-    load.stage.cluster.any_answering().api.queues.return_value = []
+    stub(load.stage.cluster.any_answering().api, "queues", return_value=[])
 
     load.read_back(load.readable)
 

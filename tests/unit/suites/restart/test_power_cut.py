@@ -16,14 +16,12 @@ from pytest_rmqha.checkers.verdict import HOOKS, Outcome, install_hook, judge, r
 from pytest_rmqha.config.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.execution.safety import check_safety
-from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.model.queues.queue import RecoveryPoint
-from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.stack.cluster import Cluster
-from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
+from tests.support.doubles.fakes import FakeClock, World
 from tests.support.inputs.definitions import inventory, queue
+from tests.support.stages import make_stage
 
 PLAN = make_plan(inventory(queue("log", "stream"), queue("orders")))
 TARGETS = {target.queue.name: target for target in PLAN.targets}
@@ -57,14 +55,12 @@ def make_point(seconds, pattern="^log$", vhost=""):
     return RecoveryPoint(pattern, "replayed", vhost, seconds)
 
 
-def make_stage(*points, world=None):
-    """Return a stage on a fake stack, whose agreement has these recovery points."""
+def make_stage_with_disks(*points, world=None):
+    """Return a stage whose brokers have fake disks, and whose agreement has these recovery points."""
     world = world or World()
-    stack = FakeStack(world, FakeClient())
     disks = FakeDisks()
-    nodes = tuple(replace(node, disks=disks) for node in world.nodes)
-    cluster = Cluster(nodes, world.timeline, "rmqha.test")
-    return Stage("test", stack, cluster, Chaos(world.timeline), clock.now(), recovery_points=points)
+    nodes = [replace(node, disks=disks) for node in world.nodes]
+    return make_stage(world, nodes=nodes, vhost="rmqha.test", started=clock.now(), recovery_points=points)
 
 
 def run_workload(stage, lost_by_queue):
@@ -117,7 +113,7 @@ def list_lease_outcomes(stage):
 
 
 def test_no_loss_passes_without_a_condition():
-    stage = make_stage(make_point(3))
+    stage = make_stage_with_disks(make_point(3))
 
     verdicts = judge_loss(stage, observe(stage))
 
@@ -126,7 +122,7 @@ def test_no_loss_passes_without_a_condition():
 
 
 def test_loss_within_the_recovery_point_is_accepted_for_that_queue_only():
-    stage = make_stage(make_point(3))
+    stage = make_stage_with_disks(make_point(3))
 
     verdicts = judge_loss(stage, observe(stage, log=LAST_3_S))
 
@@ -149,7 +145,7 @@ def test_loss_within_the_recovery_point_is_accepted_for_that_queue_only():
     ],
 )
 def test_any_other_loss_fails_the_scenario_and_the_lease(lost, points, message):
-    stage = make_stage(*points)
+    stage = make_stage_with_disks(*points)
 
     verdicts = judge_loss(stage, observe(stage, log=lost))
 
@@ -160,7 +156,7 @@ def test_any_other_loss_fails_the_scenario_and_the_lease(lost, points, message):
 
 
 def test_accepted_loss_does_not_excuse_another_queue():
-    stage = make_stage(make_point(3))
+    stage = make_stage_with_disks(make_point(3))
 
     verdicts = judge_loss(stage, observe(stage, log=LAST_3_S, orders=[99]))
 
@@ -170,7 +166,7 @@ def test_accepted_loss_does_not_excuse_another_queue():
 
 
 def test_queue_that_was_not_read_to_its_end_is_undecided():
-    stage = make_stage(make_point(3))
+    stage = make_stage_with_disks(make_point(3))
     observation = observe(stage, log=LAST_3_S)
     observation = replace(observation, history=observation.history.with_more_in(["log"]))
 
@@ -184,7 +180,7 @@ def test_queue_that_was_not_read_to_its_end_is_undecided():
     ("agreed", "load_time", "sync_times"), [(None, 2, []), (10, 12, []), (35, 37, [2]), (600, 37, [2])]
 )
 def test_only_a_recovery_point_beyond_the_default_writeback_syncs_the_load(agreed, load_time, sync_times):
-    stage = make_stage(make_point(agreed)) if agreed else make_stage()
+    stage = make_stage_with_disks(make_point(agreed)) if agreed else make_stage_with_disks()
     disks = stage.cluster.nodes[0].get_disks()
 
     import_experiment("recovery_points").await_exposure(stage, PLAN.targets)
@@ -196,7 +192,7 @@ def test_only_a_recovery_point_beyond_the_default_writeback_syncs_the_load(agree
 def test_queue_with_a_recovery_point_does_not_represent_one_without():
     (kind,) = make_plan(inventory(queue("log", "stream"), queue("ledger", "stream"), queue("trail", "stream"))).kinds
 
-    groups = import_experiment("recovery_points").split_by_recovery_point(make_stage(make_point(60)), kind)
+    groups = import_experiment("recovery_points").split_by_recovery_point(make_stage_with_disks(make_point(60)), kind)
 
     names = [sorted(target.queue.name for target in group) for group in groups]
     assert sorted(names) == [["ledger", "trail"], ["log"]]
@@ -229,7 +225,7 @@ def test_unhealthy_queue_is_read_back_if_its_leader_answers(fake_clock, answers)
 
     for api in world.apis:
         api.counts = count
-    stage = make_stage(world=world)
+    stage = make_stage_with_disks(world=world)
     targets = make_plan(inventory(queue("orders", "classic"), queue(unhealthy, "classic"))).targets
 
     observation = import_experiment("power_cut").cut_power_under_load(stage, make_broker_kill(world.nodes[1]), targets)

@@ -11,11 +11,11 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import Outcome, recording
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.expectations.problems import Problem, Symptom
-from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.workload.history import History
 from tests.support.inputs.definitions import VHOST, export, inventory, policy, queue
 from tests.support.inputs.read_folders import locate_suspects
+from tests.support.stages import make_stage, stub
 
 ENTRIES = (
     queue("ha.orders", "classic"),
@@ -42,8 +42,8 @@ def list_blamed_rules(tmp_path):
         cut = suite.PowerCut(
             history=History(()), targets={name: targets[name]}, progress=[], published_at_cut={}, **fields
         )
-        stage = Mock(stack=Mock(configuration=Mock(definitions=()), series=Series("3.10")))
-        stage.stack.suspects = lambda symptoms: locate_suspects(tmp_path, symptoms)
+        stage = make_stage()
+        stub(stage.stack, "suspects", side_effect=lambda symptoms: locate_suspects(tmp_path, symptoms))
         with recording() as verdicts, pytest.raises(InvariantNotUpheld):
             suite.judge_power_cut(stage, cut, Mock(of=lambda *_: seconds(60)), diagnose)
         (failure,) = [verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN]

@@ -5,12 +5,12 @@ import json
 import re
 from functools import partial
 from types import SimpleNamespace
-from unittest.mock import MagicMock
 
 import pytest
 
 from pytest_rmqha.base.waiting import poll_until
 from pytest_rmqha.errors import NoVerdict, UnsupportedSetting
+from tests.support.stages import make_stage
 from tests.support.upgrades import make_sources, read_line
 
 ADVANCED_CONFIG = """\
@@ -72,8 +72,7 @@ def watch(monkeypatch, tmp_path, broker):
     monkeypatch.setattr(module, "watch_for", broker.sleep)
     monkeypatch.setattr(module, "poll_until", partial(poll_until, clock=lambda: broker.time, sleep=broker.sleep))
     (tmp_path / "advanced.config").write_text(ADVANCED_CONFIG)
-    stage = MagicMock()
-    stage.cluster.nodes = [broker]
+    stage = make_stage(nodes=[broker])
     return partial(module.BrokerErrors, stage, make_sources(tmp_path), hosts={"mq1"})
 
 

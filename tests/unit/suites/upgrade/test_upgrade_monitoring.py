@@ -15,6 +15,7 @@ from pytest_rmqha.procedures.upgrade.metrics import REGISTRIES
 from pytest_rmqha.procedures.upgrade.promql import find_selection
 from pytest_rmqha.testing import seconds
 from tests.mutation.scenarios import SUITES
+from tests.support.stages import make_stage
 
 TERM = "rabbitmq_raft_term_total"
 READY = "rabbitmq_queue_messages_ready"
@@ -25,15 +26,18 @@ class Broker:
         self.api = self
         self.pages = {registry: [] for registry in REGISTRIES.values()}
         self.pages["default"] = [TERM, READY]
-        self.answers = {name: [dict.fromkeys(["name", *fields])] for name, fields in RESOURCES.items()}
-        self.answers["overview"] = {"queue_totals": {"messages": 0}}
-        self.queue = self.answers["queues"][0]
+        self.responses = {name: [dict.fromkeys(["name", *fields])] for name, fields in RESOURCES.items()}
+        self.responses["overview"] = {"queue_totals": {"messages": 0}}
+        self.queue = self.responses["queues"][0]
         self.queue.update(type="classic", durable=True)
 
+    def answers(self):
+        return True
+
     def get(self, resource, _timeout):
-        if resource not in self.answers:
+        if resource not in self.responses:
             raise ToolFailed("500")
-        return self.answers[resource]
+        return self.responses[resource]
 
     def evaluate(self, _expression):
         if self.pages is None:
@@ -52,9 +56,7 @@ def watch(monkeypatch, broker):
     monkeypatch.setattr(module, "STATISTICS_WITHIN", seconds(0.01))
 
     def start(*rules, peers=()):
-        stage = MagicMock()
-        stage.cluster.nodes = [broker, *peers]
-        stage.cluster.any_answering.return_value = broker
+        stage = make_stage(nodes=[broker, *peers])
         return module.Monitoring(stage, rules)
 
     return start
@@ -136,9 +138,9 @@ def test_unread_metrics_are_untested_and_compared_later(broker, watch, pages):
 
 def test_only_lasting_fields_are_reported_as_gone(broker, watch):
     broker.queue.update(slave_nodes=[], policy="ha", idle_since="", message_stats={}, messages_details={})
-    broker.answers["connections"].append({**broker.answers["connections"][0], "vhost": "shop", "client_id": ""})
+    broker.responses["connections"].append({**broker.responses["connections"][0], "vhost": "shop", "client_id": ""})
     monitoring = watch()
-    broker.answers = Broker().answers
+    broker.responses = Broker().responses
 
     (finding,) = monitoring.find_gone("step")
 
@@ -150,7 +152,7 @@ def test_only_lasting_fields_are_reported_as_gone(broker, watch):
 def test_fields_without_an_answer_or_statistics_are_untested(broker, watch):
     monitoring = watch()
     del broker.queue["messages"]
-    del broker.answers["nodes"]
+    del broker.responses["nodes"]
 
     assert monitoring.find_gone("step") == []
     assert "/api/nodes, /api/queues (classic): its fields" in format_untested(monitoring)

@@ -13,6 +13,7 @@ from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.procedures.upgrade.corrections import Replacement
 from pytest_rmqha.testing import Outcome
 from pytest_rmqha.workload.history import History, Stream
+from tests.support.stages import make_stage, stub
 from tests.support.upgrades import define_queue, report_queue
 
 QUORUM = {"x-queue-type": "quorum"}
@@ -29,8 +30,11 @@ def make_restart(monkeypatch):
 
     def make_restart(*, is_upgrade=True, is_drained=True):
         monkeypatch.setattr(module, "drained", lambda _node: SimpleNamespace(in_effect=lambda: is_drained))
+        stage = make_stage()
+        stub(stage, "upgrade")
+        stub(stage.chaos, "inject")
         return module.BrokerRestart(
-            stage=MagicMock(),
+            stage=stage,
             record=MagicMock(),
             node=MagicMock(service="mq1"),
             workload=MagicMock(),

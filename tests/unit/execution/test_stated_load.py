@@ -8,36 +8,43 @@ import subprocess
 import sys
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.backends.cpu import CpuTimes
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution import overload, stated_load
 from pytest_rmqha.execution.stated_load import carry_load, describe_shortfall, judge_load
-from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.model.topology import DEFAULT_SERVICES
+from pytest_rmqha.model.topology import ServiceEndpoint, Services
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.load import Load, LoadRun
 from tests.support.doubles.fake_amqp import FakeAmqp
-from tests.support.doubles.fakes import FakeApi
+from tests.support.doubles.fakes import World
+from tests.support.stages import make_stage
 
 STATED_LOAD = Load(rate=300, message_size=512, backlog=100, connections=5)
 LOSS = History((Stream("p", "q", 1, confirmed=Bitmap.first(1)),))
+"""The history of one message that was confirmed and never delivered."""
 
 
 class PipeWire:
+    """Sends requests to a load client's process, and skips the events that precede each response."""
+
     def __init__(self, process):
         self.process = process
 
     def ask(self, verb, within=30, **arguments):
-        print(json.dumps({"id": 1, "do": verb, **arguments}), file=self.process.stdin, flush=True)
-        answer = next(message for message in map(json.loads, self.process.stdout) if "id" in message)
-        assert answer["ok"], answer
-        return answer
+        request = {"id": 1, "do": verb, **arguments}
+        print(json.dumps(request), file=self.process.stdin, flush=True)
+
+        messages = map(json.loads, self.process.stdout)
+        response = next(message for message in messages if "id" in message)
+        assert response["ok"], response
+        return response
 
 
 @pytest.fixture
@@ -47,23 +54,33 @@ def server():
 
 
 @pytest.fixture
-def stage(server, monkeypatch):
-    for name, value in (("WARM_UP", 0.3), ("PERIOD", 1.0)):
-        monkeypatch.setattr(stated_load, name, value)
-    monkeypatch.setattr(Stage, "quorum", lambda _stage, name, home: name)
+def wire():
+    command = [sys.executable, "-m", "pytest_rmqha.client"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+        yield PipeWire(client)
+
+
+@pytest.fixture
+def stage(server, wire, monkeypatch):
+    """Provide a stage whose entry point and brokers are all the fake server."""
+    monkeypatch.setattr(stated_load, "WARM_UP", 0.3)
+    monkeypatch.setattr(stated_load, "PERIOD", 1.0)
+
+    # The server has no management API, so these questions are answered from its state.
     monkeypatch.setattr(Cluster, "depth", lambda _cluster, queue, via=None: len(server.queues[queue]))
     monkeypatch.setattr(Cluster, "clients", lambda _cluster: dict(server.clients))
     monkeypatch.setattr(Cluster, "holds_messages", lambda _cluster, _queues: False)
+    monkeypatch.setattr(Stage, "quorum", lambda _stage, name, home: name)
     monkeypatch.setattr("pytest_rmqha.workload.workload.sweep", lambda *_: set())
-    endpoint = replace(DEFAULT_SERVICES.amqp, port=server.port)
-    services = SimpleNamespace(amqp=endpoint, front=endpoint, amqp_at_vip=None)
-    node = type("Node", (SimpleNamespace,), {"__str__": lambda self: self.name})
-    nodes = tuple(node(name=name, api=FakeApi([name]), services=services, answers=lambda: True) for name in "abc")
-    command = [sys.executable, "-m", "pytest_rmqha.client"]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
-        stack = SimpleNamespace(wire=PipeWire(client), front="127.0.0.1", load_password="secret", timeline=Timeline())
-        stack.entry_proxies = ()
-        yield Stage("test", stack, Cluster(nodes, stack.timeline, "rmqha.test"), Chaos(stack.timeline), 0.0)
+
+    world = World()
+    nodes = [replace(node, address="127.0.0.1") for node in world.nodes]
+    endpoint = ServiceEndpoint(server.port)
+    services = Services(amqp=endpoint, amqp_at_vip=None)
+    stage = make_stage(world, nodes=nodes, balancers=(), services=services, vhost="rmqha.test")
+    stage.stack.front = "127.0.0.1"
+    stage.stack.wire = wire
+    return stage
 
 
 @pytest.mark.slow
@@ -71,16 +88,18 @@ def test_the_load_is_measured_outlasts_a_reset_and_is_accounted_for(stage):
     with carry_load(stage, STATED_LOAD):
         stage.workload().prepare()
 
-    assert replace(stage.load.achieved, rate=300) == STATED_LOAD
-    assert stage.load.achieved.rate == pytest.approx(300, rel=0.25)
-    assert sum(s.delivered.count() for s in stage.load.history.streams if "backlog" in s.name) == 100
+    achieved = stage.load.achieved
+    assert achieved.rate == pytest.approx(STATED_LOAD.rate, rel=0.25)
+    assert replace(achieved, rate=STATED_LOAD.rate) == STATED_LOAD
+    backlogs = [stream for stream in stage.load.history.streams if "backlog" in stream.name]
+    assert sum(stream.delivered.count() for stream in backlogs) == STATED_LOAD.backlog
     judge_load(stage.load, [LOSS])  # the scenario judges its own messages
 
 
 @pytest.mark.slow
 def test_a_message_that_leaves_the_backlog_fails(stage, server):
     with carry_load(stage, STATED_LOAD):
-        server.queues["rmqha-stated.backlog.a"].pop()
+        server.queues["rmqha-stated.backlog.rmq1"].pop()
 
     with pytest.raises(InvariantNotUpheld, match=r"1 of \d+ confirmed messages were lost"):
         judge_load(stage.load, [])
@@ -89,7 +108,7 @@ def test_a_message_that_leaves_the_backlog_fails(stage, server):
 @pytest.mark.slow
 def test_the_load_is_accounted_for_when_the_experiment_has_no_verdict(stage, server):
     with pytest.raises(NoVerdict), carry_load(stage, STATED_LOAD):
-        server.queues["rmqha-stated.backlog.a"].pop()
+        server.queues["rmqha-stated.backlog.rmq1"].pop()
         raise NoVerdict("precondition not met")
 
     assert sum(stream.lost.count() for stream in stage.load.history.streams) == 1
@@ -118,13 +137,17 @@ def test_connections_beyond_a_limit_are_left_out_and_the_limit_is_named(stage):
 
 
 def test_without_a_stated_load_the_stage_is_untouched():
-    with carry_load(stage := SimpleNamespace(), None):
+    stage = SimpleNamespace()  # has no member, so any use of it fails
+
+    with carry_load(stage, None):
         assert vars(stage) == {}
 
 
 def test_messages_that_could_not_be_drained_are_undecided():
+    run = LoadRun(STATED_LOAD, history=LOSS.with_more_in(["q"]))
+
     with pytest.raises(NoVerdict, match="q could not be drained"):
-        judge_load(LoadRun(STATED_LOAD, history=LOSS.with_more_in(["q"])), [])
+        judge_load(run, [])
 
 
 @pytest.mark.parametrize(
@@ -137,10 +160,14 @@ def test_messages_that_could_not_be_drained_are_undecided():
     ],
 )
 def test_shortfall_of_each_figure_is_detected(field, value, text):
-    assert f": {text}. " in describe_shortfall(STATED_LOAD, replace(STATED_LOAD, **{field: value}), "refused")
+    achieved = replace(STATED_LOAD, **{field: value})
+
+    assert f": {text}. " in describe_shortfall(STATED_LOAD, achieved, "refused")
 
 
 def test_a_machine_that_the_load_saturates_cannot_judge_time_limits(monkeypatch):
-    monkeypatch.setattr(overload, "read_cpu_times", iter([(0, 0, 0), (97, 0, 100)]).__next__)
+    readings = [CpuTimes(busy=0, stolen=0, total=0), CpuTimes(busy=97, stolen=0, total=100)]
+    monkeypatch.setattr(overload, "read_cpu_times", Mock(side_effect=readings))
+    monitor = overload.CpuMonitor(2, is_loaded=True)
 
-    assert "too slow for the stated load" in overload.CpuMonitor(2, is_loaded=True).describe_overload()
+    assert "too slow for the stated load" in monitor.describe_overload()

@@ -45,38 +45,68 @@ def contents(folder: Path) -> dict[str, tuple[int, list[str]]]:
 def changed_lines(before: list[str], after: list[str]) -> tuple[list[str], list[str]]:
     """Return the removed lines and the added lines."""
     diff = list(difflib.ndiff(before, after))
-    return [line[2:] for line in diff if line.startswith("- ")], [line[2:] for line in diff if line.startswith("+ ")]
+    removed = [line[2:] for line in diff if line.startswith("- ")]
+    added = [line[2:] for line in diff if line.startswith("+ ")]
+    return removed, added
 
 
 def overlaps(line: str, text: str) -> bool:
     """Return whether the text contains the whole line, or the line contains the text's only line."""
-    return line in text.splitlines() or ("\n" not in text.strip("\n") and text.strip("\n") in line)
+    if line in text.splitlines():
+        return True
+    stripped = text.strip("\n")
+    is_single_line = "\n" not in stripped
+    return is_single_line and stripped in line
+
+
+def list_unexplained(lines: list[str], texts: list[str]) -> list[str]:
+    """Return the lines that overlap none of the texts."""
+    unexplained = []
+    for line in lines:
+        if not any(overlaps(line, text) for text in texts):
+            unexplained.append(line)
+    return unexplained
 
 
 def find_original_lines(
     name: str, edits: tuple[Edit, ...], reference: Mapping[str, tuple[int, list[str]]]
 ) -> list[str]:
-    copied = next((edit for edit in edits if isinstance(edit, OwnCopy) and edit.file == name), None)
-    return reference[copied.name if copied else name][1] if copied or name in reference else []
+    """Return the lines of the reference from which this file was made. A new file has none."""
+    for edit in edits:
+        if isinstance(edit, OwnCopy) and edit.file == name:
+            _mode, lines = reference[edit.name]
+            return lines
+    if name not in reference:
+        return []
+    _mode, lines = reference[name]
+    return lines
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.id)
 def test_a_change_differs_from_the_reference_in_its_own_lines_only(change: Mutant | Harmless, tmp_path: Path) -> None:
-    folder, all_edits = change.write(tmp_path / "mutant"), (*getattr(change, "base_edits", ()), *change.edits)
+    all_edits = (*getattr(change, "base_edits", ()), *change.edits)
+    reference = contents(write_reference(change.series, tmp_path / "reference"))
 
-    reference, mutant = contents(write_reference(change.series, tmp_path / "reference")), contents(folder)
-    differing = {name for name in reference.keys() | mutant.keys() if reference.get(name) != mutant.get(name)}
+    mutant = contents(change.write(tmp_path / "mutant"))
+
+    names = reference.keys() | mutant.keys()
+    differing = {name for name in names if reference.get(name) != mutant.get(name)}
     assert differing == {edit.file for edit in all_edits}
+
     for name in differing:
         edits = [edit for edit in all_edits if edit.file == name]
-        gone, new = changed_lines(find_original_lines(name, all_edits, reference), mutant[name][1])
-        replaced = [edit for edit in edits if isinstance(edit, Replaced)]
-        added = [edit.text for edit in edits if isinstance(edit, Added)]
-        assert gone or new or any(isinstance(edit, Mode) for edit in edits)
-        assert all(any(overlaps(line, edit.old) for edit in replaced) for line in gone), gone
-        assert all(any(overlaps(line, text) for text in (*(edit.new for edit in replaced), *added)) for line in new), (
-            new
-        )
+        replacements = [edit for edit in edits if isinstance(edit, Replaced)]
+        old_texts = [edit.old for edit in replacements]
+        new_texts = [edit.new for edit in replacements]
+        new_texts += [edit.text for edit in edits if isinstance(edit, Added)]
+        changes_mode = any(isinstance(edit, Mode) for edit in edits)
+
+        _mode, lines = mutant[name]
+        removed, added = changed_lines(find_original_lines(name, all_edits, reference), lines)
+
+        assert removed or added or changes_mode
+        assert list_unexplained(removed, old_texts) == []
+        assert list_unexplained(added, new_texts) == []
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.id)

@@ -22,18 +22,34 @@ from tests.support.inputs.server_folders import (
     write_and_load,
 )
 
-STREAM = (
-    "stream {\n upstream a { server mq1:5672; server mq2:5672; server mq3:5672; }\n"
-    " server { listen 5670; proxy_pass a; }\n}\n"
-)
+STREAM = """\
+stream {
+ upstream a { server mq1:5672; server mq2:5672; server mq3:5672; }
+ server { listen 5670; proxy_pass a; }
+}
+"""
+WITH_FURTHER_SERVERS = {**BROKERS, "x": f"{NET}.7", "y": "spare"}
+
+SHORT_HOST_NAME = re.compile(r"mq\d")
+"""Matches ``mq1``."""
+FURTHER_SERVERS = re.compile(rf"{NET}.7 \(\S+haproxy.cfg:\d+\), spare \(")
+"""Matches ``ADDRESS (lb1/haproxy.cfg:7), spare (``."""
+ADVISED_ROLES = re.compile(r"roles: \{.*?\}")
+"""Matches ``roles: {spare: broker}``."""
+UNPACK_COMMAND = re.compile(r"to unpack them, run:\n(.*)")
+"""Captures the line after the advice, which is a shell command."""
+UNREAD_ARCHIVE = re.compile(r"The archive (\S+) is not read")
+"""Captures ``config.tgz`` in ``The archive config.tgz is not read``."""
 
 
 def make_console(servers=BROKERS, port=15672):
+    """Return an HAProxy section that leads HTTP to this port of the servers."""
     lines = "".join(f"  server {name} {address}:{port} check\n" for name, address in servers.items())
     return f"listen console\n  mode http\n  bind :80\n{lines}"
 
 
-def refuse(folder, files):
+def read_refusal(folder, files):
+    """Return the message of the error with which these files are refused."""
     with pytest.raises(UserInputError) as caught:
         write_and_load(folder, files)
     return str(caught.value)
@@ -55,120 +71,207 @@ def get_brokers(deployment):
     ],
 )
 def test_brokers_behind_another_port_get_the_proxys_addresses(tmp_path, port, files):
-    assert get_brokers(write_and_load(tmp_path, {"haproxy.cfg": make_console(port=port), **files})) == BROKERS
+    deployment = write_and_load(tmp_path, {"haproxy.cfg": make_console(port=port), **files})
+
+    assert get_brokers(deployment) == BROKERS
 
 
 def test_named_brokers_are_paired_with_management_servers(tmp_path):
     roles = "roles: {a: broker, b: broker, c: broker}"
+
     deployment = write_and_load(tmp_path, {"haproxy.cfg": make_console(), "rmqha.yaml": roles})
-    assert get_brokers(deployment) == dict(zip("abc", BROKERS.values(), strict=True))
+
+    assert get_brokers(deployment) == {"a": BROKERS["mq1"], "b": BROKERS["mq2"], "c": BROKERS["mq3"]}
 
 
 def test_servers_of_other_services_are_not_brokers(tmp_path):
-    more = make_console({"mosquitto": f"{NET}.7"}, 1883)
-    assert get_brokers(write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(more=more)})) == BROKERS
+    mosquitto = make_console({"mosquitto": f"{NET}.7"}, port=1883)
+
+    deployment = write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(more=mosquitto)})
+
+    assert get_brokers(deployment) == BROKERS
 
 
 @pytest.mark.parametrize(
     "files",
     [
-        {"rabbitmq.conf": DISCOVERY, "haproxy.cfg": make_haproxy({**BROKERS, "x": f"{NET}.7", "y": "spare"})},
-        {"haproxy.cfg": make_haproxy(more=make_console({**BROKERS, "x": f"{NET}.7", "y": "spare"}))},
+        {"rabbitmq.conf": DISCOVERY, "haproxy.cfg": make_haproxy(WITH_FURTHER_SERVERS)},
+        {"haproxy.cfg": make_haproxy(more=make_console(WITH_FURTHER_SERVERS))},
     ],
 )
 @pytest.mark.parametrize(("role", "count"), [("broker", 5), ("ignore", 3)])
 def test_further_servers_are_named_with_roles_that_work(tmp_path, files, role, count):
-    message = refuse(tmp_path, files)
-    assert re.search(rf"{NET}.7 \(\S+haproxy.cfg:\d+\), spare \(", message)
+    message = read_refusal(tmp_path, files)
+    assert FURTHER_SERVERS.search(message)
 
-    roles = re.search(r"roles: \{.*?\}", message)[0].replace("broker", role)
-    brokers = get_brokers(write_and_load(tmp_path, {"rmqha.yaml": roles}))
-    assert len(brokers) == count and BROKERS.items() <= brokers.items()
+    advice = ADVISED_ROLES.search(message).group()
+    deployment = write_and_load(tmp_path, {"rmqha.yaml": advice.replace("broker", role)})
+
+    brokers = get_brokers(deployment)
+    assert len(brokers) == count
+    assert BROKERS.items() <= brokers.items()
 
 
 def test_a_disabled_server_needs_no_broker(tmp_path):
-    files = {"rabbitmq.conf": DISCOVERY, "haproxy.cfg": make_haproxy({**BROKERS, "x": f"{NET}.7:5672 disabled"})}
-    assert get_brokers(write_and_load(tmp_path, files)) == BROKERS
+    haproxy = make_haproxy({**BROKERS, "x": f"{NET}.7:5672 disabled"})
+
+    deployment = write_and_load(tmp_path, {"rabbitmq.conf": DISCOVERY, "haproxy.cfg": haproxy})
+
+    assert get_brokers(deployment) == BROKERS
 
 
 @pytest.mark.parametrize(
     ("files", "message"),
     [
-        ({"haproxy.cfg": make_haproxy({**BROKERS, "x": "[::ffff:198.18.7.7]:5672"})}, r"server in \S+cfg:7"),
-        ({"haproxy.cfg": make_haproxy({**BROKERS, "x": '"${FOURTH}:5672"'})}, r"server in \S+cfg:7.*default/haproxy"),
-        ({"haproxy.cfg": make_console({"a": "mq"}) + "  server b mq:15673\n"}, "one broker on each host"),
-        ({"rabbitmq.conf": DISCOVERY.replace("rabbit@mq3", "mq3")}, "conf:3: got mq3; expected NAME@HOST"),
-        ({"rabbitmq.conf": DISCOVERY.replace("mq3", "$(THIRD)")}, r"conf:3: got rabbit@\$"),
-        ({"rabbitmq.conf": DISCOVERY.replace("rabbit@mq3", "hare@mq2")}, "conf:3: got hare@mq2, a second node"),
-        ({f"{name}/rabbitmq.conf": DISCOVERY for name in ("mq1", "mq2", "third")}, r"\(third to mq3\)"),
+        pytest.param(
+            {"haproxy.cfg": make_haproxy({**BROKERS, "x": "[::ffff:198.18.7.7]:5672"})},
+            r"server in \S+cfg:7",
+            id="IPv6 address",
+        ),
+        pytest.param(
+            {"haproxy.cfg": make_haproxy({**BROKERS, "x": '"${FOURTH}:5672"'})},
+            r"server in \S+cfg:7.*default/haproxy",
+            id="unset variable",
+        ),
+        pytest.param(
+            {"haproxy.cfg": make_console({"a": "mq"}) + "  server b mq:15673\n"},
+            "one broker on each host",
+            id="two servers on one host",
+        ),
+        pytest.param(
+            {"rabbitmq.conf": DISCOVERY.replace("rabbit@mq3", "mq3")},
+            "conf:3: got mq3; expected NAME@HOST",
+            id="peer without a node name",
+        ),
+        pytest.param(
+            {"rabbitmq.conf": DISCOVERY.replace("mq3", "$(THIRD)")}, r"conf:3: got rabbit@\$", id="variable in a peer"
+        ),
+        pytest.param(
+            {"rabbitmq.conf": DISCOVERY.replace("rabbit@mq3", "hare@mq2")},
+            "conf:3: got hare@mq2, a second node",
+            id="two nodes on one host",
+        ),
+        pytest.param(
+            {f"{name}/rabbitmq.conf": DISCOVERY for name in ("mq1", "mq2", "third")},
+            r"\(third to mq3\)",
+            id="folder of no peer",
+        ),
     ],
 )
 def test_peers_and_servers_without_a_member_are_named(tmp_path, files, message):
-    assert re.search(message, refuse(tmp_path, files))
+    assert re.search(message, read_refusal(tmp_path, files))
 
 
 @pytest.mark.parametrize(
-    ("hosts", "domain"), [(HOSTS, "example.org"), (re.sub(r"mq\d", r"\g<0>.corp.test", HOSTS), "corp.test")]
+    ("hosts", "domain", "is_assumed"),
+    [(HOSTS, "example.org", True), (SHORT_HOST_NAME.sub(r"\g<0>.corp.test", HOSTS), "corp.test", False)],
+    ids=["short names in hosts", "long names in hosts"],
 )
-def test_long_node_names_get_a_domain(tmp_path, hosts, domain):
+def test_long_node_names_get_a_domain(tmp_path, hosts, domain, is_assumed):
     deployment = write_and_load(tmp_path, {**BALANCER_PAIR, "hosts": hosts, "rabbitmq-env.conf": "USE_LONGNAME=true"})
 
-    assert [broker.hostname for broker in deployment.topology.brokers] == [f"{name}.{domain}" for name in BROKERS]
-    assert any("no file states a domain" in text for text in deployment.assumptions) == (domain == "example.org")
+    hostnames = [broker.hostname for broker in deployment.topology.brokers]
+    assert hostnames == [f"{name}.{domain}" for name in BROKERS]
+    assert any("no file states a domain" in text for text in deployment.assumptions) == is_assumed
 
 
 @pytest.mark.parametrize(
     ("files", "text", "message"),
     [
-        (BALANCER_PAIR, "roles:\n  mq03: ignore", "rmqha.yaml:2: got mq03.*write mq3"),
-        ({"rabbitmq.conf": DISCOVERY}, "roles:\n  edge: proxy", "rmqha.yaml:2: got edge: proxy"),
-        (
+        pytest.param(
+            BALANCER_PAIR, "roles:\n  mq03: ignore", "rmqha.yaml:2: got mq03.*write mq3", id="role of a misspelt host"
+        ),
+        pytest.param(
+            {"rabbitmq.conf": DISCOVERY},
+            "roles:\n  edge: proxy",
+            "rmqha.yaml:2: got edge: proxy",
+            id="proxy without files",
+        ),
+        pytest.param(
             {f"site/{name}": text for name, text in BALANCER_PAIR.items()},
             "roles: {site: ignore}",
             "rmqha.yaml:1: got site",
+            id="role of a parent folder",
         ),
-        (BALANCER_PAIR, "hosts:\n  mq11:", "rmqha.yaml:2: got mq11"),
-        (BALANCER_PAIR, "hosts:\n  lb1:\n    address: 127.0.0.1", "address of lb1 in rmqha.yaml:3"),
-        (BALANCER_PAIR, "hosts:\n  mq1: {interface: a}\n  MQ1: {interface: b}", "interface of MQ1 in rmqha.yaml:3"),
-        (BALANCER_PAIR, f"\nvip: {NET}.7", "vip in rmqha.yaml:2"),
-        (BALANCER_PAIR, "\nentry_port: 5672", "entry_port in rmqha.yaml:2: got 5672; expected 5670"),
-        ({"rabbitmq.conf": DISCOVERY}, "entry_port: 5670", "rmqha.yaml:1: got 5670; expected 5672"),
-        ({"nginx.conf": STREAM}, "entry_port: 5000", "rmqha.yaml:1: got 5000; expected 5670"),
-        (
+        pytest.param(BALANCER_PAIR, "hosts:\n  mq11:", "rmqha.yaml:2: got mq11", id="unknown host"),
+        pytest.param(
+            BALANCER_PAIR,
+            "hosts:\n  lb1:\n    address: 127.0.0.1",
+            "address of lb1 in rmqha.yaml:3",
+            id="loopback address",
+        ),
+        pytest.param(
+            BALANCER_PAIR,
+            "hosts:\n  mq1: {interface: a}\n  MQ1: {interface: b}",
+            "interface of MQ1 in rmqha.yaml:3",
+            id="one host in two spellings",
+        ),
+        pytest.param(BALANCER_PAIR, f"\nvip: {NET}.7", "vip in rmqha.yaml:2", id="another VIP"),
+        pytest.param(
+            BALANCER_PAIR,
+            "\nentry_port: 5672",
+            "entry_port in rmqha.yaml:2: got 5672; expected 5670",
+            id="entry port that HAProxy lacks",
+        ),
+        pytest.param(
+            {"rabbitmq.conf": DISCOVERY},
+            "entry_port: 5670",
+            "rmqha.yaml:1: got 5670; expected 5672",
+            id="entry port without a proxy",
+        ),
+        pytest.param(
+            {"nginx.conf": STREAM},
+            "entry_port: 5000",
+            "rmqha.yaml:1: got 5000; expected 5670",
+            id="entry port that nginx lacks",
+        ),
+        pytest.param(
             BALANCER_PAIR,
             "roles: {a: x, b: y}\nhosts: {c: {address: v, interface: w w}}",
             "(?s)got x.*got y.*got v.*got w w",
+            id="several errors at once",
         ),
     ],
 )
 def test_a_key_without_effect_is_an_error_with_its_line(tmp_path, files, text, message):
-    assert re.search(message, refuse(tmp_path, {**files, "rmqha.yaml": text}))
+    assert re.search(message, read_refusal(tmp_path, {**files, "rmqha.yaml": text}))
 
 
 @pytest.mark.parametrize("text", ["entry_port: 5670", "roles: {old: ignore}", "roles: {lb1: proxy, mq1: broker}"])
 def test_a_key_may_repeat_what_is_derived(tmp_path, text):
     derived = write_and_load(tmp_path, {**BALANCER_PAIR, "old/haproxy.cfg": make_haproxy()})
-    assert get_addresses(write_and_load(tmp_path, {"rmqha.yaml": text})) == get_addresses(derived)
+
+    stated = write_and_load(tmp_path, {"rmqha.yaml": text})
+
+    assert get_addresses(stated) == get_addresses(derived)
 
 
 def test_keys_apply_under_any_name_of_a_host(tmp_path):
-    files = {**BALANCER_PAIR, "haproxy.cfg": make_haproxy({name: name for name in BROKERS}), "lb2/etc/hostname": "edge"}
-    text = f"roles: {{edge: ignore}}\nhosts: {{MQ1.corp.test: {{address: {NET}.8}}}}"
+    files = {
+        **BALANCER_PAIR,
+        "haproxy.cfg": make_haproxy({name: name for name in BROKERS}),
+        "lb2/etc/hostname": "edge",
+        "lb3/keepalived.conf": make_keepalived(),
+        "rmqha.yaml": f"roles: {{edge: ignore}}\nhosts: {{MQ1.corp.test: {{address: {NET}.8}}}}",
+    }
 
-    addresses = get_addresses(
-        write_and_load(tmp_path, {**files, "lb3/keepalived.conf": make_keepalived(), "rmqha.yaml": text})
-    )
-    assert (addresses["mq1"], [*addresses][3:]) == (f"{NET}.8", ["lb1", "lb3"])
+    addresses = get_addresses(write_and_load(tmp_path, files))
+
+    assert addresses["mq1"] == f"{NET}.8"
+    assert list(addresses) == [*BROKERS, "lb1", "lb3"]
 
 
 def pack(path, files):
+    """Write an archive of these files, in the format that its suffix names."""
     path.parent.mkdir(parents=True, exist_ok=True)
     if path.suffix == ".zip":
         with zipfile.ZipFile(path, "w") as archive:
             for name, text in files.items():
                 archive.writestr(name, text)
         return
-    with tarfile.open(path, "w" if path.suffix == ".tar" else "w:gz") as archive:
+
+    mode = "w" if path.suffix == ".tar" else "w:gz"
+    with tarfile.open(path, mode) as archive:
         for name, text in files.items():
             entry = tarfile.TarInfo(name)
             entry.size = len(text)
@@ -191,11 +294,12 @@ def test_archives_are_named_with_a_command_that_leads_to_a_plan(tmp_path, archiv
     for name in BROKERS:
         pack(tmp_path / archive.format(name), {inside.format(name): f"# {name}\n{DISCOVERY}"})
 
-    command = re.search(r"to unpack them, run:\n(.*)", refuse(tmp_path, others))[1]
+    message = read_refusal(tmp_path, others)
+    command = UNPACK_COMMAND.search(message).group(1)
     subprocess.run(["sh", "-c", command], check=True)
 
     deployment = load_deployment(tmp_path)
-    assert [*get_brokers(deployment)] == [*BROKERS]
+    assert list(get_brokers(deployment)) == list(BROKERS)
     assert any(file.text.startswith("# mq2") for file in deployment.services["mq2"].files)
 
 
@@ -206,13 +310,12 @@ def test_other_archives_are_named_or_skipped(tmp_path):
     pack(tmp_path / "tools.tgz", {"a/.cache/haproxy.cfg": ""})
     pack(tmp_path / "lb3.zip", {"keepalived.conf": make_keepalived()})
 
-    assert re.search(r"got archives \(lb3.zip\).*\n.*unzip", refuse(tmp_path, {**BALANCER_PAIR, "lb4.7z": "7z"}))
+    message = read_refusal(tmp_path, {**BALANCER_PAIR, "lb4.7z": "7z"})
+    assert re.search(r"got archives \(lb3.zip\).*\n.*unzip", message)
+
     deployment = write_and_load(tmp_path, {"rmqha.yaml": "roles: {lb3: ignore}"})
-    assert re.findall(r"The archive (\S+) is not read", " ".join(deployment.assumptions)) == [
-        "backup-2020.tgz",
-        "config.tgz",
-        "lb4.7z",
-    ]
+    unread = UNREAD_ARCHIVE.findall(" ".join(deployment.assumptions))
+    assert unread == ["backup-2020.tgz", "config.tgz", "lb4.7z"]
 
 
 @pytest.mark.parametrize(
@@ -246,9 +349,11 @@ def test_nginx_gets_files_that_the_official_image_can_load(tmp_path):
         tmp_path, {"a/etc/nginx/nginx.conf": main, "a/etc/nginx/modules-enabled/50.conf": modules}
     )
 
-    assert {file.name: file.lines[:3] for file in deployment.services["a"].files} == {
+    first_lines = {file.name: file.lines[:3] for file in deployment.services["a"].files}
+    assert first_lines == {
         "nginx.conf": ["", " events {}", "# load_module a.so;"],
         "50.conf": ["", "load_module modules/ngx_stream_js_module.so; # js"],
     }
     assert any("without 'load_module modules/ngx_stream_module.so;'" in text for text in deployment.substitutions)
-    assert ([*get_brokers(deployment)], deployment.topology.entry_port) == ([*BROKERS], 5670)
+    assert list(get_brokers(deployment)) == list(BROKERS)
+    assert deployment.topology.entry_port == 5670

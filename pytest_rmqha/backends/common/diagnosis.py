@@ -24,6 +24,7 @@ from pytest_rmqha.backends.common.failed_checks import (
     locate_checks,
     name_failing_checks,
     name_passing_checks,
+    select_requesting_checks,
 )
 from pytest_rmqha.backends.common.quotes import BalancerState, Quote, quote_broker, quote_haproxy, quote_keepalived
 from pytest_rmqha.base.location import Diagnosis, Location
@@ -292,8 +293,9 @@ class _Case:
         for period in self.periods:
             for host in self.suspects:
                 if period.strikes_haproxy and host in period.targets and host in self.balancers:
-                    names = name_passing_checks(self._read_log(host, 0, period.end))
-                    yield from locate_checks(self.stack.config_files[host], names, PASSED_WITHOUT_HAPROXY)
+                    files = self.stack.config_files[host]
+                    passing = name_passing_checks(self._read_log(host, 0, period.end))
+                    yield from locate_checks(files, select_requesting_checks(files, passing), PASSED_WITHOUT_HAPROXY)
 
     def _apply_rules(self) -> _BlamedLines:
         stack = self.stack

@@ -12,7 +12,7 @@ from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.script_commands import list_requests
 from pytest_rmqha.config.diagnosis.stack_context import StackContext
-from pytest_rmqha.config.diagnosis.tracked_checks import list_checks
+from pytest_rmqha.config.diagnosis.tracked_checks import SENDS_A_REQUEST, list_checks
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.findings import locate
 from pytest_rmqha.faults.fault import FaultKind
@@ -68,6 +68,15 @@ def name_passing_checks(log: str) -> set[str]:
     if name_failing_checks(log):
         return set()
     return {name for name, _ in SCRIPT_RESULT.findall(log)}
+
+
+def select_requesting_checks(files: Files, names: set[str]) -> set[str]:
+    """Return those of the checks that make a request. Another one, such as a switch for maintenance, may be sound."""
+    requesting = set()
+    for check in list_checks(Context(StackContext([files]), files)):
+        if any(SENDS_A_REQUEST.search(line) for line in check.lines):
+            requesting.add(check.name)
+    return names & requesting
 
 
 def locate_checks(files: Files, names: set[str], why: str) -> Iterator[Location]:

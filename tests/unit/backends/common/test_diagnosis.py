@@ -142,8 +142,13 @@ def test_check_that_fails_on_the_standby_too_is_named_with_the_log_before_the_re
     assert "failed on the standby too" in places[0]
 
 
-def test_shared_check_that_passes_without_its_haproxy_is_named(explain):
+def test_check_that_passes_without_its_haproxy_is_named_and_a_maintenance_switch_is_not(world, explain):
+    switch = 'vrrp_script maintenance {\n    script "/usr/bin/test ! -e /run/maintenance"\n}\n'
     edits = [Replaced("check_haproxy.sh", "127.0.0.1", "198.18.40.51")]
+    for host in ("lb1", "lb2"):
+        edits.append(Replaced(f"{host}/keepalived.conf", "vrrp_instance ", f"{switch}vrrp_instance "))
+        edits.append(Replaced(f"{host}/keepalived.conf", "track_script {", "track_script {\n        maintenance"))
+    world.containers.lines["lb2"] = keepalived_log("VRRP_Script(maintenance) succeeded", *PASSING)
 
     _, places = explain(edits, ["take-over"], ["lb2"], faulted="lb2", kind=FaultKind.HAPROXY)
 

@@ -150,7 +150,7 @@ class QueueChecks:
     def check_live_messages(self, kill: Round) -> Verdict:
         """Check that the traffic during the kill lost no confirmed message."""
         streams = [(messages, messages.live) for messages in kill.messages if messages.live]
-        return self._check_loss(kill.history, streams, f"when {kill.victim} was killed")
+        return self._check_loss(kill.history, streams, f"when {kill.victim} was killed", kill.read_after)
 
     def check_backlog(self, rounds: Sequence[Round]) -> Verdict:
         """Check that each queue kept its backlog while it had no consumers."""
@@ -268,11 +268,13 @@ class QueueChecks:
             symptoms.append(Symptom.SYNCHRONISED)
         return Diagnosis(self._loss.explain(queues, self.stack.suspects(symptoms)))
 
-    def _check_loss(self, history: History, streams: Sequence[tuple[Messages, Stream]], when: str) -> Verdict:
+    def _check_loss(
+        self, history: History, streams: Sequence[tuple[Messages, Stream]], when: str, read_after: float = 0.0
+    ) -> Verdict:
         """Check the streams for loss. Without one, a queue that confirmed nothing makes the verdict undecided."""
         deleted = {messages.target.queue for messages, _ in streams if messages.was_deleted}
         targets_and_streams = [(messages.target, stream) for messages, stream in streams]
-        verdict = self._loss.check(history, targets_and_streams, when, deleted)
+        verdict = self._loss.check(history, targets_and_streams, when, deleted, read_after)
 
         silent = [messages.target.queue for messages, stream in streams if not stream.confirmed.count()]
         if silent and verdict.outcome is not Outcome.BROKEN:

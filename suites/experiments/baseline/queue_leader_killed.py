@@ -102,6 +102,7 @@ class Round:
     crowd: int  # new connections that were served while the broker was down
     served_again: bool  # whether the publishers of every queue with a leader received confirms meanwhile
     has_settled: bool = True  # whether the health checks had finished reacting by then
+    read_after: float = 0.0  # seconds from the start of the load until the queues were read
 
     @property
     def leaderless(self) -> list[Queue]:
@@ -324,6 +325,7 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
         crowd=service.crowd,
         served_again=service.has_confirms,
         has_settled=service.has_settled,
+        read_after=load.read_after,
     )
 
 

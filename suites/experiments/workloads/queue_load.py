@@ -34,6 +34,7 @@ from pytest_rmqha.testing import (
     Stream,
     Verdict,
     await_match,
+    clock,
     matches_in_time,
     seconds,
 )
@@ -158,6 +159,8 @@ class QueueLoad:
         self.stage = stage
         self.targets = targets
         self.readable = _list_readable(targets)  # the queues that collect() drains
+        self.read_after = 0.0  # the seconds from now until collect() has subscribed to them
+        self._began = clock.now()
 
         self.workload = stage.workload(*standard, holds=lambda names: bool(self._find_nonempty(names)), broker=None)
         if session:
@@ -242,6 +245,7 @@ class QueueLoad:
     def collect(self, settle: Budget = seconds(20)) -> tuple[History, tuple[Messages, ...]]:
         """Drain each queue and its dead-letter queues. Return the live traffic's history, and all messages."""
         existing = self.read_back(self.readable)
+        self.read_after = clock.now() - self._began
         self.workload.collect(settle=settle)
         self.mark_unread()
 
@@ -355,7 +359,7 @@ class QueueLoad:
         published = [stream for stream in history.streams if stream.name in self._targets_by_stream]
         streams = [(self._targets_by_stream[stream.name], stream) for stream in published]
         loss = QueueLoss(self.stage.stack, choose_loss_symptom(self.stage))
-        return loss.check(history, streams, "during the experiment", self._deleted)
+        return loss.check(history, streams, "during the experiment", self._deleted, self.read_after)
 
     def await_backlog(self, targets: Sequence[Target], role: str = BACKLOG, within: Budget = seconds(60)) -> None:
         """Wait until each publisher with this role has finished. Raise NoVerdict on a timeout."""

@@ -56,9 +56,18 @@ class QueueLoss:
     loss_symptom: Symptom = Symptom.FAILOVER_LOSS
 
     def check(
-        self, history: History, streams: Sequence[tuple[Target, Stream]], when: str, deleted: Collection[Queue] = ()
+        self,
+        history: History,
+        streams: Sequence[tuple[Target, Stream]],
+        when: str,
+        deleted: Collection[Queue] = (),
+        read_after: float = 0.0,
     ) -> Verdict:
-        """Check a history for loss. ``streams`` pairs its streams with their queues."""
+        """Check a history for loss. ``streams`` pairs its streams with their queues.
+
+        ``read_after`` is the seconds from the start of the load until its queues were read, which can be long after the
+        traffic has ended. A message may have waited for all that time.
+        """
         verdict = nothing_confirmed_is_lost(history)
         if streams:
             verdict = name_losing_queues(verdict, streams)
@@ -74,8 +83,7 @@ class QueueLoss:
 
         overflowed = [target.queue for target, stream in losing if _was_not_rejected(target.queue, stream)]
         began, ended = history.window
-        # A message that was held from the start is read only after the boot and the absence that follow the traffic.
-        longest_stay = ended - began + LONG_TIMER
+        longest_stay = max(LONG_TIMER, ended - began, read_after)
         limits = self.locate_limits([target for target, _ in losing], longest_stay)
         locations = (*self.locate_overflow(overflowed), *limits)
         if locations:

@@ -42,10 +42,9 @@ def prepare(declared, applied, *others, series="4.3"):
     return importlib.import_module("queue_checks").QueueChecks(stack), target
 
 
-def lose_messages(checks, target, traffic_lasted=0.0):
+def lose_messages(checks, target):
     sent = Bitmap.first(10)
-    stream = Stream("backlog.0", target.queue.name, 10, sent, delivered=Bitmap.first(0))
-    history = History((stream,), window=(0.0, traffic_lasted))
+    history = History((Stream("backlog.0", target.queue.name, 10, sent, delivered=Bitmap.first(0)),))
     return checks.check_all_messages(history, [target], "without consumers").locations
 
 
@@ -53,12 +52,16 @@ def list_blamed(locations):
     return [(location.rule, location.text) for location in locations]
 
 
-def test_ttl_that_runs_out_after_the_traffic_is_the_only_cause_of_its_loss():
-    checks, target = prepare(queue("pay.cache", message_ttl=60000), None)
+@pytest.mark.parametrize(("ttl", "line"), [(60000, '"x-message-ttl": 60000'), (90000, '"name": "pay.cache"')])
+def test_ttl_is_the_cause_only_if_it_ran_out_before_the_queue_was_read(ttl, line):
+    checks, target = prepare(queue("pay.cache", message_ttl=ttl), None)
+    stream = Stream("live.0", target.queue.name, 10, Bitmap.first(10), delivered=Bitmap.first(0))
+    history = History((stream,), window=(0.0, 54.0))
+    loss = importlib.import_module("experiments.workloads.queue_loss").QueueLoss(checks.stack)
 
-    locations = lose_messages(checks, target, traffic_lasted=54.0)
+    verdict = loss.check(history, [(target, stream)], "in the kill", read_after=75.0)
 
-    assert list_blamed(locations) == [(DROPS_MESSAGES, '"x-message-ttl": 60000')]
+    assert [location.text for location in verdict.locations] == [line]
 
 
 @pytest.mark.parametrize("priority", [0, 1])

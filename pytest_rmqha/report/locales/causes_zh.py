@@ -298,7 +298,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "经典队列只有一个副本",
         (
             '队列的类型无法更改，因此先消费完消息并删除该队列，再以 "x-queue-type": "quorum" 声明；'
-            "声明时去掉计划中列为不支持的设置；"
+            "如有 reject-publish-dlx 则改为 reject-publish，并去掉 'rmqha verify --plan -v' 列为不支持的设置；"
             "客户端中的声明也要同样修改。"
         ),
     ),

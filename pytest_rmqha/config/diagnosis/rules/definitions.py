@@ -448,7 +448,8 @@ rule(
     message="RabbitMQ 4 keeps a classic queue on one broker",
     fix=(
         'Drain and delete the queue, because its type cannot change, and declare it with "x-queue-type": "quorum", '
-        "in your clients too, leaving out any setting that the plan names as unsupported."
+        "in your clients too, with reject-publish in place of any reject-publish-dlx, and without the settings that "
+        "'rmqha verify --plan -v' lists as unsupported."
     ),
     edit=edits.use_quorum_queues,
     example=Example(before=queue_json({}), after=queue_json({"x-queue-type": "quorum"}), series="4.0"),

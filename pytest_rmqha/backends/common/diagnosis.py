@@ -20,6 +20,7 @@ from pytest_rmqha.backends.common.failed_checks import (
     FAILED_ON_STANDBY,
     PASSED_WITHOUT_HAPROXY,
     FaultPeriod,
+    cut_after_last_failure,
     list_fault_periods,
     locate_checks,
     name_failing_checks,
@@ -125,19 +126,23 @@ class _Case:
             self.programs.update(_identify_program(rule.file) for rule in RULES[symptom])
 
         self.brokers = [node.service for node in stack.nodes]
-        # A takeover fails during a fault. What keepalived logs after the repair would only mislead.
-        self.periods = list_fault_periods(stack.timeline.events) if Symptom.TAKE_OVER in symptoms else []
+        concerns_move = Symptom.TAKE_OVER in symptoms or Symptom.RETURN in symptoms
+        self.periods = list_fault_periods(stack.timeline.events) if concerns_move else []
         self.failed_checks: dict[str, set[str]] = {}
-        failed_at = math.inf
+        quoted_period: FaultPeriod | None = None  # the first in which a check failed, or else the last
         for period in self.periods:
-            failed_at = period.end
+            quoted_period = period
             self.failed_checks = self._find_failed_checks(period)
             if self.failed_checks:
                 break
         self.balancers: dict[str, BalancerState] = {}
         for balancer in stack.balancers:
-            log = self._read_log(balancer.service, 0, failed_at)
-            self.balancers[balancer.service] = BalancerState.read(balancer, log)
+            host = balancer.service
+            if quoted_period and (Symptom.TAKE_OVER in symptoms or host in self.failed_checks):
+                log = self._read_until_failure(host, 0, quoted_period)
+            else:
+                log = self._read_log(host, 0)
+            self.balancers[host] = BalancerState.read(balancer, log)
 
         self.suspects = [host for host in self.brokers if host in misbehaving_hosts]
         self.suspects += list(self.failed_checks) or self._choose_balancers(misbehaving_hosts)
@@ -151,9 +156,18 @@ class _Case:
         for balancer in self.stack.balancers:
             host = balancer.service
             is_spared = bool(period.targets) and host not in period.targets
-            if is_spared and (names := name_failing_checks(self._read_log(host, period.start, period.end))):
+            if is_spared and (names := name_failing_checks(self._read_until_failure(host, period.start, period))):
                 failed_checks[host] = names
         return failed_checks
+
+    def _read_until_failure(self, host: str, since: float, period: FaultPeriod) -> str:
+        """Return a balancer's log without what keepalived logged after the repair, which would only mislead.
+
+        A takeover fails during the fault. The new holder can also lose the VIP later, while its partner boots.
+        """
+        if Symptom.TAKE_OVER in self.symptoms:
+            return self._read_log(host, since, period.end)
+        return cut_after_last_failure(self._read_log(host, since, period.recovered))
 
     def _choose_balancers(self, misbehaving_hosts: set[str]) -> list[str]:
         """Return the suspect balancers, which need not be the ones that were seen to misbehave."""
@@ -290,6 +304,8 @@ class _Case:
 
     def _locate_blind_checks(self) -> Iterator[Location]:
         """Yield the checks of each suspect that still passed at the end of a fault of its own HAProxy."""
+        if Symptom.TAKE_OVER not in self.symptoms:
+            return
         for period in self.periods:
             for host in self.suspects:
                 if period.strikes_haproxy and host in period.targets and host in self.balancers:

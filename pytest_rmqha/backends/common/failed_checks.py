@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import cast
 
 from pytest_rmqha.base.location import Location
@@ -18,7 +19,7 @@ from pytest_rmqha.config.source.findings import locate
 from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.stack.readiness import SCRIPT_RESULT
 
-FAILED_ON_STANDBY = "this check failed on the standby too, which therefore could not take the VIP"
+FAILED_ON_STANDBY = "this check failed on the standby too, which therefore could not hold the VIP"
 PASSED_WITHOUT_HAPROXY = "keepalived did not see this check fail while the HAProxy of its host was down"
 FIX_CHECK = (
     "Make the check depend only on the HAProxy of its own host: it must fail while that does not answer, and pass "
@@ -32,6 +33,8 @@ class FaultPeriod:
 
     start: float
     end: float
+    recovered: float
+    """When the targets were back, which can be long after the repair."""
     targets: frozenset[str]
     strikes_haproxy: bool
     """Whether HAProxy is down on the targets while their keepalived runs."""
@@ -40,21 +43,37 @@ class FaultPeriod:
 def list_fault_periods(events: Sequence[Event]) -> list[FaultPeriod]:
     """Return the periods of the latest experiment. A fault that has not been repaired has no end."""
     began = max((event.at for event in events if event.kind == EventKind.SCENARIO_BEGIN), default=0.0)
-    heals = [event for event in events if event.kind == EventKind.FAULT_HEALED and event.at >= began]
     periods = []
     for event in events:
         if event.kind == EventKind.FAULT_INJECTED and event.at >= began:
-            ends = [heal.at for heal in heals if heal.subject == event.subject and heal.at >= event.at]
             targets = frozenset(cast("Sequence[str]", event.data.get("targets", ())))
             kinds = cast("Sequence[str]", event.data.get("kinds", ()))
             period = FaultPeriod(
                 start=event.at,
-                end=min(ends, default=math.inf),
+                end=_find_next(events, EventKind.FAULT_HEALED, event),
+                recovered=_find_next(events, EventKind.FAULT_GONE, event),
                 targets=targets,
                 strikes_haproxy=FaultKind.HAPROXY in kinds,
             )
             periods.append(period)
     return periods
+
+
+def _find_next(events: Sequence[Event], kind: EventKind, injection: Event) -> float:
+    """Return the time of this fault's next event of that kind, or infinity."""
+    own_events = [event for event in events if event.kind == kind and event.subject == injection.subject]
+    return min((event.at for event in own_events if event.at >= injection.at), default=math.inf)
+
+
+def cut_after_last_failure(log: str) -> str:
+    """Return the log up to the result that follows its last failed check, or all of it if there is no such result."""
+    end = len(log)
+    for earlier, later in pairwise(SCRIPT_RESULT.finditer(log)):
+        if later[2] != "succeeded":
+            end = len(log)
+        elif earlier[2] != "succeeded":
+            end = log.rfind("\n", 0, later.start()) + 1
+    return log[:end]
 
 
 def name_failing_checks(log: str) -> set[str]:

@@ -19,6 +19,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault, FaultKind
+from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
 from tests.mutation.edits import Added, Mode, OwnCopy, Removed, Replaced, Shared
 from tests.mutation.mutant import write_reference
@@ -140,6 +141,25 @@ def test_check_that_fails_on_the_standby_too_is_named_with_the_log_before_the_re
     assert evidence == f"; on lb2, keepalived logged “{' | '.join(FAILING)}”"
     assert locations(places) == ["config/check_haproxy.sh:3"]
     assert "failed on the standby too" in places[0]
+
+
+def test_new_holder_whose_check_failed_for_a_while_explains_a_second_move(world, explain):
+    world.containers.lines["lb2"] = keepalived_log(*PASSING, *FAILING, *PASSING)
+    edits = [Replaced("check_haproxy.sh", "127.0.0.1", "198.18.40.51")]
+
+    evidence, places = explain(edits, [Symptom.RETURN], ["lb1"], faulted="lb1")
+
+    assert evidence == f"; on lb2, keepalived logged “{' | '.join(FAILING)}”"
+    assert locations(places) == ["config/check_haproxy.sh:3"]
+
+
+def test_check_of_a_returning_balancer_does_not_explain_a_second_move(world, explain):
+    world.containers.lines["lb1"] = keepalived_log(*FAILING, *PASSING)  # its HAProxy was still starting
+
+    evidence, places = explain([], [Symptom.RETURN], ["lb1"], faulted="lb1")
+
+    assert evidence == f"; on lb1, keepalived logged “{' | '.join(PASSING)}”"
+    assert places == ()
 
 
 def test_check_that_passes_without_its_haproxy_is_named_and_a_maintenance_switch_is_not(world, explain):

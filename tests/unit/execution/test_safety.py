@@ -271,7 +271,7 @@ def test_a_stack_without_mirroring_policies_gets_no_mirrored_queue(stack, monkey
 def test_the_planted_loss_drops_one_message_of_each_stream(monkeypatch):
     monkeypatch.setattr(sabotage, "ON", {"lose-one-per-stream"})
     monkeypatch.setattr(sabotage, "event", lambda *_, **__: None)
-    stream = sabotage.create_ledger("", ()).stream("s", "q")
+    stream = sabotage.create_ledger("").stream("s", "q")
     for number in range(5):
         stream.confirm(stream.attempt())
         stream.deliver(number, False)

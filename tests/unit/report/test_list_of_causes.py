@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.commands.output.json_document import describe_result
-from pytest_rmqha.config.diagnosis.replication import CLASSIC_ARGUMENTS, CLASSIC_QUEUE
+from pytest_rmqha.config.diagnosis.replication import CLASSIC_QUEUE
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
 from pytest_rmqha.report import allure
@@ -192,7 +192,8 @@ def test_failure_of_a_resumed_run_is_not_said_to_lack_a_remedy():
     assert "No rule knows" not in text
 
 
-def test_remedy_for_a_classic_queue_names_what_a_quorum_queue_cannot_have():
+def test_remedy_for_a_classic_queue_warns_of_the_setting_that_would_drop_messages():
     fix = RULES_BY_ID[CLASSIC_QUEUE].fix
 
-    assert all(name in fix for name in (*CLASSIC_ARGUMENTS, "auto_delete", "reject-publish-dlx"))
+    assert "reject-publish-dlx" in fix
+    assert "--plan -v" in fix

@@ -126,8 +126,7 @@ class _Case:
             self.programs.update(_identify_program(rule.file) for rule in RULES[symptom])
 
         self.brokers = [node.service for node in stack.nodes]
-        concerns_move = Symptom.TAKE_OVER in symptoms or Symptom.RETURN in symptoms
-        self.periods = list_fault_periods(stack.timeline.events) if concerns_move else []
+        self.periods = self._list_periods()
         self.failed_checks: dict[str, set[str]] = {}
         quoted_period: FaultPeriod | None = None  # the first in which a check failed, or else the last
         for period in self.periods:
@@ -150,6 +149,16 @@ class _Case:
         for host in self.suspects:
             self.healthy.update(peer for peer in self._list_peers(host) if peer not in self.suspects)
 
+    def _list_periods(self) -> list[FaultPeriod]:
+        """Return the faults during which a failed check of keepalived can explain the symptoms."""
+        if Symptom.TAKE_OVER in self.symptoms or Symptom.RETURN in self.symptoms:
+            return list_fault_periods(self.stack.timeline.events)
+        if Symptom.CONNECTIONS_SERVED not in self.symptoms:
+            return []
+        # The standby may have taken the VIP, and given it up at once.
+        balancers = {balancer.service for balancer in self.stack.balancers}
+        return [period for period in list_fault_periods(self.stack.timeline.events) if period.targets & balancers]
+
     def _find_failed_checks(self, period: FaultPeriod) -> dict[str, set[str]]:
         """Return the checks that began to fail during a fault, by each balancer that the fault has spared."""
         failed_checks = {}
@@ -165,7 +174,7 @@ class _Case:
 
         A takeover fails during the fault. The new holder can also lose the VIP later, while its partner boots.
         """
-        if Symptom.TAKE_OVER in self.symptoms:
+        if Symptom.TAKE_OVER in self.symptoms or Symptom.RETURN not in self.symptoms:
             return self._read_log(host, since, period.end)
         return cut_after_last_failure(self._read_log(host, since, period.recovered))
 

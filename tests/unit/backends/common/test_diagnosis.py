@@ -143,6 +143,16 @@ def test_check_that_fails_on_the_standby_too_is_named_with_the_log_before_the_re
     assert "failed on the standby too" in places[0]
 
 
+@pytest.mark.parametrize(("faulted", "expected"), [("lb1", ["config/check_haproxy.sh:3"]), ("rmq1", [])])
+def test_failed_check_explains_unserved_clients_only_after_a_balancers_fault(world, explain, faulted, expected):
+    world.containers.lines["lb2"] = keepalived_log(*PASSING, *FAILING)
+    symptoms = [Symptom.CONNECTIONS_SERVED]
+
+    _, places = explain([], symptoms, ["lb2"], faulted=faulted, after_repair=keepalived_log(*PASSING))
+
+    assert locations(places) == expected
+
+
 def test_new_holder_whose_check_failed_for_a_while_explains_a_second_move(world, explain):
     world.containers.lines["lb2"] = keepalived_log(*PASSING, *FAILING, *PASSING)
     edits = [Replaced("check_haproxy.sh", "127.0.0.1", "198.18.40.51")]

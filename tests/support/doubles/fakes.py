@@ -263,17 +263,17 @@ class World:
         self.pages = {name: FakePage() for name in ("lb1", "lb2")}
         self.filters = {name: FakeFilter() for name in ("lb1", "lb2")}
         self.balancers = tuple(
-            Balancer(name, name, "192.0.2.9", self.containers, self.pages[name], self.filters[name])
+            Balancer(name, name, "198.18.2.9", self.containers, self.pages[name], self.filters[name])
             for name in ("lb1", "lb2")
         )
-        self.vip = Vip("192.0.2.100", self.balancers)
+        self.vip = Vip("198.18.2.100", self.balancers)
 
     def _make_node(self, number: int) -> Node:
         api = self.apis[number - 1]
         return Node(
             f"rmq{number}",
             f"host{number}",
-            f"192.0.2.{number}",
+            f"198.18.2.{number}",
             api,
             self.containers,
             self.hosts,
@@ -288,7 +288,7 @@ class World:
         if command[0] == "ip":
             addresses = "1: lo    inet 127.0.0.1/8 scope host lo\n"
             if service in self.holders:
-                addresses += "2: eth0    inet 192.0.2.100/32 scope global"
+                addresses += "2: eth0    inet 198.18.2.100/32 scope global"
             return Answer(out=addresses)
         if LIST_PROCESSES_SCRIPT in command:
             return Answer(out=self._list_processes(service))
@@ -402,7 +402,7 @@ class FakeStack:
         return self.blind
 
     def detour(self, source: str, target: str) -> Detour:
-        return Detour(source, target, "192.0.2.200:21000", (f"{source}>{target}",), FakeProxies(), FakeRedirect())
+        return Detour(source, target, "198.18.2.200:21000", (f"{source}>{target}",), FakeProxies(), FakeRedirect())
 
     def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
         reports = []

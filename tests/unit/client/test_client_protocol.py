@@ -26,7 +26,7 @@ from pytest_rmqha.client.session import InvalidRequest, Session
 from tests.support.waits import WAIT_TIMEOUT
 
 CLIENT = Path(message.__file__).parent
-TARGET = ConnectionTarget("192.0.2.1", 5672, "u", "p", "/", 20)
+TARGET = ConnectionTarget("198.18.2.1", 5672, "u", "p", "/", 20)
 
 
 @pytest.fixture
@@ -151,14 +151,14 @@ def test_error_without_a_message_shows_its_cause() -> None:
 
 
 def test_changing_the_host_keeps_the_other_connection_settings() -> None:
-    assert TARGET.at("192.0.2.9").peer == "192.0.2.9:5672"
+    assert TARGET.at("198.18.2.9").peer == "198.18.2.9:5672"
     assert TARGET.at(None) == TARGET
 
 
 def test_direct_broker_address_uses_the_connection_settings_of_brokers() -> None:
     vip = replace(TARGET, port=5671, tls=True, direct=(5672, False))
 
-    assert (vip.at("192.0.2.9").peer, vip.at("192.0.2.9").tls) == ("192.0.2.9:5672", False)
+    assert (vip.at("198.18.2.9").peer, vip.at("198.18.2.9").tls) == ("198.18.2.9:5672", False)
     assert (vip.at(TARGET.host).port, vip.at(None).tls) == (5671, True)
 
 

@@ -21,7 +21,7 @@ HEADER = "# pxname,svname,status,last_chk,check_desc,addr\n"
 
 
 def make_node(number):
-    node = Mock(service=f"mq{number}", hostname=f"mq{number}", address=f"192.0.2.{number}")
+    node = Mock(service=f"mq{number}", hostname=f"mq{number}", address=f"198.18.2.{number}")
     node.name = f"rabbit@mq{number}"
     node.evaluate.return_value = '["/var/lib/rabbitmq",\n "/dev/shm/logs"]'
     node.try_run.return_value.out = "ext2/ext3 /var/lib/rabbitmq\ntmpfs /dev/shm/logs\n"
@@ -36,7 +36,7 @@ def make_balancer(name, address):
 @pytest.fixture
 def stage():
     cluster = SimpleNamespace(nodes=[make_node(number) for number in (1, 2, 3)])
-    balancers = [make_balancer("edge1", "192.0.2.9"), make_balancer("edge2", "192.0.2.3")]
+    balancers = [make_balancer("edge1", "198.18.2.9"), make_balancer("edge2", "198.18.2.3")]
     stack = Mock(cluster=cluster, balancers=balancers)
     return Mock(stack=stack, cluster=cluster, timeline=Timeline(), started=0.0, safety=(), histories=[])
 
@@ -66,7 +66,7 @@ def watch(stage, monkeypatch, page, events):
 
 
 def test_statistics_say_why_running_brokers_are_down(stage, monkeypatch):
-    row = "amqp,s{0},DOWN,TCPCHK did not match content 'hunter2' at step 6,Layer7 invalid response,192.0.2.{0}:5672\n"
+    row = "amqp,s{0},DOWN,TCPCHK did not match content 'hunter2' at step 6,Layer7 invalid response,198.18.2.{0}:5672\n"
     inject(stage, "mq2")
     watch(stage, monkeypatch, HEADER + "".join(map(row.format, (1, 2, 3))), events=6)
 

@@ -93,8 +93,8 @@ def test_detours_are_named_after_their_endpoints() -> None:
     world = World()
     stage = _stage(world)
 
-    assert str(stage.detour_to_the_vip()) == "rmqha-client→192.0.2.100:5672"
-    assert str(stage.detour_between(world.balancers[0], world.nodes[0])) == "lb1→192.0.2.1:5672"
+    assert str(stage.detour_to_the_vip()) == "rmqha-client→198.18.2.100:5672"
+    assert str(stage.detour_between(world.balancers[0], world.nodes[0])) == "lb1→198.18.2.1:5672"
 
 
 def _stage(world: World) -> Stage:

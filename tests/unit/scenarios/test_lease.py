@@ -306,10 +306,10 @@ def test_stage_reports_a_missing_vip_or_missing_links(stack: FakeStack) -> None:
 
 def test_workload_uses_the_entry_point_and_the_scenarios_vhost(stack: FakeStack, client: FakeClient) -> None:
     with open_lease(stack) as stage:
-        through, past = stage.workload("q"), stage.workload("q", host="192.0.2.1", rate=5)
+        through, past = stage.workload("q"), stage.workload("q", host="198.18.2.1", rate=5)
 
-    assert (through.access.host, through.access.vhost, through.access.user) == ("192.0.2.100", VHOST, "rmqha-load")
-    assert (past.access.host, past.rate) == ("192.0.2.1", 5)
+    assert (through.access.host, through.access.vhost, through.access.user) == ("198.18.2.100", VHOST, "rmqha-load")
+    assert (past.access.host, past.rate) == ("198.18.2.1", 5)
 
 
 def test_stage_history_is_that_of_the_last_finished_workload(stack: FakeStack) -> None:

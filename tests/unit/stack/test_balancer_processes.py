@@ -35,7 +35,7 @@ def balancer(tmp_path):
     control = Mock(exec_often=run)
     control.must = lambda *arguments, user: run(*arguments).require("the script")
     control.state.return_value = ServiceState.RUNNING
-    return Balancer("lb1", "lb1", "192.0.2.9", control, Mock(), Mock())
+    return Balancer("lb1", "lb1", "198.18.2.9", control, Mock(), Mock())
 
 
 @pytest.fixture

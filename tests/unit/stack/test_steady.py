@@ -420,7 +420,7 @@ def test_brokers_with_late_statistics_are_queried_directly(
 
 def test_each_address_that_the_balancers_move_has_one_holder(world: World) -> None:
     """``World`` simulates only its own VIP, so the other one has no holder."""
-    other = Vip("192.0.2.101", world.balancers)
+    other = Vip("198.18.2.101", world.balancers)
     steady = SteadyState(world.cluster, world.balancers, world.vip, world.links, (other,))
 
-    assert describe_problems(steady) == ["no balancer holds the VIP 192.0.2.101"]
+    assert describe_problems(steady) == ["no balancer holds the VIP 198.18.2.101"]

@@ -142,8 +142,8 @@ def test_confirms_of_a_queue_whose_only_broker_is_down_are_not_awaited(
 
 def format_session(frontend, backend, server, expiry):
     return (
-        f"0x55d0: proto=tcpv4 src=192.0.2.7:40112 fe={frontend} be={backend} srv={server} ts=00 epoch=0 age=4s calls=2 "
-        f"rq[f=848000h,i=0,an=00h,rx=,wx=,ax=] scf=[8,0h,fd=29] scb=[8,1h,fd=30] exp={expiry} rc=0 c_exp=\n"
+        f"0x55d0: proto=tcpv4 src=198.18.2.7:40112 fe={frontend} be={backend} srv={server} ts=00 epoch=0 age=4s "
+        f"calls=2 rq[f=848000h,i=0,an=00h,rx=,wx=,ax=] scf=[8,0h,fd=29] scb=[8,1h,fd=30] exp={expiry} rc=0 c_exp=\n"
     )
 
 
@@ -215,7 +215,7 @@ def test_silent_client_is_waited_for_if_it_may_be_disconnected(detect, waited, s
 
 
 def test_idle_clients_start_again_as_soon_as_the_stack_is_repaired(experiments):
-    stack = MagicMock(front="192.0.2.100", load_password="secret", needs_rebuild=True)
+    stack = MagicMock(front="198.18.2.100", load_password="secret", needs_rebuild=True)
     stack.services.front = SimpleNamespace(port=5672, tls=False)
     clients = experiments("baseline.idle_connections").IdleClients(stack, silent_for=seconds(185))
 

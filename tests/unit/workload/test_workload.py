@@ -15,7 +15,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.workload.workload import Access, NoProgress, Workload
 from tests.support.doubles.fakes import FakeClient, FakeClock
 
-ACCESS = Access("192.0.2.100", "u", "secret", "mine")
+ACCESS = Access("198.18.2.100", "u", "secret", "mine")
 
 
 @pytest.fixture
@@ -60,7 +60,7 @@ def test_target_and_rate_are_passed_to_the_client(client: FakeClient, fake_clock
         pass
 
     assert client.arguments("open") == [
-        {"host": "192.0.2.100", "port": 5672, "user": "u", "password": "secret", "vhost": "mine", "heartbeat": 20}
+        {"host": "198.18.2.100", "port": 5672, "user": "u", "password": "secret", "vhost": "mine", "heartbeat": 20}
     ]
     assert client.arguments("publish") == [{"stream": "p.q", "queue": "q", "rate": 20, "window": 7, "patience": 12.0}]
 
@@ -324,13 +324,13 @@ def test_the_wait_for_late_messages_ends(client: FakeClient, fake_clock: FakeClo
 
 def test_undelivered_messages_are_swept_from_their_queue(client: FakeClient, fake_clock: FakeClock) -> None:
     client.missing = [3]
-    workload = load(client, holds=lambda _queues: False, broker=lambda: "192.0.2.1")
+    workload = load(client, holds=lambda _queues: False, broker=lambda: "198.18.2.1")
 
     with workload.running():
         pass
 
     assert client.verbs[-3:] == ["stop", "get", "dump"]
-    assert (client.arguments("get")[0]["queue"], client.arguments("get")[0]["host"]) == ("q", "192.0.2.1")
+    assert (client.arguments("get")[0]["queue"], client.arguments("get")[0]["host"]) == ("q", "198.18.2.1")
 
 
 @pytest.mark.parametrize(("undrained", "lost", "unread"), [(set(), 2, 0), ({"q"}, 0, 2)])
@@ -338,7 +338,7 @@ def test_messages_in_an_undrained_queue_are_not_lost(
     client: FakeClient, fake_clock: FakeClock, undrained: set[str], lost: int, unread: int
 ) -> None:
     client.missing, client.undrained = [2], undrained
-    workload = load(client, holds=lambda _queues: False, broker=lambda: "192.0.2.1")
+    workload = load(client, holds=lambda _queues: False, broker=lambda: "198.18.2.1")
 
     with workload.running():
         stream = client.ledger.stream("p.q", "q")
@@ -361,7 +361,7 @@ def test_fixed_batch_is_published_and_every_answer_counts(client: FakeClient, fa
 
     (request,) = client.arguments("publish")
     assert (request["limit"], request["rate"], request["persistent"]) == (5, 0, False)
-    assert (request["stream"], request["host"]) == ("p.q", "192.0.2.100")
+    assert (request["stream"], request["host"]) == ("p.q", "198.18.2.100")
     assert client.counts["p.q"]["confirmed"] == 6, "five more answers than the three and one that there were"
 
 
@@ -369,8 +369,8 @@ def test_unanswered_batch_is_undecided(client: FakeClient, fake_clock: FakeClock
     client.steps["s"] = (0, 0)
 
     with pytest.raises(NoProgress, match=r"to answer 5 messages published to q.*last seen: 0"):
-        load(client).publish_some("q", 5, stream="s", host="192.0.2.1")
-    assert client.arguments("publish")[0]["host"] == "192.0.2.1"
+        load(client).publish_some("q", 5, stream="s", host="198.18.2.1")
+    assert client.arguments("publish")[0]["host"] == "198.18.2.1"
 
 
 def test_workload_can_be_collected_explicitly(client: FakeClient, fake_clock: FakeClock) -> None:

@@ -49,7 +49,7 @@ def probe() -> Iterator[ScriptedProbe]:
 
 @pytest.fixture
 def watch(probe: ScriptedProbe) -> Iterator[Watch]:
-    watch = Watch("192.0.2.9", Timeline(), "vip", probe, every=0.01)
+    watch = Watch("198.18.2.9", Timeline(), "vip", probe, every=0.01)
     yield watch
     watch.stop()
 

@@ -19,7 +19,7 @@ from tests.mutation.mutants import BY_ID
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.stages import make_stage
 
-VIP = "192.0.2.100"
+VIP = "198.18.2.100"
 
 
 @pytest.fixture

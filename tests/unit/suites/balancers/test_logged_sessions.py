@@ -14,7 +14,7 @@ from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.workload.history import Connect, History
 from tests.support.doubles.fakes import FakeClock
 
-WAY = "192.0.2.100:5672"
+WAY = "198.18.2.100:5672"
 
 
 @pytest.fixture
@@ -29,7 +29,7 @@ def make_connect(at: float, role: str = "prober", took: float = 0.02, ok: bool =
 def line(accepted: float, lasted: float = 0.05, server: str = "rmq1", times: str = "1/0") -> str:
     moment: datetime = clock.utc(accepted)
     stamp = f"{moment:%d/%b/%Y:%H:%M:%S}.{moment.microsecond // 1000:03d}"
-    return f"192.0.2.60:41234 [{stamp}] amqp amqp_brokers/{server} {times}/{round(lasted * 1000)} 900 -- 9/8/7/3/0 0/0"
+    return f"198.18.2.60:41234 [{stamp}] amqp amqp_brokers/{server} {times}/{round(lasted * 1000)} 900 -- 9/8/7/3/0 0/0"
 
 
 def unmatched(experiment: Any, tries: list[Connect], lines: list[str]) -> list[float]:
@@ -85,7 +85,7 @@ def test_ended_sessions_are_those_of_probers_and_reconnected_clients(experiment:
         make_connect(1005.0, role="idle", ok=False),
         make_connect(1006.0, role="idle"),
         make_connect(1002.0, role="held"),
-        make_connect(1003.0, peer="192.0.2.1:5672"),
+        make_connect(1003.0, peer="198.18.2.1:5672"),
         make_connect(1020.0, role="held"),
     )
     history = History((), connects=connects)
@@ -139,4 +139,4 @@ def test_log_line_may_lag_only_up_to_a_limit(
 
 
 def test_log_line_in_another_format_is_ignored(experiment: Any) -> None:
-    assert experiment.parse_sessions(["192.0.2.60:1 [today] amqp amqp_brokers/rmq1 1/0/50 900 -- 9/8/7/3/0 0/0"]) == ()
+    assert experiment.parse_sessions(["198.18.2.60:1 [today] amqp amqp_brokers/rmq1 1/0/50 900 -- 9/8/7/3/0 0/0"]) == ()

@@ -20,7 +20,7 @@ from tests.support.doubles.fake_statistics import PageWithAddresses
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.stages import make_stage
 
-AMQP, WEB = "192.0.2.3:5672", "192.0.2.3:15672"
+AMQP, WEB = "198.18.2.3:5672", "198.18.2.3:15672"
 
 
 @pytest.fixture
@@ -66,7 +66,7 @@ def test_management_down_does_not_count_while_amqp_is_up(experiment: Any) -> Non
 def test_broker_without_a_haproxy_server_is_undecided(experiment: Any) -> None:
     world = World()
 
-    with pytest.raises(NoVerdict, match=r"lb1 has no server at 192\.0\.2\.1"):
+    with pytest.raises(NoVerdict, match=r"lb1 has no server at 198\.18\.2\.1"):
         experiment("test_7_balancers").amqp_servers(balancers(world, "UP", "UP")[0], world.nodes[0])
 
 

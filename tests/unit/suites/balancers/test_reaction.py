@@ -231,7 +231,7 @@ def test_freeze_is_prolonged_only_until_survivors_are_checked(experiments, stage
 
 @pytest.mark.parametrize(
     ("has_confirms", "crowd", "hosts"),
-    [(True, 24, [None]), (True, 0, ["192.0.2.2"]), (False, 0, ["192.0.2.2"]), (False, 24, [])],
+    [(True, 24, [None]), (True, 0, ["198.18.2.2"]), (False, 0, ["198.18.2.2"]), (False, 24, [])],
 )
 def test_backlog_bypasses_an_entry_point_that_refuses_clients(experiments, stage, has_confirms, crowd, hosts):
     module = experiments("baseline.queue_leader_killed")
@@ -249,4 +249,4 @@ def test_unreplicated_queue_is_declared_at_a_surviving_broker(experiments, stage
 
     experiments("probes.unreplicated_queues").try_declarations(stage, workload, "plain", stage.cluster.nodes[0])
 
-    assert [call.kwargs["host"] for call in workload.declare.call_args_list] == ["192.0.2.2", "192.0.2.2"]
+    assert [call.kwargs["host"] for call in workload.declare.call_args_list] == ["198.18.2.2", "198.18.2.2"]

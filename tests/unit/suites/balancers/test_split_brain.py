@@ -68,7 +68,7 @@ class Split:
         if command == ("cat", "/sys/class/net/ens192/address"):
             return Answer(out=f"{LINK}\n")
         if command[:2] == ("ip", "neigh"):
-            return Answer(out=f"192.0.2.100 dev eth0 lladdr {self.cached} REACHABLE\n")
+            return Answer(out=f"198.18.2.100 dev eth0 lladdr {self.cached} REACHABLE\n")
         return self.default_response(service, command)
 
     @contextlib.contextmanager

@@ -26,7 +26,7 @@ from tests.mutation.scenarios import SUITES
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.stages import make_stage, stub
 
-BROKERS = ("192.0.2.1", "192.0.2.2", "192.0.2.3")
+BROKERS = ("198.18.2.1", "198.18.2.2", "198.18.2.3")
 
 
 @pytest.fixture
@@ -132,11 +132,13 @@ def probe_brokers(suite: Any, logins: tuple[str, ...], open_api: str = "") -> An
 
 
 def test_guest_is_tried_on_every_broker_of_a_list(suite: Any) -> None:
-    open_endpoints, answered, guest = probe_brokers(suite, ("out", "unknown", "in"), "http://192.0.2.2:8080/api/whoami")
+    open_endpoints, answered, guest = probe_brokers(
+        suite, ("out", "unknown", "in"), "http://198.18.2.2:8080/api/whoami"
+    )
 
     assert list(open_endpoints) == [
-        "http://192.0.2.2:8080/api/whoami",
-        "192.0.2.3:5672",
+        "http://198.18.2.2:8080/api/whoami",
+        "198.18.2.3:5672",
     ]
     assert (answered, guest) == (8, "in")
 

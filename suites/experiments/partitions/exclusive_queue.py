@@ -10,6 +10,7 @@ from pytest_rmqha.client.events import DISCONNECTS
 from pytest_rmqha.model.known_risks import SILENTLY_DELETED_QUEUE
 from pytest_rmqha.model.releases import EXCLUSIVE_QUEUES_OUTLAST_PARTITIONS
 from pytest_rmqha.stack.dead_ends import has_noticed_isolation
+from pytest_rmqha.stack.node import NODE_NAME
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     Node,
@@ -33,6 +34,11 @@ LANDMARK = "declared.during.cut"
 REACTION = 6  # seconds; the majority may first have to elect a leader of the metadata store
 NOTICED_WITHIN = seconds(20)
 DELIVERED_WITHIN = seconds(5)
+ANNOUNCEMENT = "rabbit_node_monitor:notify_node_up()."
+MONITORED_BROKERS_QUERY = (
+    "{monitors, Monitors} = process_info(whereis(rabbit_node_monitor), monitors), "
+    "[Node || {process, {rabbit, Node}} <- Monitors]."
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -58,6 +64,7 @@ class ExclusiveConsumer:
 @experiment(seconds=14, faults=[isolated])
 def isolate_exclusive_queue(stage: Stage) -> ExclusiveConsumer:
     keeper, victim, *_ = stage.cluster.nodes
+    renew_monitors(stage, victim)
     workload = stage.workload()
     workload.prepare()
     workload.consume(QUEUE, role=OWNER, host=victim.address, owns_queue=True, reconnect=False, timed=False)
@@ -86,6 +93,22 @@ def isolate_exclusive_queue(stage: Stage) -> ExclusiveConsumer:
     )
     workload.collect()
     return consumer
+
+
+def renew_monitors(stage: Stage, victim: Node) -> None:
+    """Have the victim announce itself as it does when it boots, and wait until its peers monitor it.
+
+    Before 4.2, they stop doing so after a partition, and would then leave its queues alone in the next one.
+    """
+    victim.evaluate(ANNOUNCEMENT)
+    peers = stage.cluster.others(victim)
+    is_monitored = matches_in_time(
+        lambda: [NODE_NAME.findall(peer.evaluate(MONITORED_BROKERS_QUERY)) for peer in peers],
+        lambda views: all(victim.name in monitored for monitored in views),
+        what=f"the peers of {victim} to monitor it",
+        within=NOTICED_WITHIN,
+    )
+    require(is_monitored, f"the peers of {victim} do not monitor it, so they would not react to its isolation")
 
 
 def _await_majority_alone(stage: Stage, victim: Node) -> None:

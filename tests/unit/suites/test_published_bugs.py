@@ -5,7 +5,8 @@ import importlib
 import pytest
 
 from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.testing import check
+from pytest_rmqha.testing import Node, NoVerdict, check, seconds
+from tests.support.stages import make_stage
 
 
 @pytest.mark.parametrize(
@@ -23,6 +24,35 @@ def test_silently_deleted_queue_is_a_known_risk_before_its_fix(series, observed,
     consumer = module.ExclusiveConsumer(**{"has_queue": False, "is_served": False, "was_told": False} | observed)
 
     assert bool(consumer.list_known_risks(Series(series))) is is_known
+
+
+def test_peers_monitor_a_broker_again_before_it_is_isolated(monkeypatch):
+    module = importlib.import_module("experiments.partitions.exclusive_queue")
+    stage = make_stage(version="4.0")
+    victim = stage.cluster.nodes[1]
+    announced = []
+
+    def evaluate(node, expression):
+        if expression == module.ANNOUNCEMENT:
+            announced.append(node.name)
+        return f"[{','.join(announced)}]"
+
+    monkeypatch.setattr(Node, "evaluate", evaluate)
+
+    module.renew_monitors(stage, victim)
+
+    assert announced == [victim.name]
+
+
+def test_isolation_that_one_peer_would_ignore_has_no_verdict(monkeypatch):
+    module = importlib.import_module("experiments.partitions.exclusive_queue")
+    stage = make_stage(version="4.0")
+    keeper, victim, _ = stage.cluster.nodes
+    monkeypatch.setattr(module, "NOTICED_WITHIN", seconds(0.1))
+    monkeypatch.setattr(Node, "evaluate", lambda node, _: f"[{victim.name}]" if node is keeper else "[]")
+
+    with pytest.raises(NoVerdict, match="do not monitor it"):
+        module.renew_monitors(stage, victim)
 
 
 @pytest.mark.parametrize(("version", "is_advised"), [("3.8.9", True), ("3.8.12", False), ("3.10.8", False)])

@@ -13,10 +13,10 @@ from tests.support.doubles.fake_statistics import PageWithAddresses
 from tests.support.doubles.fakes import FakePage, World
 
 RENAMED = {
-    "rabbit/node01": ("UP", "192.0.2.1:5672"),
-    "rabbit/node03": ("DOWN", "192.0.2.3:5672"),
-    "web/rmq1": ("UP", "192.0.2.3:15672"),  # called like another broker
-    "other/rmq3": ("MAINT", "192.0.2.30:5672"),
+    "rabbit/node01": ("UP", "198.18.2.1:5672"),
+    "rabbit/node03": ("DOWN", "198.18.2.3:5672"),
+    "web/rmq1": ("UP", "198.18.2.3:15672"),  # called like another broker
+    "other/rmq3": ("MAINT", "198.18.2.30:5672"),
     "cache/unix": ("UP", "unix"),
 }
 
@@ -73,8 +73,8 @@ def test_silent_haproxy_has_no_known_servers() -> None:
 def test_server_addresses_are_read_from_the_statistics_page() -> None:
     assert "    stats show-legends\n" in render_stats_config("u", "p")
 
-    text = "# pxname,svname,status,type,addr,\nb,FRONTEND,OPEN,0,,\nb,s1,UP,2,192.0.2.1:5672,\nb,s2,DOWN 1/2,2,,\n"
-    assert parse(text, "addr") == {"b/s1": "192.0.2.1:5672", "b/s2": ""}
+    text = "# pxname,svname,status,type,addr,\nb,FRONTEND,OPEN,0,,\nb,s1,UP,2,198.18.2.1:5672,\nb,s2,DOWN 1/2,2,,\n"
+    assert parse(text, "addr") == {"b/s1": "198.18.2.1:5672", "b/s2": ""}
 
 
 def test_server_is_matched_by_the_short_host_name() -> None:

@@ -120,7 +120,7 @@ ALL: tuple[Mutant, ...] = (
         exposed_by="KILL",
         edits=(Replaced(CFG, "    option redispatch\n", ""), Replaced(CFG, "    retries 3\n", "    retries 0\n")),
         scenarios=("G5", "N1"),
-        expected_failure=r"connect",
+        expected_failure=r"new_connections_are_served",
         miss_reason="a client that retries after 0.5 s is served. The reference marks a dead broker DOWN after 2 s, "
         "and the budget for a new connection is 15 s",
     ),

@@ -149,7 +149,7 @@ ALL: tuple[Mutant, ...] = (
         exposed_by="KILL",
         edits=(Replaced(CFG, "    option redispatch\n", ""), Replaced(CFG, TIMING, "inter 3s fall 9", times=2)),
         scenarios=("N5",),
-        expected_failure=r"connect",
+        expected_failure=r"new_connections_are_served",
         series="4.3",
     ),
     Mutant(

@@ -403,4 +403,4 @@ rabbitmq.unknown-pause-node:
   note: No broker pauses if none of the listed nodes is a member.
 
 rabbitmq.unknown-peer:
-  mutants: [R13]
+  mutants: [R13a]

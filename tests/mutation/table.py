@@ -13,7 +13,7 @@ from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant
 from tests.mutation.mutants import MUTANTS, NOT_FILES
 from tests.mutation.predicting import list_confirmed, predict_case
-from tests.mutation.provenance import Case, digest_files, is_measured
+from tests.mutation.provenance import Case, digest_files
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.shapes import SHAPES
 
@@ -44,12 +44,13 @@ SUSPECTS = {
 }
 
 
-def write(page: Path, results: Mapping[str, Result]) -> None:
+def write(page: Path, stored: Mapping[str, Result]) -> None:
     """Replace the text between the markers. Raise ValueError if a marker is missing."""
     before, begin, rest = page.read_text(encoding="utf-8").partition(BEGIN)
     _, end, after = rest.partition(END)
     if not begin or not end:
         raise ValueError(f"{page} needs the markers {BEGIN} and {END} around its results")
+    results = _select_current(stored)
     parts = [
         _format_summary(results),
         _format_commits(results),
@@ -58,8 +59,19 @@ def write(page: Path, results: Mapping[str, Result]) -> None:
         _format_sound_edits(results),
         _format_gaps(),
     ]
-    body = "\n\n".join("\n".join(lines) for lines in parts)
+    paragraphs = ["\n".join(lines) for lines in parts]
+    body = "\n\n".join(paragraph for paragraph in paragraphs if paragraph)
     page.write_text(f"{before}{BEGIN}\n{body}\n{END}{after}", encoding="utf-8")
+
+
+def _select_current(stored: Mapping[str, Result]) -> dict[str, Result]:
+    """Return the results that were measured on the present files of their case. The others count as not run."""
+    cases: list[Case] = [*MUTANTS, *HARMLESS, *PUBLIC_STACKS, *SHAPES]
+    current = {}
+    for case in cases:
+        if case.id in stored and stored[case.id].files_digest == digest_files(case):
+            current[case.id] = stored[case.id]
+    return current
 
 
 def _format_summary(results: Mapping[str, Result]) -> Iterator[str]:
@@ -82,15 +94,9 @@ def _format_summary(results: Mapping[str, Result]) -> Iterator[str]:
 
 
 def _format_commits(results: Mapping[str, Result]) -> Iterator[str]:
-    cases: list[Case] = [*MUTANTS, *HARMLESS, *PUBLIC_STACKS, *SHAPES]
-    stored = [case for case in cases if case.id in results]
-    commits = Counter(_name_commit(results[case.id]) for case in stored)
+    commits = Counter(_name_commit(result) for result in results.values())
     yield "The number of results from each [commit](#before-figures-are-published):\n"
     yield from (f"- {commit}: {count}" for commit, count in commits.most_common())
-
-    changed = [case.id for case in stored if results[case.id].files_digest != digest_files(case)]
-    if changed:
-        yield f"\nThe files of these cases have changed since they were measured: {', '.join(changed)}."
 
 
 def _name_commit(result: Result) -> str:
@@ -171,7 +177,7 @@ def _classify_suspect(change: Change, result: Result | None) -> str:
 
 
 def _format_shapes(results: Mapping[str, Result]) -> Iterator[str]:
-    outcomes = [results[shape.id].outcome for shape in SHAPES if is_measured(shape, results.get(shape.id))]
+    outcomes = [results[shape.id].outcome for shape in SHAPES if shape.id in results]
     yield f"{outcomes.count(judging.PASSED_GATE)} of the {len(SHAPES)} shapes passed the whole gate:\n"
     yield "| shape | RabbitMQ | stack | verdict | time | failed | undecided |"
     yield "|---|---|---|---|---|---|---|"
@@ -187,14 +193,15 @@ def _format_shapes(results: Mapping[str, Result]) -> Iterator[str]:
 def _format_sound_edits(results: Mapping[str, Result]) -> Iterator[str]:
     """Yield the whole gates of the sound cases that differ from the reference, with a row for each run."""
     cases = [case for case in (*HARMLESS, *PUBLIC_STACKS) if isinstance(case, Harmless) and not case.is_control]
-    stored = [results[case.id] for case in cases if is_measured(case, results.get(case.id))]
+    stored = [results[case.id] for case in cases if case.id in results]
     whole_gates = [result for result in stored if result.verdict]
+    if not whole_gates:
+        return
+
     passed = [result for result in whole_gates if result.outcome == judging.PASSED_GATE]
     yield f"{len(passed)} of the {len(cases)} sound edits of the reference have passed the whole gate."
     if len(whole_gates) < len(cases):
         yield f"{len(cases) - len(whole_gates)} have no verdict of a whole gate."
-    if not whole_gates:
-        return
 
     ids_by_run: dict[tuple[str, ...], list[str]] = {}
     for result in whole_gates:

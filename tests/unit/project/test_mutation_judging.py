@@ -90,17 +90,29 @@ def test_sound_case_passes_only_with_a_safe_gate(outcome, promises, required, ex
     assert judge_sound("leastconn", stored, "", required).outcome == expected
 
 
+def measured(case_id, outcome=judging.PASSED_GATE, *scenario, **fields):
+    """Return a result that was measured on the present files of its case."""
+    return Result(case_id, outcome, *scenario, files_digest=digest_files(CASES[case_id]), **fields)
+
+
 def test_table_has_a_row_per_mutant_and_keeps_the_surrounding_text(tmp_path: Path) -> None:
     page = tmp_path / "README.md"
     page.write_text(f"before\n{table.BEGIN}\nold\n{table.END}\nafter\n")
 
-    table.write(page, {"H05": Result("H05", judging.CAUGHT, "G1", line=IDLE, preflight=False)})
+    table.write(page, {"H05": measured("H05", judging.CAUGHT, "G1", line=IDLE, preflight=False)})
 
     text = page.read_text()
     assert text.startswith("before\n") and text.endswith(f"{table.END}\nafter\n") and "\nold\n" not in text
     assert all(f"| {mutant.id} |" in text for mutant in MUTANTS)
     assert "1 caught" in text and "Of the 1 that it did not report, the gate caught 1." in text
-    assert "have changed since they were measured: H05." in text and IDLE not in text
+    assert IDLE not in text
+
+
+def test_result_of_other_files_is_shown_as_not_run(tmp_path):
+    text = write_table_of(Result("H05", judging.CAUGHT, "G1", files_digest="of other files"), tmp_path)
+
+    assert f"- Mutants ({len(MUTANTS)}): {len(MUTANTS)} {table.NOT_RUN}." in text
+    assert "| caught |" not in text
 
 
 def test_table_shows_what_failing_public_stacks_blame_first(tmp_path: Path) -> None:
@@ -110,7 +122,7 @@ def test_table_shows_what_failing_public_stacks_blame_first(tmp_path: Path) -> N
         "BROKEN the_vip_is_taken_over: lb2 took the VIP not at all, budget 10 s; see lb1/keepalived.conf:{}: weight 2"
     )
     results = {
-        "nopreempt-weight": Result(
+        "nopreempt-weight": measured(
             "nopreempt-weight",
             judging.CAUGHT,
             "G7",
@@ -118,14 +130,14 @@ def test_table_shows_what_failing_public_stacks_blame_first(tmp_path: Path) -> N
             blamed=("lb1/keepalived.conf", 15, "weight 2"),
             preflight=True,
         ),
-        "other-port-killall": Result(
+        "other-port-killall": measured(
             "other-port-killall",
             judging.CAUGHT,
             "G7",
             line=line.format(15),
             blamed=("lb1/keepalived.conf", 15, "weight 2"),
         ),
-        "two-vips": Result("two-vips", judging.PASSED_GATE, preflight=False),
+        "two-vips": measured("two-vips", judging.PASSED_GATE, preflight=False),
     }
 
     table.write(page, results)
@@ -141,17 +153,14 @@ def test_table_shows_what_failing_public_stacks_blame_first(tmp_path: Path) -> N
 
 
 def test_table_counts_a_sound_edit_only_after_a_whole_gate_on_its_present_files(tmp_path):
-    def stored(case_id, outcome=judging.PASSED_GATE, **fields):
-        return Result(case_id, outcome, files_digest=digest_files(CASES[case_id]), **fields)
-
     page = tmp_path / "README.md"
     page.write_text(f"{table.BEGIN}\n{table.END}\n")
     results = [
-        stored("comments", verdict="SAFE", shared_stack="small-edits"),
-        stored("leastconn", verdict="SAFE", shared_stack="small-edits"),
-        stored("control", verdict="SAFE"),
-        stored("chained", judging.FALSE_ALARM, verdict="NOT SAFE", failed=["G6"]),
-        stored("two-vips"),
+        measured("comments", verdict="SAFE", shared_stack="small-edits"),
+        measured("leastconn", verdict="SAFE", shared_stack="small-edits"),
+        measured("control", verdict="SAFE"),
+        measured("chained", judging.FALSE_ALARM, verdict="NOT SAFE", failed=["G6"]),
+        measured("two-vips"),
         Result("H14", judging.PASSED_GATE, verdict="SAFE", files_digest="of other files"),
     ]
 
@@ -170,14 +179,13 @@ def write_table_of(result, folder):
 
 
 def test_warning_on_a_shared_stack_is_not_attributed_to_each_of_its_cases(tmp_path):
-    result = Result("comments", judging.PASSED_GATE, verdict="SAFE", preflight=True, shared_stack="small-edits")
+    result = measured("comments", verdict="SAFE", preflight=True, shared_stack="small-edits")
 
     assert "| comments and white space | reported for its shared stack |" in write_table_of(result, tmp_path)
 
 
 def test_safe_gate_that_lacks_a_required_scenario_is_not_shown_as_a_pass(tmp_path):
-    digest = digest_files(CASES["chained"])
-    result = Result("chained", judging.NO_VERDICT, line="did not run: G7", verdict="SAFE", files_digest=digest)
+    result = measured("chained", judging.NO_VERDICT, line="did not run: G7", verdict="SAFE")
 
     assert "| chained | SAFE, but did not run: G7 |" in write_table_of(result, tmp_path)
 

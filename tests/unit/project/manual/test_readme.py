@@ -2,31 +2,16 @@
 
 from __future__ import annotations
 
-import re
-from collections import Counter
 from pathlib import Path
 
-from tests.mutation import ordinary
+from tests.mutation import judging, ordinary
+from tests.mutation.mutants import MUTANTS
+from tests.mutation.run_mutants import read_results
 from tests.support.doc_blocks import list_python_blocks
 
 ROOT = Path(__file__).resolve().parents[4]
 README = " ".join((ROOT / "README.md").read_text(encoding="utf-8").split())
-METHOD, BENCHMARK = (ROOT / "tests" / "mutation" / "README.md").read_text(encoding="utf-8").split("\n## Results\n")
-
-
-def count_column(column: str, *groups: str) -> Counter[str]:
-    """Count the values in one column of the table, for the cases of these groups."""
-    cases, _, _shapes = BENCHMARK.partition("\n| shape |")
-    lines = [line for line in cases.splitlines() if line.startswith("| ")]
-    heading, *rows = [[cell.strip(" *†") for cell in re.split(r"(?<!\\)\|", line)[1:-1]] for line in lines]
-    counts: Counter[str] = Counter()
-    group = ""
-    for row in rows:
-        if not any(row[1:]):
-            group = row[0]
-        elif group in groups:
-            counts[row[heading.index(column)]] += 1
-    return counts
+METHOD = (ROOT / "tests" / "mutation" / "README.md").read_text(encoding="utf-8")
 
 
 def list_rows(heading: str) -> list[str]:
@@ -48,10 +33,10 @@ def test_gates_that_got_the_same_result() -> None:
 
 
 def test_mistakes_that_are_detected() -> None:
-    outcomes = count_column("outcome", "Mutants")
-    detected = outcomes["caught"] + outcomes["rejected"]
+    results = read_results()
+    detected = [mutant for mutant in MUTANTS if results[mutant.id].outcome in (judging.CAUGHT, judging.REFUSED)]
 
-    assert f"A run detects {detected} of {outcomes.total()} configuration mistakes." in README
+    assert f"A run detects {len(detected)} of {len(MUTANTS)} configuration mistakes." in README
 
 
 def test_the_code_is_a_recipe_of_the_guide() -> None:

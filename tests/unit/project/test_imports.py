@@ -156,6 +156,12 @@ def test_the_lowest_layer_imports_only_the_standard_library() -> None:
             assert imported_packages(path) - sys.stdlib_module_names <= {"pytest_rmqha"}, module
 
 
+def test_every_folder_of_modules_is_a_package() -> None:
+    """import-linter does not look into any other folder."""
+    folders = {path.parent for path in [*PACKAGE_FILES, *SUITE_FILES]} - {ROOT / "suites"}
+    assert [folder for folder in folders if not (folder / "__init__.py").is_file()] == []
+
+
 def test_imports_have_no_cycle() -> None:
     graph = {module: own_imports(path) for module, path in MODULES.items()}
     graphlib.TopologicalSorter(graph).prepare()  # raises CycleError, which names the modules

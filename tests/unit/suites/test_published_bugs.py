@@ -52,7 +52,7 @@ def test_isolation_that_one_peer_would_ignore_has_no_verdict(monkeypatch):
     monkeypatch.setattr(Node, "evaluate", lambda node, _: f"[{victim.name}]" if node is keeper else "[]")
 
     with pytest.raises(NoVerdict, match="do not monitor it"):
-        module.renew_monitors(stage, victim)
+        module.isolate_exclusive_queue(stage)
 
 
 @pytest.mark.parametrize(("version", "is_advised"), [("3.8.9", True), ("3.8.12", False), ("3.10.8", False)])

@@ -75,27 +75,33 @@ def summarise(manifest: Mapping[str, Any], *, stack: str, seed: int, commit: str
         failed=sorted(failed),
         undecided=sorted(undecided),
         unverified=sorted(unverified),
-        is_complete=bool(manifest["scenarios"]) and not manifest["not_reached"],
+        is_complete=bool(manifest["scenarios"]) and not manifest["not_reached"] and not manifest.get("unfinished"),
     )
 
 
 def list_shortfalls(results: Sequence[GateResult]) -> list[str]:
     """Return why the runs of one stack miss the target."""
     seeds = {result.seed for result in results}
-    shortfalls = [f"seed {seed} has not run" for seed in SHARDS_BY_SEED if seed not in seeds]
+    missing = [f"seed {seed} has not run" for seed in SHARDS_BY_SEED if seed not in seeds]
+    return [*missing, *list_disagreements(results)]
+
+
+def list_disagreements(results: Sequence[GateResult]) -> list[str]:
+    """Return how the runs of one stack differ, or lack the evidence to be compared."""
+    disagreements = []
     failed_in_any = set().union(*(result.failed for result in results))
     for result in results:
         if not result.is_complete:
-            shortfalls.append(f"seed {result.seed} did not reach every test")
+            disagreements.append(f"seed {result.seed} did not reach every test")
         if not result.failed:
-            shortfalls.append(f"seed {result.seed} found no defect")
+            disagreements.append(f"seed {result.seed} found no defect")
         if missed := sorted(failed_in_any - set(result.failed)):
-            shortfalls.append(f"seed {result.seed} did not fail {' '.join(missed)}")
+            disagreements.append(f"seed {result.seed} did not fail {' '.join(missed)}")
         if result.undecided:
-            shortfalls.append(f"seed {result.seed} left {' '.join(result.undecided)} undecided")
+            disagreements.append(f"seed {result.seed} left {' '.join(result.undecided)} undecided")
         if result.unverified:
-            shortfalls.append(f"seed {result.seed} has unverified messages in {' '.join(result.unverified)}")
-    return shortfalls
+            disagreements.append(f"seed {result.seed} has unverified messages in {' '.join(result.unverified)}")
+    return disagreements
 
 
 def run_gate(name: str, seed: int, folder: Path) -> GateResult:

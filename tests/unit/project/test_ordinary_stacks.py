@@ -9,8 +9,8 @@ def make_test(promise, outcome, *, check="passed", unverified=0):
     return {"ids": [promise], "outcome": outcome, "checks": [{"outcome": check}], "measured": {"undecided": unverified}}
 
 
-def make_run(seed, *tests, not_reached=()):
-    manifest = {"scenarios": [make_test("G3", "failed"), *tests], "not_reached": not_reached}
+def make_run(seed, *tests, not_reached=(), **fields):
+    manifest = {"scenarios": [make_test("G3", "failed"), *tests], "not_reached": not_reached, **fields}
     return summarise(manifest, stack="legacy-pair", seed=seed, commit="", seconds=0)
 
 
@@ -24,6 +24,7 @@ def make_run(seed, *tests, not_reached=()):
         (make_run(3, make_test("V6", "failed", check="undecided")), ["seed 3 left V6 undecided"]),
         (make_run(3, make_test("V6", "failed", unverified=5)), ["seed 3 has unverified messages in V6"]),
         (make_run(3, make_test("V6", "failed"), not_reached=["G11"]), ["seed 3 did not reach every test"]),
+        (make_run(3, make_test("V6", "failed"), unfinished=True), ["seed 3 did not reach every test"]),
     ],
 )
 def test_runs_are_compared(last_run, expected):

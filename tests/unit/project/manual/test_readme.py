@@ -20,16 +20,27 @@ def list_rows(heading: str) -> list[str]:
     return table.splitlines()[2:]
 
 
-def test_gates_that_got_the_same_result() -> None:
+def test_sound_gates_that_were_safe() -> None:
     sound = list_rows("| RabbitMQ | seed |")
     safe = [row for row in sound if row.endswith("| SAFE |")]
-    agreeing = ordinary.load_results()
-    differing = list_rows("| differing gate |")
 
-    for stack in ordinary.STACKS:
-        assert not ordinary.list_shortfalls([result for result in agreeing if result.stack == stack])
     assert f"was SAFE in {len(safe)} of {len(sound)} gates" in README
-    assert f"failed the same promises in {len(agreeing)} of {len(agreeing) + len(differing)}" in README
+
+
+def test_stacks_with_defects_that_got_the_same_result() -> None:
+    gates = ordinary.load_results()
+    not_safe = [gate for gate in gates if gate.failed]
+    stacks = {gate.stack for gate in gates}
+
+    agreeing = []
+    for stack in stacks:
+        its_gates = [gate for gate in gates if gate.stack == stack]
+        assert len({gate.seed for gate in its_gates}) == len(its_gates) > 1
+        if not ordinary.list_disagreements(its_gates):
+            agreeing.append(stack)
+
+    assert f"were NOT SAFE in {len(not_safe)} of {len(gates)}." in README
+    assert f"Of those {len(stacks)} stacks, {len(agreeing)} failed the same promises in each gate" in README
 
 
 def test_mistakes_that_are_detected() -> None:

@@ -136,7 +136,7 @@ def test_result_that_another_benchmark_stores_meanwhile_is_kept(bench, monkeypat
     bench({CONTROL.id: PASSED_CONTROL}, CONTROL.id)
 
     def run(change, **_):
-        run_mutants.save_result(H05.id, Result(H05.id, judging.MISSED))
+        run_mutants.save_result(H05.id, Result(H05.id, judging.MISSED, files_digest=digest_files(H05)))
         return Result(change.id, judging.CAUGHT)
 
     monkeypatch.setattr(run_mutants, "run", run)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from tests.mutation import judging, ordinary
 from tests.mutation.mutants import MUTANTS
+from tests.mutation.provenance import is_measured
 from tests.mutation.run_mutants import read_results
 from tests.support.doc_blocks import list_python_blocks
 
@@ -47,6 +48,7 @@ def test_mistakes_that_are_detected() -> None:
     results = read_results()
     detected = [mutant for mutant in MUTANTS if results[mutant.id].outcome in (judging.CAUGHT, judging.REFUSED)]
 
+    assert all(is_measured(mutant, results[mutant.id]) for mutant in MUTANTS)
     assert f"A run detects {len(detected)} of {len(MUTANTS)} configuration mistakes." in README
 
 

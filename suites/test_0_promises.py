@@ -393,6 +393,7 @@ def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_
     "G12",
     title="confirmed messages are kept for as long as a failover may take",
     situation="consumers absent during a failover",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_on_servers
 @observes(kill_leaders_of_user_queues)
@@ -412,7 +413,10 @@ def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queu
 
 
 @pytest.mark.rmq_scenario(
-    "G5", title="the remaining brokers can serve all clients when one is down", situation="one broker down"
+    "G5",
+    title="the remaining brokers can serve all clients when one is down",
+    situation="one broker down",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_on_servers
 @observes(kill_leaders_of_user_queues)
@@ -518,7 +522,11 @@ def check_takeover(
 
 
 @pytest.mark.rmq_scenario(
-    "G8", title="a returning balancer causes no further outage", situation="balancer returning", runs_with="balancers"
+    "G8",
+    title="a returning balancer causes no further outage",
+    situation="balancer returning",
+    runs_with="balancers",
+    traits=["dead_balancer", "failed_haproxy"],
 )
 @pytest.mark.rmq_requires("vip", "two_balancers")
 @observes(fail_over_each_balancer)

@@ -248,6 +248,7 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_obs
     "N16",
     title="a queue is usable through a node other than its home node",
     situation="no fault (clients on another node)",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")

@@ -169,6 +169,7 @@ def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
     "S10",
     title="a queue with ha-mode: exactly 2 gets a new, unsynchronised mirror when its mirror is killed",
     situation="only mirror of a queue killed",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 @observes(kill_leader_node)

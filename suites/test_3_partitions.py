@@ -235,6 +235,7 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
     title="messages confirmed by an isolated broker survive, except on new channels to mirrored queues",
     situation="broker isolated, clients still publishing",
     expects="pause_minority",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_on_servers
 @observes(isolate_broker_silently)

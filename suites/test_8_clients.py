@@ -62,6 +62,7 @@ CONSUMER_PREFIX = "c."  # the workload calls the consumer of ha.load "c.ha.load"
     "K1",
     title="a publish interrupted before its confirm has an unknown outcome until it is republished",
     situation="connection lost before a confirm",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_on_servers
 @observes(kill_leader_node)
@@ -110,6 +111,7 @@ def show_in_summary(verdict: Verdict) -> Verdict:
     "K12",
     title="a publisher with default settings recovers from a killed leader (on 3.x it may stall)",
     situation="leader killed, publisher using defaults",
+    traits=["dead_broker"],
 )
 @pytest.mark.rmq_requires("no_stranded_publishers")
 @observes(kill_leader_node)

@@ -1,4 +1,4 @@
-"""Lets a test go on after a failed check, so that a known failure cannot hide a new one."""
+"""Lets a test go on after a check that did not pass, so that a known failure cannot hide a new one."""
 
 from __future__ import annotations
 
@@ -13,18 +13,15 @@ UNCHECKED_REST = "The later checks were not made"
 
 @contextlib.contextmanager
 def defer_failures(save: Callable[[Sequence[Verdict]], None]) -> Iterator[None]:
-    """Keep ``judge`` from raising once a check has failed, and raise all failures at the end of the block.
+    """Keep ``judge`` from raising for a failed or undecided check, and raise them all at the end of the block.
 
-    A time limit that a starved machine has excused counts too, because it may be a known failure.
     ``save`` receives them instead if the session is interrupted.
     """
     deferred: list[Verdict] = []
 
     def defer(error: InvariantNotUpheld | NoVerdict) -> bool:
-        is_excused = any(verdict.blames_machine for verdict in error.verdicts)
-        if deferred or is_excused or isinstance(error, InvariantNotUpheld):
-            deferred.extend(error.verdicts)
-        return bool(deferred)
+        deferred.extend(error.verdicts)
+        return True
 
     with install_hook(HOOKS.defer, defer):
         try:
@@ -33,9 +30,13 @@ def defer_failures(save: Callable[[Sequence[Verdict]], None]) -> Iterator[None]:
             save(deferred)
             raise
         except Exception as error:
-            if not deferred or isinstance(error, AssertionError):
+            # A shared experiment can end at an undecided check, which must not pass for the end of the test.
+            has_undecided_check = isinstance(error, NoVerdict) and bool(error.verdicts)
+            if not (deferred or has_undecided_check) or isinstance(error, AssertionError):
                 raise
             unfinished = to_unfinished(error)
+            if unfinished is None and not deferred:
+                raise
             if unfinished is None:
                 failure = _combine(deferred)
                 add_further_error(failure, UNCHECKED_REST, error)

@@ -79,6 +79,7 @@ class Meter:
         self.rates: dict[str, Counter[int]] = {"publish": Counter(), "deliver": Counter()}
         self.latencies = {"publish": Latencies(), "deliver": Latencies()}
         self.connects: list[dict[str, Any]] = []
+        self.has_failed_to_connect: dict[str, bool] = {}  # by role, in its latest attempt
         self.unwritten = 0  # attempts beyond the limits of ``connects``
         self._attempts: Counter[str] = Counter()
         self.started: float | None = None
@@ -184,6 +185,7 @@ class Meter:
         """Record a connection attempt that began ``at`` that time and has just ended."""
         with self._lock:
             previous_wait = self._timers.pop(role, None)
+            self.has_failed_to_connect[role] = not ok
             if not ok:
                 self._begin_timer_wait(role, at, error)
             elif previous_wait is not None:

@@ -305,6 +305,8 @@ class Session:
             publisher = self.publishers.get(name)
             streams[name] = {**stream.counts, "attempted": stream.attempted, **_describe_publisher(publisher)}
         roles = {name: _describe_role(client) for name, client in list(self.roles.items())}
+        for name, role in roles.items():
+            role["has_failed_to_connect"] = self.meter.has_failed_to_connect.get(name, False)
         return {"streams": streams, "roles": roles}
 
     def _count_unacknowledged(self, _request: Request) -> Response:

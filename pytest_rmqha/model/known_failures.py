@@ -85,6 +85,8 @@ class KnownFailure:
     cause: str = ""
     """The cause beneath which it is listed, or "" for a single entry, which accepts any extent."""
     extent: Extent = NO_EXTENT
+    ceiling: float | None = None
+    """For a slow timer, the longest wait that it explains, in seconds, if the list states that."""
 
     def covers(self, extent: Extent) -> bool:
         return not self.cause or self.extent.covers(extent)
@@ -135,4 +137,8 @@ class Baseline:
     """All that a defect could have as its ``part``."""
     members: tuple[MemberNames, ...] = ()
     longest_timer: float = 0.0
-    """The seconds by which the health checks alone can make one outage longer than another."""
+    """The seconds by which the health checks alone can make one outage longer than another. For drafts only."""
+    deployed_timer: float | None = None
+    """The same for the deployed files, if they are at hand."""
+    untested_parts: tuple[str, ...] = ()
+    """The ports and VIPs other than those through which the load's clients connect."""

@@ -18,6 +18,7 @@ from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.draft import DraftedCause, draft_causes
 from pytest_rmqha.results.known.entries import ComparedFailure
+from pytest_rmqha.results.known.timers import imply_ceiling
 from pytest_rmqha.results.model import Manifest
 
 DRAFT = "known-failures.yaml"
@@ -63,13 +64,15 @@ def _format_cause(baseline: Baseline, cause: str, drafted: DraftedCause) -> str:
 
     subjects = {entry.key.subject for entry in listed if entry.key.rule}
     subjects.update(subject for subject, _ in drafted.subjects)
-    fields["subjects"] = [_describe_subject(subject, extent) for subject, extent in drafted.subjects]
+    fields["subjects"] = [_describe_subject(baseline, subject, extent) for subject, extent in drafted.subjects]
     fields["effects"] = list(_describe_effects(drafted, subjects))
     return _format_entry(comment, {name: value for name, value in fields.items() if value})
 
 
-def _describe_subject(subject: str, extent: Extent) -> object:
+def _describe_subject(baseline: Baseline, subject: str, extent: Extent) -> object:
     bounds = _describe_extent(extent, upper_bound="at_most")
+    if ceiling := imply_ceiling(extent, baseline.longest_timer):
+        bounds["ceiling"] = ceiling
     return {"subject": subject, **bounds} if bounds else subject
 
 

@@ -72,16 +72,22 @@ def read_deployed(settings: Settings, files: Configuration) -> Configuration:
     return load_configuration(replace_own_files(settings, base), files.topology, checks_layout=False)
 
 
+def find_deployed(config: pytest.Config) -> Configuration | None:
+    """Return the files of ``--rmq-config-base``, or None if there are none or they are unusable."""
+    settings = config.stash[SETTINGS]
+    if settings.config_base is None:
+        return None
+    try:
+        return read_deployed(settings, config.stash[CONFIGURATION])
+    except UserInputError:  # the header says that the files cannot be compared
+        return None
+
+
 def list_formerly_bound_routes(config: pytest.Config) -> frozenset[str]:
     """Return the dead-letter routes that lead to a queue in the deployed files, or did when the agreement was made."""
-    settings = config.stash[SETTINGS]
     routes = config.stash[AGREEMENT].bound_routes
-    if settings.config_base is None:
-        return routes
-    try:
-        return routes.union(list_bound_routes(read_deployed(settings, config.stash[CONFIGURATION])))
-    except UserInputError:  # the header says that the files cannot be compared
-        return routes
+    deployed = find_deployed(config)
+    return routes.union(list_bound_routes(deployed)) if deployed else routes
 
 
 def has_nothing_to_roll_out(settings: Settings, files: Configuration) -> bool:

@@ -25,7 +25,7 @@ from pytest_rmqha.results.model import Check, ScenarioRecord, worst
 from pytest_rmqha.scenarios.catalogue import PROMISE, find_only_id
 from pytest_rmqha.session import redundancy
 from pytest_rmqha.session.agreement import compares_failures
-from pytest_rmqha.session.config_base import list_formerly_bound_routes
+from pytest_rmqha.session.config_base import find_deployed, list_formerly_bound_routes
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.runtest.recorder import to_check
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, RUN, SETTINGS, is_dry_run
@@ -46,7 +46,8 @@ def _build_baseline(config: pytest.Config, findings: Sequence[Finding]) -> Basel
     stash = config.stash
     day = datetime.fromtimestamp(stash[RUN].started).date()
     routes = list_formerly_bound_routes(config)
-    return build_baseline(stash[CONFIGURATION], stash[SETTINGS].series, findings, stash[AGREEMENT], day, routes)
+    series = stash[SETTINGS].series
+    return build_baseline(stash[CONFIGURATION], series, findings, stash[AGREEMENT], day, routes, find_deployed(config))
 
 
 def _get_plan_baseline(config: pytest.Config) -> Baseline:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from pytest_rmqha.workload.history import QUIET_CLIENTS
+
 Status = Mapping[str, Any]
 
 
@@ -28,6 +30,15 @@ def find_unserved_clients(
         if name in consumers and role["alive"] and role["connected"] is False:
             problems.append(f"{name} cannot connect")
     return problems
+
+
+def list_unconnected_quiet_clients(status: Status) -> list[str]:
+    """Return the prober, the idle client and the holding consumer, if their latest attempt to connect has failed."""
+    names = []
+    for name, role in status.get("roles", {}).items():
+        if name in QUIET_CLIENTS and role.get("has_failed_to_connect") and role["alive"]:
+            names.append(name)
+    return names
 
 
 def _describe_publisher_problem(before: Status, now: Status) -> str:

@@ -19,7 +19,7 @@ from pytest_rmqha.base.waiting import Budget, await_match, seconds, to_budget, w
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.protocols import Addressable, ClientWire
 from pytest_rmqha.model.topology import ServiceEndpoint
-from pytest_rmqha.workload.failed_connections import find_unserved_clients
+from pytest_rmqha.workload.failed_connections import find_unserved_clients, list_unconnected_quiet_clients
 from pytest_rmqha.workload.fault_intervals import (
     list_cluster_changes,
     list_disturbances,
@@ -35,6 +35,7 @@ Counters = Mapping[str, tuple[int, int]]
 RATE = 150  # messages per second and queue
 HOLDS = 5  # messages that the holding consumer leaves unacknowledged
 SHORT_HEARTBEAT = 4  # seconds
+NEXT_ATTEMPT = 15.0  # seconds in which a client ends a connection attempt that hangs, and makes another
 
 
 @dataclass(frozen=True)
@@ -179,7 +180,20 @@ class Workload:
         except (NoProgress, InvariantNotUpheld):
             self._abort(drain=consume)
             raise
+        if self.quiet_clients:
+            self._await_quiet_clients()
         self._history = self._end(drain=consume, settle=seconds(20))
+
+    def _await_quiet_clients(self) -> None:
+        """Let each client finish connecting, or its wait would count as endless. The checks judge one that cannot."""
+        with contextlib.suppress(NoProgress):
+            await_match(
+                lambda: list_unconnected_quiet_clients(self.status()),
+                lambda unconnected: not unconnected,
+                what="every client to connect again",
+                within=NEXT_ATTEMPT,
+                error=NoProgress,
+            )
 
     def _start_clients(self, *, consume: bool) -> None:
         if self.quiet_clients:

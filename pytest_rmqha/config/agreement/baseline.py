@@ -12,7 +12,7 @@ from typing import NamedTuple
 from pytest_rmqha.config.agreement.stack_size import count_stack
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.parts import list_parts, name_parts
+from pytest_rmqha.config.diagnosis.parts import list_parts, list_tested_sections, list_untested_parts, name_parts
 from pytest_rmqha.config.diagnosis.rule import Match
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.diagnosis.stack_check import make_warning
@@ -20,7 +20,6 @@ from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFa
 from pytest_rmqha.config.diagnosis.stack_findings import anchor, list_bound_routes, list_stated_matches
 from pytest_rmqha.config.diagnosis.values import read_values
 from pytest_rmqha.config.haproxy.check_timers import read_check_timers
-from pytest_rmqha.config.haproxy.parser import find_amqp_sections
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import ERROR, START, Finding, FindingKind
 from pytest_rmqha.model.expectations.series import Series
@@ -50,11 +49,10 @@ def build_baseline(
     terms: AgreementTerms,
     day: date,
     formerly_bound: Collection[str] = (),
+    deployed: Configuration | None = None,
 ) -> Baseline:
     """Return all that a comparison needs from the files and the agreement. ``findings`` are those of the plan."""
-    facts = replace(TopologyFacts.of_topology(files.topology), configuration=files)
-    stack = StackContext(list(files.members.values()), series, facts)
-    balancers = [Context(stack, member) for member in files.balancers.values()]
+    balancers = _read_balancers(files, series)
     occurrences = []
     routes = []
     if files.own:
@@ -71,8 +69,16 @@ def build_baseline(
         unlisted_routes=tuple(name for name in routes if name not in terms.bound_routes),
         parts=tuple(sorted(list_parts(files, balancers))),
         members=tuple(_name_members(files)),
-        longest_timer=max(_list_timers(balancers), default=0.0),
+        longest_timer=_find_longest_timer(balancers),
+        deployed_timer=_find_longest_timer(_read_balancers(deployed, series)) if deployed else None,
+        untested_parts=tuple(sorted(list_untested_parts(balancers))),
     )
+
+
+def _read_balancers(files: Configuration, series: Series) -> list[Context]:
+    facts = replace(TopologyFacts.of_topology(files.topology), configuration=files)
+    stack = StackContext(list(files.members.values()), series, facts)
+    return [Context(stack, member) for member in files.balancers.values()]
 
 
 def _to_entry(deviation: Deviation) -> KnownFailure:
@@ -153,9 +159,10 @@ def _name_members(files: Configuration) -> Iterator[MemberNames]:
         yield MemberNames(role, tuple(dict.fromkeys(names)))
 
 
-def _list_timers(balancers: Sequence[Context]) -> Iterator[float]:
-    """Yield the seconds by which the moment of a fault can change how soon a health check notices it."""
+def _find_longest_timer(balancers: Sequence[Context]) -> float:
+    """Return the seconds by which the moment of a fault can change how soon a health check notices it."""
+    seconds = [0.0]
     for context in balancers:
-        sections = find_amqp_sections(context.sections, context.stack.amqp_ports)
-        yield from (timers.interval for timers in read_check_timers(sections).values())
-        yield from (check.seconds for check in context.detection_times)
+        seconds += [timers.interval for timers in read_check_timers(list_tested_sections(context)).values()]
+        seconds += [check.seconds for check in context.detection_times]
+    return max(seconds)

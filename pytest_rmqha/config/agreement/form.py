@@ -68,6 +68,7 @@ SUBJECT_FIELDS = {
     "value": "the defective setting, or the quantity that has a bound",
     "at_most": "the highest value that is accepted",
     "at_least": "the lowest value that is accepted",
+    "ceiling": "for a slow timer, the longest wait that it explains, in seconds",
     "hosts": HOSTS,
 }
 SAME_SUBJECTS = "those of the cause"
@@ -123,6 +124,7 @@ SHAPES: Mapping[str, Mapping[str, Any]] = {
     "expires": {"type": "string", "format": "date"},
     "at_most": {"type": "number", "minimum": 0},
     "at_least": {"type": "number", "minimum": 0},
+    "ceiling": {"type": ["number", "string"], "exclusiveMinimum": 0, "pattern": WITH_UNIT},
     "hosts": {"type": "integer", "minimum": 1},
     "until_repaired": {"type": "boolean"},
     MADE_FOR: {"type": "object", "minProperties": 1, "additionalProperties": {"type": "integer", "minimum": 0}},

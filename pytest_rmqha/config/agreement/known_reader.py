@@ -89,30 +89,34 @@ class KnownFailuresReader(FieldReader):
         if len(with_terms) > 1:
             remedy = f"remove owner, reason and expires here, to continue the entry in line {get_line(with_terms[0])}"
             raise self._make_error(get_line(with_terms[1]), "cause", f"{cause} twice", "one owner and date", remedy)
-        terms = self._read_terms(with_terms[0] if with_terms else nodes[0])
+        terms = replace(self._read_terms(with_terms[0] if with_terms else nodes[0]), cause=cause)
 
         accepted = []
         for entry in entries.values():
-            accepted += [self._read_subject(node, cause) for node in self._read_list(entry, "subjects")]
-        subjects = [key.subject for key, _ in accepted]
+            accepted += [self._read_subject(node, terms) for node in self._read_list(entry, "subjects")]
+        subjects = [failure.key.subject for failure in accepted]
         for entry in entries.values():
             for node in self._read_list(entry, "effects"):
-                accepted += self._read_effect(node, subjects)
+                effects = self._read_effect(node, subjects)
+                accepted += [replace(terms, key=key, extent=extent) for key, extent in effects]
         if not accepted:
             got = "neither subjects nor effects"
             raise self._make_error(
                 get_line(nodes[0]), "cause", got, "what it accepts", f"remove it, or {COPY_FROM_DRAFT}"
             )
-        return [replace(terms, cause=cause, key=key, extent=extent) for key, extent in accepted]
+        return accepted
 
-    def _read_subject(self, node: yaml.Node, cause: str) -> tuple[FailureKey, Extent]:
+    def _read_subject(self, node: yaml.Node, terms: KnownFailure) -> KnownFailure:
+        cause = terms.cause
         if cause not in RULES_BY_ID:
             got = f"subjects of the scenario {cause}"
             raise self._make_error(get_line(node), "cause", got, "only effects", "move them into an effect")
         if isinstance(node, yaml.ScalarNode):
-            return FailureKey(rule=cause, subject=self._read_text(node, "subject")), NO_EXTENT
+            return replace(terms, key=FailureKey(rule=cause, subject=self._read_text(node, "subject")))
         fields = self._read_fields(node, "subjects", SUBJECT_FIELDS, ["subject"])
-        return FailureKey(rule=cause, subject=self._read_text(fields["subject"], "subject")), self._read_extent(fields)
+        key = FailureKey(rule=cause, subject=self._read_text(fields["subject"], "subject"))
+        ceiling = self._read_seconds(fields["ceiling"]) if "ceiling" in fields else None
+        return replace(terms, key=key, extent=self._read_extent(fields), ceiling=ceiling)
 
     def _read_effect(self, node: yaml.Node, subjects_of_cause: Sequence[str]) -> list[tuple[FailureKey, Extent]]:
         fields = self._read_fields(node, "effects", EFFECT_FIELDS, ["scenario", "check"])

@@ -58,6 +58,30 @@ def list_parts(files: Configuration, balancers: list[Context]) -> set[str]:
     return parts
 
 
+def list_tested_sections(context: Context) -> list[Section]:
+    """Return the sections of HAProxy through which the load's clients pass."""
+    ports = list(_list_ports(context))
+    tested = [port for port in ports if _is_tested(port, context)] or ports
+    return [section for port in tested for section in port.sections]
+
+
+def list_untested_parts(balancers: list[Context]) -> set[str]:
+    """Return the ports and VIPs through which the load's clients do not connect."""
+    parts: set[str] = set()
+    for context in balancers:
+        ports = list(_list_ports(context))
+        if any(_is_tested(port, context) for port in ports):
+            parts.update(port.name for port in ports if not _is_tested(port, context))
+        tested_vip = context.stack.facts.vip if context.stack.facts else ""
+        other_instances = [instance for instance in context.instances if tested_vip not in instance.vips]
+        parts.update(_name_vip(instance, context) for instance in other_instances if instance.vips)
+    return parts
+
+
+def _is_tested(port: RoutedPort, context: Context) -> bool:
+    return port.name == f"port {context.stack.vip_amqp_port}"
+
+
 def find_ports(match: Match) -> list[RoutedPort]:
     """Return the AMQP ports to which a line of HAProxy applies. A match without a line concerns them all."""
     context = match.context

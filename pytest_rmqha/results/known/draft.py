@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.model.known_failures import Baseline, Extent, FailureKey
+from pytest_rmqha.model.known_failures import Baseline, Extent, FailureKey, KnownFailure
 from pytest_rmqha.results.known.entries import ComparedFailure, Entries, Standing
 from pytest_rmqha.results.known.failures import list_races
-from pytest_rmqha.results.known.timers import compute_ceiling
+from pytest_rmqha.results.known.timers import KnownTimers, compute_ceiling, imply_ceiling
 
 
 @dataclass
@@ -20,9 +20,10 @@ class DraftedCause:
 def draft_causes(baseline: Baseline, items: Sequence[ComparedFailure]) -> dict[str, DraftedCause]:
     """Return what the list lacks, by cause. An effect is drafted beneath each cause, so any one can be removed."""
     accepted: list[tuple[str, FailureKey, Extent]] = []
+    timers = KnownTimers(baseline, [_accept_defect(item, baseline) for item in items if item.key.rule])
     for item in items:
         if item.standing is Standing.NEW and item.can_be_listed and item.listed_as:
-            extent = item.extent if item.key.rule else _add_margin(item.extent, baseline)
+            extent = item.extent if item.key.rule else _add_margin(item, baseline, timers)
             accepted += [(cause, item.listed_as, extent) for cause in item.causes]
     accepted += list(_draft_races(baseline, [key for _, key, _ in accepted]))
 
@@ -39,10 +40,22 @@ def draft_causes(baseline: Baseline, items: Sequence[ComparedFailure]) -> dict[s
     return causes
 
 
-def _add_margin(extent: Extent, baseline: Baseline) -> Extent:
-    if extent.at_most is None:
-        return extent
-    return replace(extent, at_most=compute_ceiling(extent.at_most, baseline))
+def _accept_defect(defect: ComparedFailure, baseline: Baseline) -> ComparedFailure:
+    """Return the defect as it will compare once the draft has been appended."""
+    if defect.standing is not Standing.NEW:
+        return defect
+    ceiling = imply_ceiling(defect.extent, baseline.longest_timer)
+    entry = KnownFailure(key=defect.key, owner="", reason="", expires="", extent=defect.extent, ceiling=ceiling)
+    return replace(defect, standing=Standing.KNOWN, entry=entry)
+
+
+def _add_margin(failure: ComparedFailure, baseline: Baseline, timers: KnownTimers) -> Extent:
+    """Return the extent with a ceiling. That replaces those which the timers imply, so it must not be lower."""
+    if failure.extent.at_most is None:
+        return failure.extent
+    implied = [entry.extent.at_most or 0.0 for entry in timers.find_entries(failure.key)]
+    ceiling = compute_ceiling(failure.extent.at_most, baseline.longest_timer)
+    return replace(failure.extent, at_most=max([ceiling, *implied]))
 
 
 def _draft_races(baseline: Baseline, failed: Sequence[FailureKey]) -> Iterator[tuple[str, FailureKey, Extent]]:

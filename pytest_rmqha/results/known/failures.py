@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import product
 
 from pytest_rmqha.checkers.verdict import CLEANS_UP, FINISHES, LOGS, RECOVERS
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
@@ -68,10 +69,7 @@ class Failures:
             find_cause(defect.rule) for defect in baseline.defects if defect.is_proven and defect.part.startswith(QUEUE)
         }
         self._remaining_causes = {find_cause(defect.rule) for defect in baseline.defects}
-        self._observations = []
-        for record in self._records:
-            has_raced_waits = self._is_raced(record, WAITS) or bool(self._find_ceilings(record, WAITS))
-            self._observations.append((record, list(observe(record, has_raced_waits=has_raced_waits))))
+        self._observations = [(record, list(observe(record))) for record in self._records]
 
         self._seen: dict[FailureKey, set[Seen]] = defaultdict(set)
         for _, observations in self._observations:
@@ -87,20 +85,6 @@ class Failures:
         # A shard cannot know whether a scenario of another shard has failed. The merge does.
         self._blockers = [record.ids[0] for record in self._records if record.outcome == FAILED]
         self._blockers += [test.ids[0] for test in self._left_out if test.code == "shard"]
-
-    def _list_ids_of_experiment(self, record: ScenarioRecord) -> set[str]:
-        ids = set(record.ids)
-        for other in self._records:
-            if record.measured.experiment and other.measured.experiment == record.measured.experiment:
-                ids.update(other.ids)
-        return ids
-
-    def _is_raced(self, record: ScenarioRecord, check: str) -> bool:
-        ids = self._list_ids_of_experiment(record)
-        return any(race.scenario in ids and check in race.checks for race in self._races)
-
-    def _find_ceilings(self, record: ScenarioRecord, check: str) -> list[KnownFailure]:
-        return self._timers.find_ceilings(self._list_ids_of_experiment(record), check)
 
     def _generalise(self, key: FailureKey) -> FailureKey:
         return replace(key, subject=self._names.generalise(key.subject))
@@ -120,7 +104,7 @@ class Failures:
                 is_superseded = has_usable_attempt and observation.key.check and observation.seen in WITHOUT_EVIDENCE
                 if observation.seen is not Seen.HELD and not is_superseded:
                     item = self._describe(record, observation, failed_subjects[observation.key.check])
-                    yield self._apply_timers(record, observation, self._judge(record, observation, item))
+                    yield self._judge(record, observation, item)
             yield from self._report_abort(record)
         for test in self._left_out:
             if test.has_failed:
@@ -147,7 +131,7 @@ class Failures:
         """Return the item as it stands without any entry. ``failed`` has the subjects that have failed its check."""
         key = self._shorten(observation.key)
         check = observation.check
-        extent = measure(check, is_raced=self._is_raced(record, key.check)) if check else NO_EXTENT
+        extent = measure(check) if check else NO_EXTENT
         listed_as = self._generalise(key)
         if check and extent.at_most is None:  # a wait without a ceiling must not stand for the other waits
             listed_as = replace(listed_as, check=check.name)
@@ -188,6 +172,8 @@ class Failures:
         single = entries.find_single(observation.key)
         deviation = self._find_deviation(record, observation)
         effects = [] if deviation else self._find_effects(observation)
+        if observation.check and not (deviation or single or effects):  # what the list states comes first
+            effects = self._timers.find_entries(observation.key, observation.check)
         match observation.seen:
             case Seen.FAILED:
                 if deviation:
@@ -197,27 +183,11 @@ class Failures:
                 entries.mark_used(single)
                 return entries.judge(item, effects)
             case Seen.UNDECIDED:
-                return self._judge_undecided(observation, item, [*single, *effects])
+                return self._judge_undecided(record, observation, item, [*single, *effects])
             case Seen.UNTRIED:
                 item = replace(item, standing=Standing.UNGUARDED)
         entries.mark_used([*single, *effects])
         return item
-
-    def _apply_timers(self, record: ScenarioRecord, observation: Observation, item: ComparedFailure) -> ComparedFailure:
-        """Accept a time that no effect covers, if the timers of a known defect explain it."""
-        check = observation.check
-        if check is None or item.standing not in (Standing.NEW, Standing.UNDECIDED):
-            return item
-        # With is_raced, a wait that the end of the workload has cut short counts as far as it was measured.
-        extent = measure(check, is_raced=True)
-        ceilings = [entry for entry in self._find_ceilings(record, observation.key.check) if entry.covers(extent)]
-        if blamed := {find_cause(location.rule) for location in check.locations if location.rule}:
-            ceilings = [entry for entry in ceilings if entry.cause in blamed]
-        if not ceilings or self._find_deviation(record, observation):
-            return item
-        is_certain = observation.seen is Seen.FAILED and not item.extent.until_repaired
-        standing = Standing.KNOWN if is_certain else Standing.UNGUARDED
-        return replace(item, standing=standing, entry=ceilings[0], causes=(ceilings[0].cause,))
 
     def _find_deviation(self, record: ScenarioRecord, observation: Observation) -> KnownFailure | None:
         """Return the deviation for the check's metric. It alone decides how long that may take."""
@@ -235,11 +205,18 @@ class Failures:
         return effects
 
     def _judge_undecided(
-        self, observation: Observation, item: ComparedFailure, as_failure: Sequence[KnownFailure]
+        self,
+        record: ScenarioRecord,
+        observation: Observation,
+        item: ComparedFailure,
+        as_failure: Sequence[KnownFailure],
     ) -> ComparedFailure:
         """Look for an entry whose blocker has failed, or for one with which the result makes no difference."""
-        for blocker in self._blockers:
-            if blocked := self._entries.find_single(replace(observation.key, blocked_by=blocker)):
+        keys = [observation.key]
+        if record.outcome == UNDECIDED:
+            keys.append(replace(observation.key, check="", subject=""))
+        for blocker, key in product(self._blockers, keys):
+            if blocked := self._entries.find_single(replace(key, blocked_by=blocker)):
                 item = replace(item, key=replace(item.key, blocked_by=blocker))
                 return self._entries.judge(item, blocked, Standing.UNGUARDED)
         return self._entries.judge(item, as_failure, Standing.UNGUARDED)
@@ -264,14 +241,14 @@ class Failures:
         is_shard = any(test.code == "shard" for test in self._left_out)
         if has_missing_test or (is_shard and key.scenario in find_ids(Trait.EVERY_SHARD)):
             return Standing.UNCHECKED
-        if any(self._is_raced(record, key.check) for record in records):
+        if records and any(race.scenario == key.scenario and key.check in race.checks for race in self._races):
             return Standing.INTERMITTENT
         if not records or not all(self._has_held(key, record) for record in records):
             return Standing.UNCHECKED
         # While the failure or the defect that caused it remains, so can its effect.
         cause = key.scenario if key.check == WAITS else key.blocked_by
         has_defective_line = entry.cause in self._remaining_causes and not key.subject.startswith(QUEUE)
-        has_slow_timers = any(self._find_ceilings(record, key.check) for record in records)
+        has_slow_timers = bool(self._timers.find_entries(key))
         may_return = cause in self._blockers or key.subject in self._causes_by_subject
         may_return = may_return or has_defective_line or has_slow_timers
         return Standing.INTERMITTENT if may_return else Standing.REPAIRED

@@ -61,11 +61,8 @@ def name_metric(check: Check) -> str:
     return check.metric or METRICS_OF_WAITS.get(check.name, "")
 
 
-def measure(check: Check, *, is_raced: bool) -> Extent:
-    """Return how bad a failure is. Counts of messages and clients depend on chance, so they have no bound.
-
-    With ``is_raced``, chance also decides whether a wait ends before the workload does.
-    """
+def measure(check: Check) -> Extent:
+    """Return how bad a failure is. Counts of messages and clients depend on chance, so they have no bound."""
     value = check.excused_value if check.blames_machine else check.value
     if check.is_minimum:
         return Extent(at_least=value) if check.unit == "connections" else NO_EXTENT
@@ -73,18 +70,15 @@ def measure(check: Check, *, is_raced: bool) -> Extent:
         return NO_EXTENT
     if value is None or not math.isfinite(value):
         return Extent(until_repaired=True)
-    is_unfinished = check.name in WAIT_CHECKS and not check.metric and not is_raced
+    is_unfinished = check.name in WAIT_CHECKS and not check.metric
     return Extent(at_most=value, until_repaired=check.needed_repair or is_unfinished)
 
 
-def observe(record: ScenarioRecord, *, has_raced_waits: bool) -> Iterator[Observation]:
-    """Yield what a test shows. One that is undecided as a whole has a single observation, which names no check.
-
-    ``has_raced_waits`` means that a defect brings the clients' waits so near their limit that their own timers count.
-    """
+def observe(record: ScenarioRecord) -> Iterator[Observation]:
+    """Yield what a test shows. One that is undecided as a whole has a single observation, which names no check."""
     test = FailureKey(scenario=record.ids[0], test=name_test(record.nodeid))
     has_verdict = record.outcome in (FAILED, *SUCCESSFUL)
-    if not (has_verdict or _is_only_starved(record) or (has_raced_waits and _is_undecided_by_waits(record))):
+    if not (has_verdict or _is_undecided_only_by_times(record)):
         seen = Seen.UNDECIDED if _may_be_blocked(record) else Seen.UNUSABLE
         yield Observation(seen, test, record.problems[0].message if record.problems else "")
         return
@@ -94,16 +88,20 @@ def observe(record: ScenarioRecord, *, has_raced_waits: bool) -> Iterator[Observ
     yield from _observe_ending(record, test)
 
 
-def _is_only_starved(record: ScenarioRecord) -> bool:
-    """Return whether the test is undecided only because it missed time limits on a starved machine."""
-    starved = [check for check in record.checks if check.blames_machine]
+def _is_undecided_only_by_times(record: ScenarioRecord) -> bool:
+    """Return whether the test ran to its end, and is undecided only because its missed time limits were excused."""
+    has_further_errors = record.exception is not None and bool(record.exception.further_errors)
+    if record.outcome != UNDECIDED or has_further_errors:
+        return False
+    excused = [check for check in record.checks if _is_excused(check)]
     accepted = [check for check in record.checks if check.accepted]
-    return record.outcome == UNDECIDED and bool(starved) and len(starved) + len(accepted) == len(record.problems)
+    return bool(excused) and len(excused) + len(accepted) == len(record.problems)
 
 
-def _is_undecided_by_waits(record: ScenarioRecord) -> bool:
-    waits = [check for check in record.checks if check.name in WAIT_CHECKS and check.outcome == UNDECIDED]
-    return bool(waits) and len(waits) >= len(record.problems) and _may_be_blocked(record)
+def _is_excused(check: Check) -> bool:
+    """Return whether a starved machine, or the load client's own timers, may explain a missed limit."""
+    has_time = check.unit == "s" and check.value is not None
+    return check.blames_machine or (check.outcome == UNDECIDED and has_time)
 
 
 def _may_be_blocked(record: ScenarioRecord) -> bool:

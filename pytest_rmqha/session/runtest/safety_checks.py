@@ -11,12 +11,12 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from pytest_rmqha.checkers.deferral import UNCHECKED_REST, to_unfinished
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
-from pytest_rmqha.errors import DiagnosedError, RecordedNote, add_further_error
+from pytest_rmqha.checkers.verdict import RECOVERS, Outcome, Verdict, judge
+from pytest_rmqha.errors import DiagnosedError, NoVerdict, RecordedNote, add_further_error, get_further_errors
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION
 from pytest_rmqha.execution.overload import CLOCKS
 from pytest_rmqha.execution.safety import find_unreported
-from pytest_rmqha.results.model import FAILED
+from pytest_rmqha.results.model import FAILED, SKIPPED
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.session.agreement import compares_failures
 from pytest_rmqha.session.markers import MARKS
@@ -60,16 +60,30 @@ def judge_safety_afterwards(item: pytest.Item) -> Iterator[None]:
 
 
 def _add_safety_failures(item: pytest.Item, error: BaseException) -> None:
-    """Note the failed safety checks on the test's error. If that error is not a failure, raise them in its place."""
-    failures = [verdict for verdict in _find_unreported(item) if verdict.outcome is Outcome.BROKEN]
+    """Note the safety checks on the test's error. If that error is not a failure, raise failed ones in its place."""
+    unreported = _find_unreported(item)
+    failures = [verdict for verdict in unreported if verdict.outcome is Outcome.BROKEN]
+    undecided = [verdict for verdict in unreported if verdict.outcome is Outcome.UNDECIDED]
+    if compares_failures(item.config) and classify(error) != SKIPPED and not _has_aborted_test(error):
+        # The test's own result may be known, and must not hide a missing verdict.
+        add_verdicts(item, undecided)
+    for verdict in undecided:
+        error.add_note(RecordedNote(f"Also: {verdict}"))
     if classify(error) != FAILED:
         _judge_safety_verdicts(item, failures, cause=error)
-    elif compares_failures(item.config) and isinstance(error, DiagnosedError) and error.verdicts:
-        # The test has run to its end. Its failure may be known, and must not hide a missing verdict.
-        add_verdicts(item, [verdict for verdict in _find_unreported(item) if verdict.outcome is Outcome.UNDECIDED])
     add_verdicts(item, failures)
     for verdict in failures:
         error.add_note(RecordedNote(f"Also: {verdict}"))
+
+
+def _has_aborted_test(error: BaseException) -> bool:
+    """Return whether a failure has ended the test early, or left the stack unreadable.
+
+    That failure explains an undecided safety check, and the comparison reports the rest of the test as not guarded.
+    """
+    if classify(error) != FAILED:
+        return False
+    return not isinstance(error, DiagnosedError) or (not error.verdicts and error.check in ("", RECOVERS))
 
 
 def _judge_clocks(item: pytest.Item) -> None:
@@ -114,6 +128,8 @@ def _judge_safety_verdicts(item: pytest.Item, verdicts: Sequence[Verdict], cause
 
 def _keep_replaced_error(item: pytest.Item, failure: DiagnosedError, replaced: Exception) -> None:
     """Record the error that has ended the test early, because the failure that replaces it may be known."""
+    if isinstance(replaced, NoVerdict) and replaced.verdicts and not get_further_errors(replaced):
+        return  # the test has run to its end, and its checks are recorded
     if verdict := to_unfinished(replaced):
         add_verdicts(item, [verdict])
     else:

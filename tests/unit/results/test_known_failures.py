@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.checkers.deferral import defer_failures
+from pytest_rmqha.checkers.deferral import defer_failures, raise_at_once
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, recording
 from pytest_rmqha.errors import InvariantNotUpheld, NotHealed, NoVerdict, add_further_error
 from pytest_rmqha.execution.overload import excuse_time_limit
@@ -167,11 +167,12 @@ def test_race_is_drafted_only_within_a_failed_test_and_with_a_ceiling(adopt):
     assert "V6" not in draft_run(run(record("V6", wait(1)), defects=[DEFECT]))
 
 
-def test_raced_stall_may_outlast_its_workload(adopt):
+def test_raced_stall_must_end_too(adopt):
     defects = [replace(DEFECT, races=(Race("V6", (WAITS,)),))]
     entries = adopt(run(record("V6", wait(20)), defects=defects))
 
-    assert get_exit_code(run(record("V6", replace(wait(80), metric="")), defects=defects, entries=entries)) == SAFE
+    assert get_exit_code(run(record("V6", wait(80)), defects=defects, entries=entries)) == SAFE
+    assert get_exit_code(run(record("V6", replace(wait(80), metric="")), defects=defects, entries=entries)) == UNSAFE
 
 
 def test_wait_that_has_passed_keeps_its_limit(adopt):
@@ -318,16 +319,30 @@ def test_known_failure_on_one_stack_does_not_hide_the_result_on_another(second, 
     assert get_exit_code(run(*workers.records, entries=entries, **workers.facts)) == code
 
 
-@pytest.mark.parametrize(
-    ("races", "is_starved", "code"), [(True, False, SAFE), (True, True, NO_VERDICT), (False, False, NO_VERDICT)]
-)
-def test_listed_wait_may_be_undecided_only_because_of_its_race(races, is_starved, code):
-    defect = replace(DEFECT, races=(Race("N5", (WAITS,)),) if races else ())
-    entries = [entry(rule=DEFECT.rule, subject="gw1"), entry(scenario="N5", check=WAITS)]
-    result = replace(wait(11), outcome="undecided", blames_machine=is_starved)
+@pytest.mark.parametrize(("seconds", "code"), [(11, SAFE), (36, NO_VERDICT), (None, NO_VERDICT)])
+def test_listed_wait_may_be_undecided_within_its_ceiling(adopt, seconds, code):
+    entries = adopt(run(record("N5", wait(20))))
+    result = replace(wait(11), outcome="undecided", value=seconds)
     test = record("N5", result, exception=Error("NoVerdict", "a wait", repeats_check=True))
 
-    assert get_exit_code(run(test, entries=entries, defects=[defect])) == code
+    assert get_exit_code(run(test, entries=entries)) == code
+
+
+def test_blocked_promise_may_be_undecided_by_its_waits():
+    blocked = record("G8", replace(wait(11), outcome="undecided"))
+
+    assert get_exit_code(run(G7_FAILS, blocked, entries=[G7_ENTRY, entry(scenario="G8", blocked_by="G7")])) == SAFE
+
+
+def test_experiment_that_ends_at_an_undecided_check_is_recorded_as_unfinished():
+    def observe_experiment():
+        with raise_at_once():
+            judge(Verdict(Outcome.UNDECIDED, "a_wait", "the client's timers explain it", measured=15.2, unit="s"))
+
+    with recording() as verdicts, pytest.raises(NoVerdict), defer_failures(print):
+        observe_experiment()
+
+    assert [verdict.checker for verdict in verdicts] == ["a_wait", "the_test_finishes"]
 
 
 def test_known_loss_does_not_hide_an_undecided_queue(adopt):

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import importlib
 import inspect
+from collections import defaultdict
 from collections.abc import Iterator
+from itertools import product
 from types import FunctionType, SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, PROMISE, Trait
 from pytest_rmqha.scenarios.experiment import get_declaration, get_observed
 from pytest_rmqha.session.collection import code_inspection
 from pytest_rmqha.session.collection.code_inspection import (
@@ -79,6 +82,21 @@ def test_declared_experiments_are_those_in_the_code(shipped_tests):
             in_code = tuple(search_experiments(test.function))
             assert get_observed(test.function) == in_code, f"correct @observes on {test.nodeid}"
             assert find_experiments(test), f"{test.nodeid} requests rmq_observe, but names no experiment"
+
+
+def test_promises_of_one_experiment_wait_for_the_same_timers(shipped_tests):
+    """Otherwise a listed slow check would explain a wait in one of them, and not the same wait in another."""
+    timers = {Trait.DEAD_BROKER, Trait.FROZEN_BROKER, Trait.FAILED_HAPROXY, Trait.DEAD_BALANCER}
+    timers_by_experiment = defaultdict(dict)
+    for test in shipped_tests:
+        marks = [mark for mark in getattr(test.function, "pytestmark", []) if mark.name == "rmq_scenario"]
+        for mark, experiment in product(marks, get_observed(test.function) or ()):
+            scenario = CATALOGUE[mark.args[0]]
+            if mark.kwargs.get("kind", scenario.kind) == PROMISE:
+                timers_by_experiment[experiment.__name__][scenario.id] = frozenset(scenario.traits) & timers
+
+    assert timers_by_experiment["kill_leader_node"]["K12"] == {Trait.DEAD_BROKER}
+    assert [promises for promises in timers_by_experiment.values() if len(set(promises.values())) > 1] == []
 
 
 def test_declared_faults_are_those_in_the_code(shipped_tests):

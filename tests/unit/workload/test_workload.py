@@ -55,6 +55,22 @@ def test_workload_starts_progresses_and_stops_in_order(client: FakeClient, fake_
     assert [stream.name for stream in workload.history.streams] == ["p.q", "p.r"]
 
 
+@pytest.mark.parametrize(("failing_polls", "polls"), [(0, 1), (3, 4)])
+def test_workload_ends_once_its_quiet_clients_have_connected_again(client, fake_clock, failing_polls, polls) -> None:
+    workload = load(client)
+    answers = []
+
+    def report_status() -> dict[str, Any]:
+        answers.append({"alive": True, "has_failed_to_connect": len(answers) < failing_polls})
+        return {"roles": {"prober": answers[-1]}}
+
+    with workload.running():
+        workload.await_progress = lambda **_: None
+        workload.status = report_status
+
+    assert len(answers) == polls
+
+
 def test_target_and_rate_are_passed_to_the_client(client: FakeClient, fake_clock: FakeClock) -> None:
     with load(client, rate=20, window=7, patience=12.0).running():
         pass

@@ -1,0 +1,143 @@
+"""Replays a stored gate through the real checkers, the session's recorder and the lease's safety checks.
+
+The tables in ``stored_gates`` have the waits and the unsuccessful checks of two real gates of one stack: RabbitMQ 3.10
+with mirrored queues, balancers on two of the brokers' hosts, and health checks with ``inter 5000 fall 3``.
+"""
+
+import csv
+from dataclasses import dataclass, field, replace
+from functools import cache
+from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
+
+import pytest
+from pydantic import TypeAdapter
+
+from pytest_rmqha.base.location import Location
+from pytest_rmqha.checkers import availability
+from pytest_rmqha.checkers.delivery import LOSS
+from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
+from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.model.known_failures import Baseline
+from pytest_rmqha.results.model import WAIT_CHECKS
+from pytest_rmqha.scenarios.catalogue import CATALOGUE
+from pytest_rmqha.session.markers import MARKS, Marks
+from pytest_rmqha.session.runtest import recorder
+from pytest_rmqha.session.runtest.safety_checks import OBSERVED_SAFETY, judge_safety_afterwards
+from pytest_rmqha.session.stash import RUN, SETTINGS
+from pytest_rmqha.workload.history import PROBER, Connect, History, Interval, Stream, TrafficGap
+
+FOLDER = Path(__file__).parents[1] / "unit/results/stored_gates"
+GATES = ("three-hosts-1", "three-hosts-2")
+ABSENT = "-"
+ALL_MESSAGES = Bitmap.first(100)
+LOAD = Stream("p.q", "q", 100, confirmed=ALL_MESSAGES, delivered=ALL_MESSAGES)
+CLIENT_TIMER = 5.0
+
+
+@dataclass(frozen=True)
+class Wait:
+    """A wait of the load's clients. With ``ends_in_timer``, they spent its last seconds on their own timeout."""
+
+    check: str
+    seconds: float
+    limit: float
+    rules: tuple[str, ...] = ()
+    ends_in_timer: bool = False
+    is_endless: bool = False
+
+    def make_verdict(self):
+        verdict = getattr(availability, self.check)(self.limit)(self._make_history())
+        return blame(verdict, self.rules) if verdict.outcome is Outcome.BROKEN else verdict
+
+    def _make_history(self):
+        end = 1 + self.seconds
+        gaps = (TrafficGap("p.q", "publish", 1, end), TrafficGap("c.q", "deliver", 1, end))
+        connects = [Connect(PROBER, 0, 0, True, "", "mq1"), Connect(PROBER, 1, self.seconds, False, "timed out", "")]
+        if not self.is_endless:
+            connects.append(Connect(PROBER, end, 0, True, "", "mq1"))
+        timers = [Interval(role, "timer", end - CLIENT_TIMER, end) for role in ("p.q", PROBER)]
+        return History(
+            streams=(LOAD,),
+            gaps=gaps,
+            connects=tuple(connects),
+            window=(0, end if self.is_endless else end + 1),
+            activity=tuple(timers) if self.ends_in_timer else (),
+        )
+
+
+@dataclass
+class StoredTest:
+    scenario: str
+    name: str
+    steps: list = field(default_factory=list)
+    """A ``Wait`` or a ``Verdict`` for each check, in order."""
+    safety: list = field(default_factory=list)
+    """The verdicts of the lease."""
+
+
+def blame(verdict, rules):
+    return replace(verdict, locations=tuple(Location("file", rule=rule) for rule in rules))
+
+
+@cache
+def read_baseline():
+    return TypeAdapter(Baseline).validate_json((FOLDER / "baseline.json").read_text())
+
+
+def read_gate(name):
+    tests = {}
+    with (FOLDER / f"{name}.tsv").open() as file:
+        for row in csv.DictReader(file, delimiter="\t"):
+            fields = {column: "" if text == ABSENT else text for column, text in row.items()}
+            test = tests.setdefault(row["test"], StoredTest(row["scenario"], row["test"]))
+            test.steps.append(_read_step(fields))
+    return list(tests.values())
+
+
+def _read_step(row):
+    rules = tuple(filter(None, row["rules"].split(";")))
+    seconds = float(row["seconds"]) if row["seconds"] else None
+    limit = float(row["limit"]) if row["limit"] else None
+    if row["check"] in WAIT_CHECKS:
+        is_endless = not row["metric"]
+        return Wait(row["check"], seconds, limit, rules, row["outcome"] == "undecided", is_endless)
+    verdict = Verdict(
+        Outcome.BROKEN,
+        row["check"],
+        "as stored",
+        measured=seconds,
+        budget=limit,
+        measure=row["metric"],
+        unit="s" if limit else "",
+    )
+    subjects = list(filter(None, row["subjects"].split(";")))
+    if row["check"] == LOSS:
+        verdict = replace(verdict, lost_streams=frozenset(("publisher", queue) for queue in subjects))
+    return blame(verdict.about(subjects), rules)
+
+
+def replay(test):
+    """Return the record of a test that makes its checks one after another, in a session with ``--fail-on-new``."""
+    item = _make_item(test)
+    phases = item.stash.setdefault(recorder.PHASES, recorder.Phases())
+    try:
+        with judge_safety_afterwards(item), recorder.require_verdict(item):
+            for step in test.steps:
+                judge(step.make_verdict() if isinstance(step, Wait) else step)
+    except Exception as error:
+        phases.outcomes.append(recorder.classify(error))
+        phases.keep_first_error(error)
+    with mock.patch.object(recorder, "collect_notes", return_value=()):
+        return recorder.build_record(item, phases)
+
+
+def _make_item(test):
+    config = SimpleNamespace(stash=pytest.Stash())
+    config.stash[RUN] = SimpleNamespace(started=0, facts={})
+    config.stash[SETTINGS] = SimpleNamespace(fail_on_new=True, servers=None, campaign=0, replay=None, upgrade_to=None)
+    item = SimpleNamespace(config=config, stash=pytest.Stash(), nodeid=f"gate.py::{test.name}")
+    item.stash[MARKS] = Marks(scenarios=(CATALOGUE[test.scenario],), safety_checks=True)
+    item.stash[OBSERVED_SAFETY] = list(test.safety)
+    return item

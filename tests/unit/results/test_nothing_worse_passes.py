@@ -1,0 +1,114 @@
+"""The property of ``--fail-on-new``: a gate passes its own draft, and never with anything that no entry covers.
+
+Each example takes a stored gate and moves some of its waits around their limits, as chance does between two runs.
+"""
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from pytest_rmqha.checkers.delivery import messages_were_at_risk, nothing_confirmed_is_lost
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.report.known_draft import draft_run
+from pytest_rmqha.results.exit_code import SAFE, get_exit_code
+from pytest_rmqha.results.model import Deselected, Manifest, Setting, Shard
+from pytest_rmqha.results.runs.merge import merge
+from pytest_rmqha.workload.history import History
+from tests.support.known_failures import append_draft
+from tests.support.stored_gates import GATES, LOAD, Wait, read_baseline, read_gate, replay
+
+SEEDS = range(6)
+SLOW_CHECK = "haproxy.slow-check"
+NEAR_THEIR_LIMITS = {"G4", "G5", "N1", "N2", "N5", "S10", "C9", "V11", "K1", "V2"}
+"""The scenarios in which the stack's slow health checks keep clients waiting for about as long as is allowed."""
+INCOMPLETE_LOAD = replace(LOAD, queue="invoices", delivered=Bitmap.first(10))
+LOSS = History(streams=(INCOMPLETE_LOAD,))
+
+IN_THE_TEST = {
+    "loss": nothing_confirmed_is_lost(LOSS),
+    "queue without a leader": Verdict(Outcome.BROKEN, "each_queue_gets_a_new_leader", "none").about(["queue invoices"]),
+    "undecided check": Verdict(Outcome.UNDECIDED, "definitions_are_kept", "no broker has answered"),
+    "longer wait": Wait("publishing_stalls_for_at_most", 300, 15, (SLOW_CHECK,)),
+    "longer wait that ends in a timer": Wait("delivery_stalls_for_at_most", 302, 300, ends_in_timer=True),
+}
+IN_THE_LEASE = {
+    "loss that the lease sees": nothing_confirmed_is_lost(LOSS),
+    "messages that are unaccounted for": nothing_confirmed_is_lost(LOSS.with_more_in(["invoices"])),
+    "no message at risk": messages_were_at_risk(History(streams=(LOAD,), at_risk=0)),
+}
+
+
+def move_waits(tests, chance):
+    for test in tests:
+        for index, step in enumerate(test.steps):
+            if test.scenario in NEAR_THEIR_LIMITS and isinstance(step, Wait) and chance.random() < 0.7:
+                seconds = step.limit + chance.choice([-0.2, 0.2, 3])
+                moved = Wait(step.check, seconds, step.limit, (SLOW_CHECK,), ends_in_timer=chance.random() < 0.5)
+                test.steps[index] = moved
+
+
+def make_manifest(records, baseline, **fields):
+    fields = {"run": "one", "left_out": []} | fields
+    exit_status = int(any(record.outcome != "passed" for record in records))
+    settings = {"fail_on_new": Setting(True)}
+    return Manifest(scenarios=records, baseline=baseline, settings=settings, exit_status=exit_status, **fields)
+
+
+def split(records, baseline, chance):
+    """Return two shards. They may part the tests of one experiment, as ``--scenario`` does."""
+    numbers = [chance.choice([1, 2]) for _ in records]
+    shards = []
+    for number in (1, 2):
+        own = [record for record, its in zip(records, numbers, strict=True) if its == number]
+        others = [record for record in records if record not in own]
+        left_out = [Deselected(record.nodeid, record.ids, "in another shard", code="shard") for record in others]
+        shards.append(make_manifest(own, baseline, left_out=left_out, shard=Shard(number, 2), run=f"shard {number}"))
+    return shards
+
+
+@pytest.fixture(params=GATES, scope="module")
+def adopted(request, tmp_path_factory):
+    """Return the name of a gate, and the baseline with the draft of that gate as it was stored."""
+    records = [replay(test) for test in read_gate(request.param)]
+    draft = draft_run(make_manifest(records, read_baseline()))
+    terms = append_draft(tmp_path_factory.mktemp("adopted") / "agreement.yaml", draft)
+    return request.param, replace(read_baseline(), entries=terms.known_failures, made_for=terms.made_for)
+
+
+@pytest.mark.parametrize("gate", GATES)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_unchanged_stack_passes_either_draft_as_a_whole_and_in_shards(adopted, gate, seed):
+    _, baseline = adopted
+    chance = random.Random(seed)
+    tests = read_gate(gate)
+    move_waits(tests, chance)
+    records = [replay(test) for test in tests]
+    shards = split(records, baseline, chance)
+
+    assert get_exit_code(make_manifest(records, baseline)) == SAFE
+    assert [get_exit_code(shard) for shard in shards] == [SAFE, SAFE]
+    assert get_exit_code(merge(shards, "merged")) == SAFE
+
+
+@pytest.mark.parametrize("addition", [*IN_THE_TEST, *IN_THE_LEASE])
+def test_nothing_that_no_entry_covers_exits_with_0(adopted, addition):
+    gate, baseline = adopted
+    chance = random.Random(f"{gate} {addition}")
+    tests = read_gate(gate)
+    move_waits(tests, chance)
+    records = [replay(test) for test in tests]
+    assert get_exit_code(make_manifest(records, baseline)) == SAFE
+
+    passing = []
+    for index, test in enumerate(tests):
+        if addition in IN_THE_TEST:
+            test.steps.append(IN_THE_TEST[addition])
+        else:
+            test.safety.append(IN_THE_LEASE[addition])
+        worse = [*records[:index], replay(test), *records[index + 1 :]]
+        if get_exit_code(make_manifest(worse, baseline)) == SAFE:
+            passing.append(test.name)
+
+    assert passing == []

@@ -165,13 +165,25 @@ def _check_stalls(history: History, traffic: _TrafficTerms, name: str, budget: B
     reason = f"the longest wait for a {traffic.noun} was {longest}; {messages} {traffic.verb} in {end - start:.1f} s"
     if traffic is _DELIVERY and history.longest_delay >= NOTABLE_DELAY:
         reason += f"; the oldest message arrived after {history.longest_delay:.1f} s"
-    if traffic is _PUBLISHING and (returned := sum(stream.returned.count() for stream in history.streams)):
-        reason += f"; {returned} returned as unroutable, which counts as waiting"
+    if traffic is _PUBLISHING:
+        reason += _describe_refusals(history)
     verdict = _check_outages(history, outages, budget, name=name, reason=reason, measure=traffic.measure)
     if verdict.outcome is Outcome.HELD and len(history.gaps) >= MOST_GAPS:
         reason = f"not measured: only the first {MOST_GAPS} stalls were recorded; increase the workload's rate"
         return Verdict(Outcome.UNDECIDED, name, reason)
     return excuse_timers(verdict, _measure_without_timers(history, outages, budget, traffic.gap_kind))
+
+
+def _describe_refusals(history: History) -> str:
+    """Return the clauses that count the returned and the nacked messages, or "" if there were none."""
+    returned = sum(stream.returned.count() for stream in history.streams)
+    nacked = sum(stream.nacked.count() for stream in history.streams)
+    clauses = ""
+    if returned:
+        clauses += f"; {returned} returned as unroutable"
+    if nacked:
+        clauses += f"; {nacked} nacked"
+    return clauses
 
 
 def _list_active_times(history: History, traffic: _TrafficTerms) -> list[tuple[float, float]]:

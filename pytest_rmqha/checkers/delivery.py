@@ -24,6 +24,8 @@ AFTERMATH = 30.0
 """Seconds after a disturbance in which queues may still move, as when a mirror synchronises or ``autoheal`` acts."""
 NOTICED_WITHIN = 2.0
 """Seconds by which a redelivery may precede the record of its cause."""
+SETTLED_WITHIN = 300.0
+"""Seconds after which no fault can lose an acknowledgement. Linux writes its page cache to the disk within 35 s."""
 
 
 def nothing_confirmed_is_lost(history: History) -> Verdict:
@@ -132,7 +134,18 @@ def nothing_comes_from_nowhere(history: History) -> Verdict:
     if not delivered:
         return Verdict(Outcome.UNDECIDED, PHANTOM, "not measured: no message was delivered")
     reason = f"every delivered message was published by the workload ({delivered} delivered)"
+    reason += _describe_forwarded(history)
     return Verdict(Outcome.HELD, PHANTOM, reason, measured=0, budget=0, unit="messages")
+
+
+def _describe_forwarded(history: History) -> str:
+    """Return a clause about the messages from another queue that bindings may explain, or "" if there are none."""
+    samples = [stream.forwarded for stream in history.streams if stream.forwarded.count]
+    if not samples:
+        return ""
+    messages = format_count(sum(sample.count for sample in samples), "message")
+    example = samples[0].examples[0]
+    return f"; {messages} came from another queue than expected, which only a binding can explain, such as {example}"
 
 
 def _report_wrong_deliveries(history: History) -> Verdict:
@@ -185,27 +198,70 @@ def redeliveries_are_flagged(history: History) -> Verdict:
         reason = f"the broker delivered {duplicates} without the redelivered flag, in {queues}"
         return Verdict(Outcome.BROKEN, REPEAT, reason, evidence=evidence, measured=unflagged, budget=0, unit="messages")
 
+    if unexplained := _count_unexplained_originals(history):
+        reason = (
+            f"the broker delivered {format_count(unexplained, 'duplicate')} without the redelivered flag, "
+            "although no fault can have delayed a first delivery"
+        )
+        return Verdict(Outcome.BROKEN, REPEAT, reason, measured=unexplained, budget=0, unit="messages")
+
     unexplained = sum(group.count for group in history.redeliveries if not _is_explained(group, history))
     if unexplained:
         reason = (
             f"the broker delivered acknowledged messages again {format_count(unexplained, 'time')}, "
-            "although no fault had struck and no subscription had ended since they were published"
+            "although no fault had struck and no subscription had ended while they were under way"
         )
         return Verdict(Outcome.BROKEN, REPEAT, reason, measured=unexplained, budget=0, unit="messages")
 
     repeated = sum(stream.repeated.count() for stream in history.streams)
-    summary = "every duplicate had the redelivered flag" if repeated else "no message arrived more than once"
-    reason = f"{summary} ({delivered} delivered, {repeated} duplicated)"
+    reason = f"{_describe_duplicates(history)} ({delivered} delivered, {repeated} duplicated)"
     return Verdict(Outcome.HELD, REPEAT, reason, measured=0, budget=0, unit="messages")
+
+
+def _describe_duplicates(history: History) -> str:
+    if not any(stream.repeated.count() for stream in history.streams):
+        return "no message arrived more than once"
+
+    late_originals = sum(count for _, count in _list_late_originals(history))
+    republished = sum((stream.repeated & stream.republished).count() for stream in history.streams)
+    exceptions = []
+    if late_originals:
+        exceptions.append(f"{late_originals} whose first delivery arrived after the redelivery")
+    if republished:
+        exceptions.append(f"{republished} that the publisher had sent again")
+    summary = "every duplicate had the redelivered flag"
+    return f"{summary}, apart from {' and '.join(exceptions)}" if exceptions else summary
+
+
+def _list_late_originals(history: History) -> list[tuple[float, int]]:
+    originals: list[tuple[float, int]] = []
+    for stream in history.streams:
+        originals.extend(stream.late_originals)
+    return originals
+
+
+def _count_unexplained_originals(history: History) -> int:
+    """Count the first deliveries that were overtaken although nothing had made the queue give up their consumer."""
+    unexplained = 0
+    for overtaken_at, count in _list_late_originals(history):
+        if not _was_disturbed(history, overtaken_at, overtaken_at + NOTICED_WITHIN):
+            unexplained += count
+    return unexplained
 
 
 def _is_explained(group: Redeliveries, history: History) -> bool:
     """Return whether something that can lose an acknowledgement happened while these messages were under way."""
-    latest_cause = group.redelivered + NOTICED_WITHIN
-    if any(group.published - NOTICED_WITHIN <= at <= latest_cause for at in history.session_ends):
+    acknowledged = max(group.published, group.delivered)
+    latest_cause = min(group.redelivered + NOTICED_WITHIN, acknowledged + SETTLED_WITHIN)
+    return _was_disturbed(history, group.published, latest_cause)
+
+
+def _was_disturbed(history: History, start: float, end: float) -> bool:
+    """Return whether a subscription ended in this time, or a fault or its aftermath overlaps it."""
+    if any(start - NOTICED_WITHIN <= at <= end for at in history.session_ends):
         return True
     disturbances = (*history.faults, *history.disturbances)
-    return any(cause.start <= latest_cause and group.published <= cause.end + AFTERMATH for cause in disturbances)
+    return any(cause.start <= end and start <= cause.end + AFTERMATH for cause in disturbances)
 
 
 def _describe_unflagged(stream: Stream) -> str:

@@ -26,6 +26,11 @@ MIN_UNDELIVERED = 20
 OFFSET = "x-stream-offset"
 
 
+def _is_rerouted(headers: dict[str, Any]) -> bool:
+    """Return whether a message says that it was dead-lettered, or copied to further queues."""
+    return "x-death" in headers or "CC" in headers
+
+
 class Starvation:
     """Detects a queue that confirms messages but delivers none."""
 
@@ -299,8 +304,15 @@ class Consumer(Client):
             channel.basic_ack(method.delivery_tag)
             return
 
-        if method.routing_key != self.queue:
-            self._check_source(method, properties.headers or {}, body)
+        if method.exchange or method.routing_key != self.queue:
+            headers = properties.headers or {}
+            if self._is_stray(method, headers, body):
+                with self.lock:
+                    self.ledger.record_stray(method.routing_key, self.queue)
+                if self.options.ack:
+                    channel.basic_ack(method.delivery_tag)
+                return
+            self._check_source(method, headers, body)
         self._record_and_time(body, method.redelivered)
         if self._subscription.first_delivery_due:
             self._subscription.first_delivery_due = False
@@ -313,12 +325,21 @@ class Consumer(Client):
             self._subscription.tag_to_ack = method.delivery_tag
 
     def _check_source(self, method: Any, headers: dict[str, Any], body: bytes) -> None:
-        """Tell the ledger about a message that the default exchange cannot have routed to this queue."""
-        may_have_been_forwarded = method.exchange or "x-death" in headers or "CC" in headers
-        if not may_have_been_forwarded:
-            stream, number, _, _ = message.parse(body)
-            with self.lock:
+        """Tell the ledger about a message of this workload that may have been published to another queue."""
+        stream, number, load, _ = message.parse(body)
+        if load != self.ledger.load or _is_rerouted(headers):
+            return
+        with self.lock:
+            if method.exchange:
+                self.ledger.record_forwarding(stream, number, self.queue, method.exchange)
+            else:
                 self.ledger.record_source(stream, number, self.queue)
+
+    def _is_stray(self, method: Any, headers: dict[str, Any], body: bytes) -> bool:
+        """Return whether another workload published this message straight to another queue."""
+        if method.exchange or _is_rerouted(headers):
+            return False
+        return message.parse(body).load not in ("", self.ledger.load)
 
     def _set_aside(self, body: bytes, properties: Any) -> bool:
         """Deal with a message that does not count as a delivery. Return False if it is an ordinary one."""

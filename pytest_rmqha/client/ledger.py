@@ -13,6 +13,7 @@ import base64
 import math
 import time
 import zlib
+from array import array
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator
@@ -22,6 +23,7 @@ from . import message
 
 MOST_EXAMPLES = 20
 EXAMPLE_LENGTH = 80  # bytes of an unexpected message
+TIMES_ADDED_AT_ONCE = 1024  # so that the array of delivery times rarely has to grow
 MOST_PERIODS = 20_000  # of redeliveries
 MIN_GROWTH = 64  # bytes by which a bitmap grows
 
@@ -161,6 +163,9 @@ class StreamLedger:
         self.unflagged = SampledCount()  # duplicates without the redelivered flag
         self.altered = SampledCount()  # delivered with another body than was published
         self.misrouted = SampledCount()  # delivered from a queue that they were not published to
+        self.forwarded = SampledCount()  # likewise, but a named exchange may have had a binding for that queue
+        self.late_originals: Counter[int] = Counter()
+        """The first deliveries that a redelivery has overtaken, by the second of that redelivery."""
         self.out_of_order = SampledCount()
         self.compared = 0  # the deliveries whose order was checked
         self.counts = {"confirmed": 0, "nacked": 0, "returned": 0, "delivered": 0}  # cheaper than counting bits
@@ -168,6 +173,7 @@ class StreamLedger:
         self._redelivered_first: dict[int, tuple[str, float]] = {}
         """The consumer and the time of each message whose first arrival had the flag."""
         self._channel_starts: list[int] = []  # the first number that each channel published
+        self._delivered_at = array("I")  # the second of each message's latest delivery, by its number
 
     def attempt(self) -> int:
         """Count a new message, and return its number."""
@@ -208,6 +214,7 @@ class StreamLedger:
         """
         claims_to_be_new = not redelivered and not self.republished.test(number)
         is_first = self.delivered.add(number)
+        self._record_delivery_time(number)
         if is_first:
             self.counts["delivered"] += 1
             if redelivered:
@@ -222,6 +229,15 @@ class StreamLedger:
             self._check_order(number, consumer)
         return is_first
 
+    def _record_delivery_time(self, number: int) -> None:
+        if number >= len(self._delivered_at):
+            self._delivered_at.extend([0] * (number - len(self._delivered_at) + TIMES_ADDED_AT_ONCE))
+        self._delivered_at[number] = int(time.monotonic())
+
+    def get_delivery_time(self, number: int) -> int:
+        """Return the second of the message's latest delivery, or 0 if it has had none."""
+        return self._delivered_at[number] if number < len(self._delivered_at) else 0
+
     def _accept_late_original(self, number: int, consumer: str, subscribed_at: float) -> bool:
         """Return whether a delivery without the flag is the broker's first, which its redelivery has overtaken.
 
@@ -231,7 +247,10 @@ class StreamLedger:
         if number not in self._redelivered_first:
             return False
         other_consumer, redelivered_at = self._redelivered_first.pop(number)
-        return consumer != other_consumer and subscribed_at < redelivered_at
+        is_original = consumer != other_consumer and subscribed_at < redelivered_at
+        if is_original:
+            self.late_originals[math.floor(redelivered_at)] += 1
+        return is_original
 
     def _check_order(self, number: int, consumer: str) -> None:
         """Record the message as out of order if this consumer has received a later one from the same channel.
@@ -265,6 +284,8 @@ class StreamLedger:
             "unflagged": self.unflagged.dump(),
             "altered": self.altered.dump(),
             "misrouted": self.misrouted.dump(),
+            "forwarded": self.forwarded.dump(),
+            "late_originals": [[second, count] for second, count in self.late_originals.copy().items()],
             "out_of_order": self.out_of_order.dump(),
             "compared": self.compared,
         }
@@ -292,8 +313,8 @@ class Ledger:
         """The stream queues in which a consumer has reached this workload's messages, by vhost and name."""
         self._holders: dict[MessageId, str] = {}  # the session that holds each unacknowledged message
         self._only_held: set[MessageId] = set()  # the messages that only holding consumers have received
-        self._redeliveries: Counter[tuple[int, int]] = Counter()
-        """The acknowledged messages that came back, by the seconds in which they were published and redelivered."""
+        self._redeliveries: Counter[tuple[int, int, int]] = Counter()
+        """The acknowledged messages that came back, by the seconds of publishing, return and previous delivery."""
         self._session_ends: set[int] = set()  # the seconds in which a session ended
 
     def stream(self, name: str, queue: str) -> StreamLedger:
@@ -387,21 +408,22 @@ class Ledger:
             self._record_unexpected(text)
             return False
         self._check_body(stream, number, text)
+        delivered_before = self.streams[stream].get_delivery_time(number)
         is_first = self.streams[stream].deliver(number, redelivered, consumer, subscribed_at)
         if redelivered and not is_first:
-            self._record_redelivery(stream, number, text)
+            self._record_redelivery(stream, number, text, delivered_before)
         return is_first
 
     def _check_body(self, stream: str, number: int, text: bytes) -> None:
         if text and not message.is_intact(text):
             self.streams[stream].altered.add(number)
 
-    def _record_redelivery(self, stream: str, number: int, text: bytes) -> None:
+    def _record_redelivery(self, stream: str, number: int, text: bytes, delivered_before: int) -> None:
         """Record when a message came back, unless it was never acknowledged or was published twice."""
         if (stream, number) in self._only_held or self.streams[stream].republished.test(number):
             return
         published_at = message.parse(text).at / 1e6
-        period = (math.floor(published_at), math.ceil(time.monotonic()))
+        period = (math.floor(published_at), math.ceil(time.monotonic()), delivered_before)
         if period in self._redeliveries or len(self._redeliveries) < MOST_PERIODS:
             self._redeliveries[period] += 1
 
@@ -409,6 +431,15 @@ class Ledger:
         """Record the queue that has delivered a message which was published straight to its stream's queue."""
         if stream in self.streams and queue != self.streams[stream].queue:
             self.streams[stream].misrouted.add(f"{number} from queue {queue}")
+
+    def record_forwarding(self, stream: str, number: int, queue: str, exchange: str) -> None:
+        """Record the queue that has delivered a message which came through a named exchange."""
+        if stream in self.streams and queue != self.streams[stream].queue:
+            self.streams[stream].forwarded.add(f"{number} from queue {queue}, through exchange {exchange}")
+
+    def record_stray(self, published_to: str, queue: str) -> None:
+        """Record that a queue has delivered another workload's message, which was never meant for that queue."""
+        self.unexpected.add(f"another workload's message for queue {published_to}, from queue {queue}")
 
     def record_swept(self, stream: str, number: int, text: bytes, load: str = "") -> None:
         """Record a message that was found in a queue, instead of being delivered to its consumer."""
@@ -433,10 +464,13 @@ class Ledger:
         return 0 <= number < self.streams[stream].attempted
 
     def dump(self) -> dict[str, Any]:
+        redeliveries = []
+        for (published, redelivered, delivered), count in self._redeliveries.copy().items():
+            redeliveries.append([published, redelivered, count, delivered])
         return {
             "streams": [stream.dump() for stream in self.streams.values()],
             "unexpected": self.unexpected.dump(),
             "left_over": self.left_over,
-            "redeliveries": [[start, end, count] for (start, end), count in self._redeliveries.copy().items()],
+            "redeliveries": redeliveries,
             "session_ends": sorted(self._session_ends.copy()),
         }

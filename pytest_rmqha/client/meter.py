@@ -19,7 +19,9 @@ from .latencies import Latencies
 __all__ = ["Latencies", "Meter"]
 
 GAP = 0.25  # seconds without progress that count as a gap
-STABLE = 5.0  # seconds without a returned message, after which a publisher counts as served again
+STABLE = 5.0  # seconds without a refused message, after which a publisher counts as served again
+CONFIRMS_PER_RETURN = 9.0  # a publisher is not served while at least one message in ten is returned
+CONFIRMS_PER_NACK = 0.05  # far fewer, because a full queue with reject-publish nacks its surplus by design
 BUCKET = 0.2  # seconds over which a rate is counted
 MOST_CONNECTS = 5000  # recorded attempts per client
 MOST_CONNECTS_IN_TOTAL = 50_000
@@ -52,14 +54,19 @@ class _TimerWait(NamedTuple):
     until: float
 
 
-class _Returns(NamedTuple):
-    """A publisher's messages have been returned as unroutable ``since`` that time, and last at ``latest``."""
+class _Refusals(NamedTuple):
+    """A publisher's messages have been returned, or nacked, ``since`` that time, and last at ``latest``."""
 
     since: float
     latest: float
-    returned: int
+    refused: int
     confirms_before: int
     """The publisher's confirms until ``since``."""
+
+    def continues(self, now: float, confirms: int, confirms_per_refusal: float) -> bool:
+        """Return whether a further refusal belongs to this streak, given the publisher's total of ``confirms``."""
+        has_few_confirms = confirms - self.confirms_before <= self.refused * confirms_per_refusal
+        return has_few_confirms and now - self.latest < STABLE
 
 
 class Meter:
@@ -71,7 +78,8 @@ class Meter:
         self._spans: list[_ClientSpan] = []
         self._open_spans: dict[tuple[str, str], _ClientSpan] = {}
         self._timers: dict[str, _TimerWait] = {}  # by role
-        self._returns: dict[str, _Returns] = {}  # by role
+        self._returns: dict[str, _Refusals] = {}  # by role
+        self._nacks: dict[str, _Refusals] = {}  # by role
         self._progress_counts: Counter[tuple[str, str]] = Counter()  # by role and kind
         self.longest_delay = 0.0
         """The longest time for which a message was under way while its consumer ran, in seconds."""
@@ -114,28 +122,33 @@ class Meter:
             self.rates[kind][int(now / BUCKET)] += count
 
     def record_return(self, role: str) -> None:
-        """Record that a message was returned as unroutable.
+        """Record that a message was returned as unroutable. Some confirms between such messages do not end the gap."""
+        self._record_refusal(role, self._returns, CONFIRMS_PER_RETURN)
 
-        Confirms between such messages do not end the gap, as long as they are the fewer.
-        """
+    def record_nack(self, role: str) -> None:
+        """Record that a message was nacked. Rare confirms between such messages do not end the gap."""
+        self._record_refusal(role, self._nacks, CONFIRMS_PER_NACK)
+
+    def _record_refusal(self, role: str, streaks: dict[str, _Refusals], confirms_per_refusal: float) -> None:
+        """Continue the publisher's streak of refusals and its gap, or begin a new streak."""
         now = time.monotonic()
         key = (role, "publish")
         with self._lock:
             if key not in self._last_progress:
                 return
             confirms = self._progress_counts[key]
-            earlier = self._returns.get(role)
-            if earlier and now - earlier.latest < STABLE and confirms - earlier.confirms_before <= earlier.returned:
-                self._reopen_gap(role, earlier.since)
-                self._returns[role] = earlier._replace(latest=now, returned=earlier.returned + 1)
+            streak = streaks.get(role)
+            if streak and streak.continues(now, confirms, confirms_per_refusal):
+                self._reopen_gap(role, streak.since)
+                streaks[role] = streak._replace(latest=now, refused=streak.refused + 1)
             else:
                 since = self._last_progress[key]
-                self._returns[role] = _Returns(since=since, latest=now, returned=1, confirms_before=confirms)
+                streaks[role] = _Refusals(since=since, latest=now, refused=1, confirms_before=confirms)
 
     def _reopen_gap(self, role: str, since: float) -> None:
         """Discount a publisher's progress after ``since``."""
         key = (role, "publish")
-        if self._last_progress[key] == since:
+        if self._last_progress[key] <= since:
             return
         self._last_progress[key] = since
         self.gaps = [gap for gap in self.gaps if gap[:2] != key or gap[2] < since]
@@ -151,6 +164,7 @@ class Meter:
             if span is not None:
                 span.end = at
             self._returns.pop(role, None)
+            self._nacks.pop(role, None)
             last = self._last_progress.pop((role, kind), None)
             if last is None:
                 return

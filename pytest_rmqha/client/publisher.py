@@ -373,6 +373,7 @@ class Publisher(Client):
             number, sent_at = outstanding
             if not is_ack:
                 self.ledger.nack(number)
+                self.meter.record_nack(self._role)
                 if self._nacked_since is None:
                     self._nacked_since = now
             elif self.ledger.confirm(number):

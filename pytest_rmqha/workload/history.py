@@ -71,6 +71,10 @@ class Stream:
     """Delivered from a queue that they were not published to."""
     compared: int | None = None
     """The number of deliveries whose order was checked. None means all."""
+    forwarded: Sample = Sample()
+    """Delivered from another queue, to which a named exchange may have routed them on purpose."""
+    late_originals: tuple[tuple[float, int], ...] = ()
+    """Duplicates without the flag that followed a flagged first arrival, as pairs of its second and their number."""
 
     @property
     def unknown(self) -> Bitmap:
@@ -106,6 +110,8 @@ class Stream:
             altered=Sample.of(dump["altered"]) if "altered" in dump else Sample(),
             misrouted=Sample.of(dump["misrouted"]) if "misrouted" in dump else Sample(),
             compared=dump.get("compared"),
+            forwarded=Sample.of(dump["forwarded"]) if "forwarded" in dump else Sample(),
+            late_originals=tuple((float(second), int(count)) for second, count in dump.get("late_originals", ())),
         )
 
 
@@ -143,6 +149,8 @@ class Redeliveries:
     published: float
     redelivered: float
     count: int
+    delivered: float = 0.0
+    """The second of their previous delivery, if that is known."""
 
 
 IDLE = "idle"

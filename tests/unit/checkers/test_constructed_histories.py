@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import threading
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pika
 import pytest
@@ -19,7 +20,7 @@ from pytest_rmqha.checkers import (
     publishing_stalls_for_at_most,
     redeliveries_are_flagged,
 )
-from pytest_rmqha.client import consumer, ledger, message, meter
+from pytest_rmqha.client import consumer, ledger, message, meter, publisher
 from pytest_rmqha.client.connection import ConnectionTarget
 from pytest_rmqha.workload.fault_intervals import list_disturbances
 from pytest_rmqha.workload.history import History, Interval
@@ -34,7 +35,7 @@ class Recording:
     def __init__(self, monkeypatch, queue="A"):
         self.now = START
         clock = SimpleNamespace(monotonic=lambda: self.now)
-        for module in (consumer, ledger, meter):
+        for module in (consumer, ledger, meter, publisher):
             monkeypatch.setattr(module, "time", clock)
         self.ledger = ledger.Ledger("load")
         self.meter = meter.Meter()
@@ -55,9 +56,15 @@ class Recording:
         self.stream.record_return(self.stream.attempt())
         self.meter.record_return("p")
 
+    def publish_nacked(self):
+        self.now += 0.01
+        client = publisher.Publisher(self.stream, TARGET, self.meter, publisher.PublisherOptions("A", rate=100))
+        client._outstanding[1] = (self.stream.attempt(), self.now)
+        client._on_answer(SimpleNamespace(method=pika.spec.Basic.Nack(1)))
+
     def deliver(self, body, *, redelivered=False, exchange="", routing_key="A", headers=None):
         method = pika.spec.Basic.Deliver("tag", 1, redelivered, exchange, routing_key)
-        self.consumer._on_message(None, method, pika.BasicProperties(headers=headers), body)
+        self.consumer._on_message(Mock(), method, pika.BasicProperties(headers=headers), body)
 
     def pass_messages(self, count):
         bodies = []
@@ -246,3 +253,138 @@ def test_declared_change_explains_redeliveries(recording):
     history = dataclasses.replace(redeliver_five_times(recording), disturbances=list_disturbances(timeline.events))
 
     assert redeliveries_are_flagged(history).outcome is Outcome.HELD
+
+
+def test_minute_of_nacks_is_an_outage_despite_single_confirms(recording):
+    recording.pass_messages(10)
+    for _ in range(6):
+        for _ in range(999):
+            recording.publish_nacked()
+        recording.pass_messages(1)
+    recording.pass_messages(10)
+
+    verdict = publishing_stalls_for_at_most(seconds(15))(recording.end())
+
+    assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, pytest.approx(60))
+    assert verdict.reason.endswith("; 5994 nacked")
+
+
+def test_full_queue_that_nacks_its_surplus_is_no_outage(recording):
+    for _ in range(400):
+        for _ in range(4):
+            recording.publish_nacked()
+        recording.pass_messages(1)
+
+    verdict = publishing_stalls_for_at_most(seconds(15))(recording.end())
+
+    assert (verdict.outcome, verdict.measured) == (Outcome.HELD, 0)
+    assert verdict.reason.endswith("; 1600 nacked")
+
+
+def test_nacks_of_two_elections_are_separate_outages(recording):
+    for _ in range(2):
+        recording.pass_messages(100)
+        for _ in range(899):
+            recording.publish_nacked()
+    recording.pass_messages(10)
+
+    assert publishing_stalls_for_at_most(seconds(15))(recording.end()).measured == pytest.approx(9)
+
+
+def test_minute_in_which_two_of_five_messages_are_returned_is_an_outage(recording):
+    for _ in range(1200):
+        recording.publish_unroutable()
+        recording.publish_unroutable()
+        recording.pass_messages(3)
+
+    verdict = publishing_stalls_for_at_most(seconds(15))(recording.end())
+
+    assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, pytest.approx(60, abs=0.1))
+
+
+@pytest.mark.parametrize("routing_key", ["key", "B"])
+def test_message_from_another_queue_through_a_named_exchange_is_reported(monkeypatch, routing_key):
+    recording = Recording(monkeypatch, queue="B")
+    recording.deliver(recording.publish(), exchange="orders", routing_key=routing_key)
+
+    verdict = nothing_comes_from_nowhere(recording.end())
+
+    assert verdict.outcome is Outcome.HELD
+    assert "1 message came from another queue than expected" in verdict.reason
+    assert verdict.reason.endswith("0 from queue B, through exchange orders")
+
+
+def test_message_from_its_own_queue_through_a_named_exchange_is_not_reported(recording):
+    recording.deliver(recording.publish(), exchange="orders", routing_key="key")
+
+    assert nothing_comes_from_nowhere(recording.end()).reason.endswith("(1 delivered)")
+
+
+@pytest.mark.parametrize(
+    ("first_delivery", "outcome"),
+    [
+        pytest.param(1, Outcome.BROKEN, id="acknowledged ten minutes before"),
+        pytest.param(540, Outcome.HELD, id="old backlog, acknowledged a minute before"),
+    ],
+)
+def test_fault_explains_only_the_return_of_recently_acknowledged_messages(recording, first_delivery, outcome):
+    bodies = [recording.publish() for _ in range(100)]
+    recording.now = START + first_delivery
+    for body in bodies:
+        recording.deliver(body)
+    recording.now = START + 602
+    recording.consumer._end_session()
+    for body in bodies * 5:
+        recording.deliver(body, redelivered=True)
+    fault = Interval("rmq1 killed", "fault", START + 601, START + 620)
+
+    history = dataclasses.replace(recording.end(), disturbances=(fault,))
+
+    assert redeliveries_are_flagged(history).outcome is outcome
+
+
+def deliver_originals_late(recording):
+    """Deliver 1,000 messages with the flag after 100 s, and then without it to a consumer that is older."""
+    bodies = [recording.publish() for _ in range(1000)]
+    recording.now = START + 100
+    for body in bodies:
+        recording.deliver(body, redelivered=True)
+    recording.now += 20
+    for number, body in enumerate(bodies):
+        recording.ledger.arrive("p", number, False, body, "other", "load", subscribed_at=START)
+    return recording.end()
+
+
+@pytest.mark.parametrize("faults", [(), (Interval("rmq1 cut off", "fault", START + 20, START + 30),)])
+def test_duplicates_without_the_flag_fail_unless_a_fault_has_delayed_them(recording, faults):
+    history = dataclasses.replace(deliver_originals_late(recording), disturbances=faults)
+
+    verdict = redeliveries_are_flagged(history)
+
+    assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 1000)
+
+
+def test_first_deliveries_that_a_partition_has_delayed_pass_and_are_counted(recording):
+    cut = Interval("rmq1 cut off", "fault", START + 40, START + 120)
+
+    verdict = redeliveries_are_flagged(dataclasses.replace(deliver_originals_late(recording), disturbances=(cut,)))
+
+    assert verdict.outcome is Outcome.HELD
+    assert "apart from 1000 whose first delivery arrived after the redelivery" in verdict.reason
+
+
+@pytest.mark.parametrize(
+    ("route", "left_over", "outcome"),
+    [
+        pytest.param({"routing_key": "B"}, 0, Outcome.BROKEN, id="of another queue"),
+        pytest.param({}, 1, Outcome.HELD, id="of this queue"),
+        pytest.param({"routing_key": "B", "headers": {"x-death": []}}, 1, Outcome.HELD, id="dead-lettered"),
+        pytest.param({"routing_key": "key", "exchange": "orders"}, 1, Outcome.HELD, id="through an exchange"),
+    ],
+)
+def test_old_message_is_left_over_only_in_a_queue_that_it_can_have_reached(recording, route, left_over, outcome):
+    recording.pass_messages(1)
+    recording.deliver(message.body(message.build_header("old"), 0, START - 60, 64, b"before"), **route)
+    history = recording.end()
+
+    assert (history.left_over, nothing_comes_from_nowhere(history).outcome) == (left_over, outcome)

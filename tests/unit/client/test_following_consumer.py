@@ -32,7 +32,7 @@ def test_message_is_kept_only_in_its_own_queue_or_its_dead_letter_queue(received
     )
     properties = SimpleNamespace(headers={"x-first-death-queue": dead_lettered_from} if dead_lettered_from else None)
     body = message.body(message.build_header("live"), 0, 1.0, 64, b"load")
-    method = SimpleNamespace(redelivered=False, delivery_tag=1, routing_key=received_from)
+    method = SimpleNamespace(redelivered=False, delivery_tag=1, exchange="", routing_key=received_from)
 
     consumer._on_message(Mock(), method, properties, body)
 

@@ -21,7 +21,7 @@ def test_only_a_subscription_with_an_offset_advances(arguments, expected):
     target, options = SimpleNamespace(vhost="/", lifetime=60), {"queue": "events", "arguments": arguments}
     consumer = Consumer("reader", ledger, threading.Lock(), target, Meter(), options)
     body = message.body(message.build_header("live"), 0, 1.0, 64, b"load")
-    method = SimpleNamespace(redelivered=False, delivery_tag=1, routing_key="events")
+    method = SimpleNamespace(redelivered=False, delivery_tag=1, exchange="", routing_key="events")
     properties = SimpleNamespace(headers={OFFSET: 41})
 
     consumer._on_message(Mock(), method, properties, body)

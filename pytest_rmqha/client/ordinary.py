@@ -21,7 +21,7 @@ import pika
 from pika.exceptions import AMQPHeartbeatTimeout, NoFreeChannels, StreamLostError
 
 from . import message
-from .connection import Client, ConnectionTarget
+from .connection import Client, ConnectionTarget, format_error
 from .ledger import Bitmap, Ledger, StreamLedger
 from .meter import Meter
 from .stall import CATCH_UP, CONSUMER, DIRECT_PUBLISHER, PUBLISHER, Stall
@@ -67,12 +67,15 @@ class OrdinaryClient(Client, ABC):
         self.heartbeat: int | None = None  # as negotiated
         self.progress = 0
         self.hangs: list[dict[str, Any]] = []
+        self.lags: list[dict[str, Any]] = []
         self.lost_connections: list[dict[str, Any]] = []
+        self._is_witness = True  # whether its waits are still recorded
 
         # The state of the current connection
         self._connection: Any = None
         self._opened_at: float | None = None
         self._progressed_at: float | None = None
+        self._probe_opened_at = 0.0
         self._nacks = 0  # since the last progress
         self._stall: Stall | None = None
         self._probe: _Probe | None = None
@@ -105,7 +108,7 @@ class OrdinaryClient(Client, ABC):
         self._connection = pika.SelectConnection(
             endpoint.build_default_parameters(f"{self.name} in {endpoint.vhost}"),
             on_open_callback=partial(self._on_open, time.monotonic(), endpoint.peer),
-            on_open_error_callback=self._on_close,
+            on_open_error_callback=partial(self._on_open_error, time.monotonic(), endpoint.peer),
             on_close_callback=self._on_close,
         )
         self._connection.ioloop.call_later(TICK, self._tick)
@@ -113,13 +116,19 @@ class OrdinaryClient(Client, ABC):
         self._connection.ioloop.close()
 
     def _on_open(self, began: float, peer: str, connection: Any) -> None:
-        self.meter.record_attempt(self.name, began, ok=True, error="", peer=peer)
+        if self._is_witness:
+            self.meter.record_attempt(self.name, began, ok=True, error="", peer=peer)
         self.heartbeat = connection.params.heartbeat
         self._opened_at = time.monotonic()
         self._progressed_at = None
         self._nacks = 0
         self._forget_channel()
         connection.channel(on_open_callback=self._on_channel_open)
+
+    def _on_open_error(self, began: float, peer: str, connection: Any, error: BaseException) -> None:
+        if self._is_witness:
+            self.meter.record_attempt(self.name, began, ok=False, error=format_error(error), peer=peer)
+        self._on_close(connection, error)
 
     def _on_channel_open(self, channel: Any) -> None:
         channel.add_on_close_callback(lambda _channel, _reason: self._close())
@@ -135,7 +144,7 @@ class OrdinaryClient(Client, ABC):
             self._connection._transport.abort()
 
     def _on_close(self, connection: Any, reason: BaseException) -> None:
-        if self._opened_at is not None and self._should_run():
+        if self._opened_at is not None and self._should_run() and self._is_witness:
             self._record_lost_connection(self._progressed_at or self._opened_at, reason)
         self._end_stall()
         self._opened_at = None
@@ -148,7 +157,15 @@ class OrdinaryClient(Client, ABC):
         now = time.monotonic()
         probe = self._probe
         was_probed = probe is not None and probe.channel is None and now - probe.began <= RESET_WITHIN
-        self.lost_connections.append({"role": self.name, "start": last_progress, "end": now, "was_probed": was_probed})
+        self.lost_connections.append(
+            {
+                "role": self.name,
+                "start": last_progress,
+                "end": now,
+                "was_probed": was_probed,
+                "answered_at": self._probe_opened_at,
+            }
+        )
 
     def _tick(self) -> None:
         if not self._should_run():
@@ -157,7 +174,8 @@ class OrdinaryClient(Client, ABC):
             return
         if self._connection.is_open:
             self._work()
-            self._watch(time.monotonic())
+            if self._is_witness:
+                self._watch(time.monotonic())
         self._connection.ioloop.call_later(TICK, self._tick)
 
     def _record_progress(self, latencies: list[float]) -> None:
@@ -165,7 +183,7 @@ class OrdinaryClient(Client, ABC):
         self._progressed_at = time.monotonic()
         self._nacks = 0
         self.progress += 1
-        if not self.stopping.is_set():
+        if self._is_witness and not self.stopping.is_set():
             self.meter.record_progress(self.name, self.kind, 1, latencies)
 
     def _watch(self, now: float) -> None:
@@ -196,6 +214,7 @@ class OrdinaryClient(Client, ABC):
             channel.close()
             return
         probe.channel = channel
+        self._probe_opened_at = time.monotonic()
         self._use_probe(channel, partial(self._on_probe_served, probe))
 
     def _on_probe_served(self, probe: _Probe) -> None:
@@ -214,6 +233,7 @@ class OrdinaryClient(Client, ABC):
                     "is_over": False,
                     "was_served": self._progressed_at is not None,
                     "nacks": self._nacks,
+                    "unserved_until": stall.unserved_until,
                 }
             )
 
@@ -223,8 +243,13 @@ class OrdinaryClient(Client, ABC):
         self._probe = None
 
     def _end_stall(self) -> None:
-        if self._stall is not None and self._stall.is_hang:
-            self.hangs[-1].update(end=time.monotonic(), is_over=self._should_run(), nacks=self._nacks)
+        stall = self._stall
+        if stall is not None and stall.is_hang:
+            is_over = self._is_witness and self._should_run()
+            self.hangs[-1].update(end=time.monotonic(), is_over=is_over, nacks=self._nacks)
+        elif stall is not None and stall.is_probe_served:
+            start = max(stall.since, stall.unserved_until)
+            self.lags.append({"role": self.name, "start": start, "end": time.monotonic()})
         self._stall = None
         self._end_probe()
 
@@ -336,6 +361,19 @@ class OrdinaryConsumer(OrdinaryClient):
         super().__init__(target, ledger, meter, queue, limit)
         self._published = ledger.stream(PUBLISHER, queue)
         self._confirmed_at_last_delivery = 0
+        self._is_rescue_requested = False
+
+    def rescue(self) -> None:
+        """Make its thread end the record of its waits, and reconnect, so that it can fetch the remaining messages."""
+        self._is_rescue_requested = True
+
+    def _work(self) -> None:
+        if self._is_rescue_requested and self._is_witness:
+            self._is_witness = False
+            self.meter.end(self.name, self.kind)
+            self._end_stall()
+            self._close()
+            self._connection.ioloop.call_later(CLOSE_TIMEOUT, self._abort)
 
     def _forget_channel(self) -> None:
         self._confirmed_at_last_delivery = self._published.counts["confirmed"]
@@ -411,5 +449,6 @@ class OrdinaryPair:
             **self.ledger.dump(),
             **self.meter.dump(),
             "hangs": list(hangs),
+            "lags": [*self.publisher.lags, *self.consumer.lags],
             "lost_connections": [*self.publisher.lost_connections, *self.consumer.lost_connections],
         }

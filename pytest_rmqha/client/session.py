@@ -87,6 +87,7 @@ class Session:
             "ordinary": self._start_ordinary_clients,
             "ordinary_direct": self._start_direct_publisher,
             "ordinary_status": self._describe_ordinary_clients,
+            "ordinary_rescue": lambda _request: self._get_ordinary_clients().consumer.rescue(),
             "ordinary_end": self._end_ordinary_clients,
             "sizes": self._report_sizes,
             "stop": self._stop,

@@ -27,6 +27,16 @@ class Stall:
     _unserved_at: float | None = field(default=None, init=False)
     _served_at: float | None = field(default=None, init=False)
 
+    @property
+    def unserved_until(self) -> float:
+        """When a probe was last not served, or 0 if each one was."""
+        return self._unserved_at or 0.0
+
+    @property
+    def is_probe_served(self) -> bool:
+        """Whether the latest probe was served."""
+        return self._served_at is not None
+
     def is_probe_due(self, now: float, *, after: float) -> bool:
         """Return whether to probe now. The first probe is due ``after`` that many seconds."""
         if self.is_hang:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha.base import clock
-from pytest_rmqha.checkers.ordinary import measure_delay, measure_outage
 from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.model.waits import WaitLength, find_longest
 from pytest_rmqha.results.metrics.figures import Figures, figures, measure_rate
 from pytest_rmqha.results.metrics.milestones import outages
+from pytest_rmqha.results.metrics.ordinary import measure_delay, measure_outage
 from pytest_rmqha.results.metrics.phases import MilestoneKind, OutageMilestones, describe_longest_phase
 from pytest_rmqha.results.model import FaultOutage, Phase
 from pytest_rmqha.results.runs.records import Measured

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import contextlib
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind
-from pytest_rmqha.checkers.ordinary import OrdinaryRecord, check_ordinary_clients
+from pytest_rmqha.checkers.ordinary import check_ordinary_clients
+from pytest_rmqha.checkers.ordinary_waits import list_tuned_waits
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.execution.abnormal_state import describe_abnormal_state
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import LoadRun
+from pytest_rmqha.workload.ordinary_record import OrdinaryRecord
 
 
 @dataclass
@@ -69,6 +71,10 @@ class Observed:
         else:
             histories = tuple(history.as_aborted() for history in stage.histories)
         last = histories[-1] if histories else None
+
+        ordinary = stage.ordinary_clients.record if stage.ordinary_clients else None
+        if ordinary is not None:
+            ordinary = replace(ordinary, tuned_waits=list_tuned_waits(histories))
         return Observed(
             name=stage.name,
             result=result,
@@ -83,7 +89,7 @@ class Observed:
             load=stage.load,
             safety=stage.safety,
             abnormal_state=describe_abnormal_state(stage, events),
-            ordinary=stage.ordinary_clients.record if stage.ordinary_clients else None,
+            ordinary=ordinary,
         )
 
     @property

@@ -62,6 +62,8 @@ class Fault:
     """Whether it consists of several failures. Reports do not count its outage as that of a single failure."""
     allowed_logs: tuple[AllowedLog, ...] = ()
     """The log lines that the fault or its heal is known to cause. They do not fail the scenario that injects it."""
+    is_crash: bool = False
+    """Whether a broker's process ends at once while its host stays up, so that none of its clients is left waiting."""
 
     def __str__(self) -> str:
         return self.title

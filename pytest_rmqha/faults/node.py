@@ -117,7 +117,8 @@ def _make_fault(
 def killed(cluster: Cluster, node: Node) -> Fault:
     """Kill the broker with SIGKILL. Its host stays up and refuses connections."""
     title = f"{node} killed (SIGKILL)"
-    return _make_fault(cluster, node, title, inject=node.kill, in_effect=lambda: _is_down(cluster, node), within=20)
+    fault = _make_fault(cluster, node, title, inject=node.kill, in_effect=lambda: _is_down(cluster, node), within=20)
+    return replace(fault, is_crash=True)
 
 
 def host_killed(cluster: Cluster, node: Node) -> Fault:

@@ -30,6 +30,8 @@ class Circumstances:
     """Whether it stalled while its own broker was cut off from a peer."""
     ended_within_tick_time: bool = False
     """Whether it was opened while its queue's leader was cut off, and the hang was over before that must be noticed."""
+    opened_during_election: bool = False
+    """Whether other channels got no confirm either when it was new."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -70,7 +72,7 @@ SILENT_LEADER = KnownHang(
 )
 UNANNOUNCED_LEADER = KnownHang(
     fixed_in="4.0.6",
-    matches=lambda hang: _is_new_publisher_without_leader(hang) and not hang.got_nacks,
+    matches=lambda hang: _is_new_publisher_without_leader(hang) and hang.opened_during_election and not hang.got_nacks,
     risk=(
         "a publisher that opened its channel while its quorum queue changed its leader never got a confirm "
         "(as in rabbitmq-server 13095, fixed in 4.0.6). Publishers must limit the wait for a confirm, "

@@ -1,18 +1,42 @@
-"""Words what SAFE asks of clients: the outage of those without timers, and the delay of the oldest message."""
+"""Words what SAFE asks of clients: the risks and the outage of those without timers, and the longest delay."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
-from pytest_rmqha.model.waits import WaitLength
+from pytest_rmqha.checkers.ordinary import explain_hang
+from pytest_rmqha.model.known_risks import HELD_MESSAGES, UNNOTICED_CONNECTION_LOSS
+from pytest_rmqha.model.notes import KNOWN_RISK, Note
+from pytest_rmqha.model.waits import WaitLength, is_materially_longer
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
+from pytest_rmqha.results.metrics.ordinary import measure_outage
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.worst_outages import Disruption, classify
+from pytest_rmqha.workload.ordinary_record import OrdinaryRecord
 
 
 def format_wait(words: Words, wait: WaitLength) -> str:
     return words(f"wait_{wait.precision}", time=words.outage(wait.seconds))
+
+
+def list_known_risks(record: OrdinaryRecord, tuned_outage: float) -> Iterator[Note]:
+    """Yield what clients must do to be served as well as the tuned ones, whose outage was ``tuned_outage`` seconds."""
+    for hang in record.hangs:
+        if known := explain_hang(hang, record):
+            yield Note(KNOWN_RISK, known.risk)
+
+    # After a fault of a broker, a wait for the connection to end is the balancer's, and has its own promise.
+    has_entry_fault = any(strike.hits_entry_point for strike in record.strikes)
+    silences = [lost.end - lost.start for lost in record.lost_connections]
+    noticed_late = has_entry_fault and is_materially_longer(max(silences, default=0.0), tuned_outage)
+    if noticed_late or any(record.was_cut_short(gap) for gap in record.history.gaps):
+        yield Note(KNOWN_RISK, UNNOTICED_CONNECTION_LOSS)
+
+    longest_wait = measure_outage(record).seconds
+    arrived_late = has_entry_fault and is_materially_longer(record.history.longest_delay, longest_wait)
+    if arrived_late or record.has_held_messages:
+        yield Note(KNOWN_RISK, HELD_MESSAGES)
 
 
 def list_client_rows(words: Words, manifest: Manifest) -> list[tuple[str, str]]:

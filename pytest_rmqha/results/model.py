@@ -51,8 +51,9 @@ SAFETY_CHECKS = frozenset({"nothing_confirmed_is_lost", "nothing_comes_from_nowh
 """The lease makes these for every scenario. Nothing that happens after a run can excuse a failure of one."""
 STALL_CHECKS = frozenset({"publishing_stalls_for_at_most", "delivery_stalls_for_at_most"})
 """The client records no stall below 0.25 s, so a value of 0 means "less than that"."""
-WAIT_CHECKS = STALL_CHECKS | {"quiet_clients_are_served_within", "new_connections_are_served_within"}
-"""These limit how long the load's clients wait. Chance decides which client an outage delays most."""
+CONNECTION_CHECKS = frozenset({"quiet_clients_are_served_within", "new_connections_are_served_within"})
+WAIT_CHECKS = STALL_CHECKS | CONNECTION_CHECKS | {"ordinary_clients_are_served_within"}
+"""These limit how long the run's clients wait. Chance decides which client an outage delays most."""
 NO_RECOVERY = "no recovery until the fault was repaired"
 """What reports say in place of the length of an outage that has ``needed_repair`` set."""
 NO_MESSAGE = "an exception was raised without a message"

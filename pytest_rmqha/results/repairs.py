@@ -17,10 +17,10 @@ from pytest_rmqha.results.metrics.gaps import SHORTEST_WAIT_FOR_REPAIR
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import (
+    CONNECTION_CHECKS,
     FAILED,
     NO_RECOVERY,
     STALL_CHECKS,
-    WAIT_CHECKS,
     Check,
     FaultOutage,
     Manifest,
@@ -119,7 +119,7 @@ def _quotes_outage(check: Check, fault: FaultOutage) -> bool:
     if check.value is None:
         return False
     # A wait that had not ended when the workload did has no metric.
-    is_about_connecting = check.metric == "connecting" or check.name in WAIT_CHECKS - STALL_CHECKS
+    is_about_connecting = check.metric == "connecting" or check.name in CONNECTION_CHECKS
     is_failure_to_connect = is_about_connecting and check.outcome == FAILED
     if is_failure_to_connect and fault.refused_until_repair:
         return check.value >= fault.refused_until_repair - SAME_STALL

@@ -15,7 +15,6 @@ from typing import Any, NamedTuple
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.base.waiting import Budget, matches_in_time, seconds
-from pytest_rmqha.checkers.ordinary import Hang, LostConnection, OrdinaryRecord, Strike
 from pytest_rmqha.client.stall import CONSUMER, DIRECT_PUBLISHER, PUBLISHER
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.faults.fault import Fault, FaultKind
@@ -29,6 +28,7 @@ from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.node import count_unacknowledged
 from pytest_rmqha.workload.fault_intervals import find_fault_intervals
 from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.ordinary_record import Hang, Lag, LostConnection, MissingMessages, OrdinaryRecord, Strike
 from pytest_rmqha.workload.outstanding import DEAD_SESSION_BUDGET
 from pytest_rmqha.workload.workload import Workload
 
@@ -43,14 +43,49 @@ FINAL_PROBE_DELAY = 1.0
 PROBING = 15.0
 """Seconds that the probes of a hang may take beyond the limit."""
 
-Status = Mapping[str, Any]
+
+@dataclass(frozen=True, kw_only=True)
+class ClientStatus:
+    """The present state of one ordinary client."""
+
+    is_alive: bool
+    has_connected: bool
+    progress: int
+    """The number of its confirms or deliveries."""
+    hangs: bool
+    has_hung: bool
+    is_silent: bool
+    """Whether the broker has yet to open the channel of its probe."""
+
+    @staticmethod
+    def of(answer: Mapping[str, Any]) -> ClientStatus:
+        return ClientStatus(
+            is_alive=answer["alive"],
+            has_connected=answer["has_connected"],
+            progress=answer["progress"],
+            hangs=answer["hangs"],
+            has_hung=answer["has_hung"],
+            is_silent=answer["is_silent"],
+        )
 
 
-class _MissingMessages(NamedTuple):
-    """The confirmed messages that have not arrived. Dead sessions have ``held`` some, and the others are ``lost``."""
+@dataclass(frozen=True, kw_only=True)
+class Status:
+    """The load client's answer to ``ordinary_status``."""
 
-    held: int = 0
-    lost: int = 0
+    clients: Mapping[str, ClientStatus]
+    heartbeat: int
+    attempted: int
+    missing: int
+
+    @staticmethod
+    def of(answer: Mapping[str, Any]) -> Status:
+        return Status(
+            clients={role: ClientStatus.of(client) for role, client in answer["roles"].items()},
+            heartbeat=answer["heartbeat"] or 0,
+            attempted=answer["attempted"],
+            missing=answer["missing"],
+        )
 
 
 class _Placement(NamedTuple):
@@ -80,6 +115,7 @@ class OrdinaryClients:
     _at_start: _Placement = field(default=_Placement(0.0, {}), init=False)
     _is_running: bool = field(default=False, init=False)
     _delivery_limit: Budget = field(default=seconds(0), init=False)
+    _objectives: Objectives = field(default_factory=Objectives, init=False)
     _obstacle: str = field(default="", init=False)
 
     @property
@@ -125,6 +161,7 @@ class OrdinaryClients:
 
         access = replace(clients.build_access(self.stack, self.cluster, None), lifetime=LIFETIME)
         Workload(self.wire, self.stack.timeline, access, ()).prepare()
+        self._objectives = objectives
         self._delivery_limit = seconds(objectives(BROKER_KILL, "delivery"))
         publishing_limit = seconds(objectives(BROKER_KILL, "publishing"))
         self._is_running = True
@@ -151,11 +188,11 @@ class OrdinaryClients:
         """Return whether that publisher makes progress, is found to hang, or is disconnected, within the limit."""
         if not self._direct_broker:
             return True
-        before = self._read_status()["roles"][DIRECT_PUBLISHER]
+        before = self._read_status().clients[DIRECT_PUBLISHER]
 
         def is_decided(status: Status) -> bool:
-            client = status["roles"][DIRECT_PUBLISHER]
-            return bool(client["progress"] > before["progress"] or client["hangs"] or not client["alive"])
+            client = status.clients[DIRECT_PUBLISHER]
+            return client.progress > before.progress or client.hangs or not client.is_alive
 
         what = f"a confirm for the ordinary publisher on {self._direct_broker}"
         with self.stack.timeline.waiting(what):
@@ -178,22 +215,23 @@ class OrdinaryClients:
         if not self._is_running:
             return self.record
         unserved: tuple[str, ...] = ()
-        missing = _MissingMessages()
         if has_recovered:
             with self.stack.timeline.waiting("the ordinary clients to be served"):
                 unserved = self._await_service() or self._end_direct_publisher()
-                can_receive = not unserved and not self._read_status()["roles"][CONSUMER]["hangs"]
-                if can_receive:
-                    missing = self._await_messages()
 
         status = self._read_status()
-        if not all(status["roles"][role]["alive"] for role in (PUBLISHER, CONSUMER)):
+        if not all(status.clients[role].is_alive for role in (PUBLISHER, CONSUMER)):
             self._obstacle = "an ordinary client ended before the experiment did"
-        brokers = self._find_brokers([role for role in (PUBLISHER, CONSUMER) if status["roles"][role]["has_hung"]])
+        brokers = self._find_brokers([role for role in (PUBLISHER, CONSUMER) if status.clients[role].has_hung])
         if self._direct_broker:
             brokers[DIRECT_PUBLISHER] = self._direct_broker
-            if not status["roles"][DIRECT_PUBLISHER]["has_connected"]:
+            if not status.clients[DIRECT_PUBLISHER].has_connected:
                 self._obstacle = f"an ordinary publisher could not connect to {self._direct_broker}"
+
+        missing = None
+        if has_recovered and not unserved:
+            with self.stack.timeline.waiting("the messages of the ordinary clients"):
+                missing = self._count_missing()
         dump = self.wire.ask("ordinary_end", within=30)["dump"]
         self.stop()
 
@@ -201,16 +239,17 @@ class OrdinaryClients:
         hangs = tuple(_read_hang(hang, history, self._at_start, brokers) for hang in dump["hangs"])
         self.record = OrdinaryRecord(
             history=history,
-            heartbeat=status["heartbeat"] or 0,
+            heartbeat=status.heartbeat,
             strikes=self._list_strikes(events, faults),
             hangs=hangs,
+            lags=tuple(Lag(**lag) for lag in dump["lags"]),
             lost_connections=tuple(LostConnection(**lost) for lost in dump["lost_connections"]),
             version=self._read_version() if hangs else "",
             tick_time=self._read_tick_time() if hangs else 0.0,
             obstacle=self._obstacle,
             unserved=unserved,
-            has_held_messages=missing.held > 0,
-            lost=missing.lost,
+            missing=missing,
+            objectives=self._objectives,
         )
         return self.record
 
@@ -226,7 +265,7 @@ class OrdinaryClients:
             return ()
         status = self._read_status()
         # If a probe gets no answer at all, only the heartbeat can tell a dead connection from a live one.
-        if self.sits_out_heartbeats or any(client["is_silent"] for client in status["roles"].values()):
+        if self.sits_out_heartbeats or any(client.is_silent for client in status.clients.values()):
             self._await(is_decided, what, _allow_for_heartbeats(status))
         return _list_undecided(before, self._read_status())
 
@@ -238,29 +277,44 @@ class OrdinaryClients:
         self.wire.ask("stop", role=DIRECT_PUBLISHER)
         return () if is_decided else (DIRECT_PUBLISHER,)
 
-    def _await_messages(self) -> _MissingMessages:
+    def _count_missing(self) -> MissingMessages:
+        """Count the confirmed messages that do not arrive. A consumer that hangs gets a new connection for that."""
+        if not self._read_status().clients[CONSUMER].hangs:
+            return self._await_messages()
+
+        published = self._read_status().attempted
+        self.wire.ask("ordinary_rescue")
+        if self._await_arrival(published, DEAD_SESSION_BUDGET):
+            return MissingMessages()
+        # The new channel may hang too, so that nothing proves a loss.
+        return MissingMessages(unseen=self._read_status(missing_below=published).missing)
+
+    def _await_arrival(self, published: int, within: Budget) -> bool:
+        """Return whether those of the first ``published`` messages that were confirmed arrive in time."""
+        return matches_in_time(
+            lambda: self._read_status(missing_below=published).missing,
+            lambda count: count == 0,
+            what="the messages of the ordinary clients",
+            within=within,
+            every=0.05,
+        )
+
+    def _await_messages(self) -> MissingMessages:
         """Wait for the messages that have been confirmed so far, unless dead sessions hold all that are missing."""
         status = self._read_status()
-        published = int(status["attempted"])
+        published = status.attempted
 
-        def count_missing() -> int:
-            return int(self._read_status(missing_below=published)["missing"])
-
-        def await_arrival(within: Budget) -> bool:
-            what = "the messages of the ordinary clients"
-            return matches_in_time(count_missing, lambda count: count == 0, what=what, within=within, every=0.05)
-
-        def divide_missing() -> _MissingMessages:
+        def divide_missing() -> MissingMessages:
             held = self._count_held()  # first, so that a message which is released meanwhile has time to arrive
-            await_arrival(IN_TRANSIT)
-            count = count_missing()
-            return _MissingMessages(held=min(held, count), lost=max(0, count - held))
+            self._await_arrival(published, IN_TRANSIT)
+            count = self._read_status(missing_below=published).missing
+            return MissingMessages(held=min(held, count), lost=max(0, count - held))
 
-        if await_arrival(_allow_for_heartbeats(status) if self.sits_out_heartbeats else IN_TRANSIT):
-            return _MissingMessages()
+        if self._await_arrival(published, _allow_for_heartbeats(status) if self.sits_out_heartbeats else IN_TRANSIT):
+            return MissingMessages()
         missing = divide_missing()
         if missing.lost:  # a queue may keep the messages of a lost broker's consumer for some time
-            await_arrival(DEAD_SESSION_BUDGET)
+            self._await_arrival(published, DEAD_SESSION_BUDGET)
             missing = divide_missing()
         return missing
 
@@ -275,7 +329,7 @@ class OrdinaryClients:
         return matches_in_time(self._read_status, matches, what=what, within=within, every=0.05)
 
     def _read_status(self, **settings: float) -> Status:
-        return self.wire.ask("ordinary_status", within=10, **settings)
+        return Status.of(self.wire.ask("ordinary_status", within=10, **settings))
 
     def _find_brokers(self, roles: Sequence[str]) -> dict[str, str]:
         """Return the broker of each of these clients, as far as the cluster tells."""
@@ -323,29 +377,30 @@ class OrdinaryClients:
                 hits_entry_point=not entry_point.isdisjoint(fault.targets),
                 hits_majority=fault.stops_cluster or 2 * len(brokers) > len(self.cluster.nodes),
                 cuts_off=tuple(brokers) if FaultKind.LINKS in fault.kinds else (),
+                holds_clients=not fault.is_crash,
             )
             strikes.append(strike)
         return tuple(strikes)
 
 
 def _have_started(status: Status) -> bool:
-    return all(client["progress"] for client in status["roles"].values())
+    return all(client.progress for client in status.clients.values())
 
 
 def _list_undecided(before: Status, status: Status) -> tuple[str, ...]:
     """Return the client that has neither made progress nor been found to hang. The consumer needs the publisher."""
     for role in (PUBLISHER, CONSUMER):
-        client = status["roles"][role]
-        if client["hangs"] or not client["alive"]:
+        client = status.clients[role]
+        if client.hangs or not client.is_alive:
             return ()
-        if client["progress"] <= before["roles"][role]["progress"]:
+        if client.progress <= before.clients[role].progress:
             return (role,)
     return ()
 
 
 def _allow_for_heartbeats(status: Status) -> Budget:
     """Return the time in which both the client and the broker give up a silent connection."""
-    return seconds(3 * (status["heartbeat"] or HEARTBEAT) + PROBING)
+    return seconds(3 * (status.heartbeat or HEARTBEAT) + PROBING)
 
 
 def _read_hang(hang: Mapping[str, Any], history: History, at_start: _Placement, brokers: Mapping[str, str]) -> Hang:

@@ -558,6 +558,7 @@ CHECKS: Mapping[str, str] = {
     "delivery_stalls_for_at_most": "longest delivery stall",
     "new_connections_are_served_within": "a new connection waited",
     "quiet_clients_are_served_within": "an idle client waited",
+    "ordinary_clients_are_served_within": "an ordinary client waited",
     "idle_client_survives": "an idle client stayed connected",
     "silent_client_is_noticed": "an unresponsive client was detected after",
     "one_holder_outside_transitions": "time without exactly one VIP holder",

@@ -559,6 +559,7 @@ CHECKS: Mapping[str, str] = {
     "delivery_stalls_for_at_most": "消费者停滞",
     "new_connections_are_served_within": "新连接等待",
     "quiet_clients_are_served_within": "静默客户端等待",
+    "ordinary_clients_are_served_within": "普通客户端等待",
     "idle_client_survives": "空闲客户端保持连接",
     "silent_client_is_noticed": "发现失联客户端用时",
     "one_holder_outside_transitions": "VIP 非唯一持有的时间",

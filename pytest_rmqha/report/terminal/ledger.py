@@ -6,13 +6,13 @@ from collections.abc import Mapping, Sequence
 
 from pytest_rmqha.base.text_layout import format_table
 from pytest_rmqha.base.timeline import Event
-from pytest_rmqha.checkers.ordinary import OrdinaryRecord, measure_delay, measure_outage
 from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.ordinary import format_wait
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.gaps import closed_gaps, format_stall, is_open
 from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, latencies, milliseconds
+from pytest_rmqha.results.metrics.ordinary import measure_delay, measure_outage
 from pytest_rmqha.results.metrics.phases import (
     OutageMilestones,
     describe_refusal_until_repair,
@@ -20,6 +20,7 @@ from pytest_rmqha.results.metrics.phases import (
 )
 from pytest_rmqha.workload.fault_intervals import began_at
 from pytest_rmqha.workload.history import History, Stream, TrafficGap, TrafficKind
+from pytest_rmqha.workload.ordinary_record import OrdinaryRecord
 
 TEXT_COLUMNS = 2
 """Each table starts with this many columns of text, which are followed by numbers."""

@@ -10,7 +10,6 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.checkers.forced_stops import list_forced_stop_notes
-from pytest_rmqha.checkers.ordinary import list_known_risks
 from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.errors import FaultWithheld, NoVerdict
 from pytest_rmqha.execution.measurement import find_outages, measure, to_fault_outages
@@ -19,6 +18,7 @@ from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.execution.presentation import list_performance_rows, list_properties, present
 from pytest_rmqha.execution.stated_load import judge_load
 from pytest_rmqha.report import allure
+from pytest_rmqha.report.ordinary import list_known_risks
 from pytest_rmqha.results.repairs import add_waits
 from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.session.markers import MARKS

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.checkers.ordinary import explain_hang, measure_outage
+from pytest_rmqha.checkers.ordinary import may_be_known
 from pytest_rmqha.client.stall import PUBLISHER
 from pytest_rmqha.model.waits import Precision
+from pytest_rmqha.results.metrics.ordinary import measure_outage
 from pytest_rmqha.testing import Stage
 
 
@@ -17,7 +18,7 @@ class DefaultPublisherResult:
     outage: float  # longest time without a confirm since the fault, in seconds
     connected_again: int  # number of reconnections
     served_at_last: bool  # whether it received a confirm after the heal
-    has_known_hang: bool = False  # whether a known bug of this release explains why it did not
+    has_known_hang: bool = False  # whether a known bug of this release may explain why it did not
 
 
 def summarise(stage: Stage) -> DefaultPublisherResult | None:
@@ -34,5 +35,5 @@ def summarise(stage: Stage) -> DefaultPublisherResult | None:
         outage=outage.seconds,
         connected_again=len([connect for connect in connects if connect.ok and connect.at > injected_at]),
         served_at_last=outage.precision != Precision.AT_LEAST,
-        has_known_hang=bool(hangs) and all(explain_hang(hang, record) for hang in hangs),
+        has_known_hang=bool(hangs) and all(may_be_known(hang, record) for hang in hangs),
     )

@@ -9,13 +9,15 @@ from pytest_rmqha.model.known_hangs import UNANNOUNCED_LEADER
 from pytest_rmqha.model.waits import Precision, WaitLength
 from pytest_rmqha.report.allure_verdict import RESULT_FILE, write_verdict
 from pytest_rmqha.report.terminal.summary import format_summary
+from pytest_rmqha.results.model import WAIT_CHECKS
 from pytest_rmqha.results.runs.manifest import read_manifest
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
 
 BODY = """
+from dataclasses import replace
 from unittest.mock import Mock
 
-from pytest_rmqha.checkers.ordinary import Hang, LostConnection, OrdinaryRecord, Strike
+from pytest_rmqha.workload.ordinary_record import Hang, LostConnection, MissingMessages, OrdinaryRecord, Strike
 from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.scenarios.experiment import experiment
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
@@ -29,12 +31,13 @@ STRIKE = Strike(title="killed", start=10, healed=20, gone=30, hits_leader=True, 
 HANG = Hang(role=PUBLISHER, opened=11, start=11, end=40, is_over=False, was_served=False, nacks=0)
 FIELDS = dict(
     unknown=dict(hangs=(HANG,), version="4.3.6"),
-    known=dict(hangs=(HANG,), version="3.10.8"),
+    known=dict(hangs=(replace(HANG, unserved_until=24),), version="3.10.8"),
+    late=dict(history=History((), gaps=(TrafficGap(PUBLISHER, "publish", 10, 180),))),
     absent=dict(obstacle="they never started"),
     bounded=dict(
         history=History((), gaps=(TrafficGap(CONSUMER, "deliver", 10, 14),)),
         lost_connections=(LostConnection(role=CONSUMER, start=10, end=13.5, was_probed=True),),
-        has_held_messages=True,
+        missing=MissingMessages(held=1),
     ),
 )["{case}"]
 
@@ -96,6 +99,17 @@ def test_record_decides_only_a_promise_that_has_asked_for_it(run, case, options,
     _, manifest = run(case, **options)
 
     assert [record.outcome for record in manifest.scenarios] == [outcome]
+
+
+@pytest.mark.slow
+def test_long_wait_is_stored_as_a_wait_of_the_clients_in_seconds(run):
+    _, manifest = run("late")
+
+    [record] = manifest.scenarios
+    [check] = [check for check in record.checks if check.outcome == "failed"]
+    assert record.outcome == "failed"
+    assert check.name in WAIT_CHECKS
+    assert (check.value, check.limit, check.unit, check.metric) == (150, 15, "s", "publishing")
 
 
 @pytest.mark.slow

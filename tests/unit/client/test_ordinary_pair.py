@@ -182,3 +182,20 @@ def test_limit_counts_from_the_last_probe_that_was_not_served():
     assert not wait.is_hang
     assert not wait.is_probe_due(154.9, after=15)
     assert wait.is_probe_due(155, after=15)
+
+
+@pytest.mark.slow
+def test_wait_that_ends_after_one_served_probe_is_a_lag(broker, session):
+    publisher = session.ordinary.publisher
+    publisher.probe_after = LIMIT
+    broker.nacking.add((name_connection(PUBLISHER), OWN_CHANNEL))
+    await_match(
+        lambda: publisher._stall, lambda wait: wait and wait.is_probe_served, what="a probe", within=seconds(10)
+    )
+    before = publisher.progress
+    broker.nacking.clear()
+    await_client(session, PUBLISHER, lambda client: client["progress"] > before)
+
+    dump = end(session)
+
+    assert ([lag["role"] for lag in dump["lags"]], dump["hangs"]) == ([PUBLISHER], [])

@@ -16,6 +16,7 @@ from pytest_rmqha.client import ordinary, stall
 from pytest_rmqha.client.session import Session
 from pytest_rmqha.client.stall import CONSUMER, DIRECT_PUBLISHER, PUBLISHER
 from pytest_rmqha.faults.fault import Fault, FaultKind
+from pytest_rmqha.faults.node import frozen, host_killed, killed
 from pytest_rmqha.model.objectives import BROKER_KILL, Objectives
 from pytest_rmqha.scenarios import ordinary_clients
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
@@ -130,14 +131,32 @@ def test_clients_that_are_refused_before_the_fault_leave_the_test_undecided(clie
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("role", [PUBLISHER, CONSUMER])
-def test_channel_that_is_wedged_just_before_the_end_is_waited_for_and_fails(clients, broker, role):
+@pytest.mark.parametrize(("role", "hidden"), [(PUBLISHER, []), (CONSUMER, [(NO_LOSS, Outcome.UNDECIDED)])])
+def test_channel_that_is_wedged_just_before_the_end_is_waited_for_and_fails(clients, broker, role, hidden):
     start(clients)
     fault = inject(clients, "rmq1")
     broker.wedged.add((f"{role} in v", 1))
     watch_for(0.1, "the last answer to arrive, which would count as progress")
 
-    assert list_results(collect(clients, fault)) == [(NO_HANG, Outcome.BROKEN)]
+    assert list_results(collect(clients, fault)) == [(NO_HANG, Outcome.BROKEN), *hidden]
+
+
+@pytest.mark.slow
+def test_messages_behind_a_consumers_hang_are_fetched_on_a_new_connection(clients, broker, session, monkeypatch):
+    monkeypatch.setattr(ordinary_clients, "DEAD_SESSION_BUDGET", seconds(10))
+    start(clients)
+    consumer = session.ordinary.consumer
+    # The fake broker does not requeue what it has sent to a probe.
+    monkeypatch.setattr(consumer, "_use_probe", lambda _channel, on_served: on_served())
+    fault = inject(clients, "rmq1")
+    broker.wedged.add((f"{CONSUMER} in v", 1))
+    watch_for(0.1, "the last delivery to arrive, which would count as progress")
+    consumer._connection.add_on_close_callback(lambda _connection, _reason: broker.wedged.clear())
+
+    record = collect(clients, fault)
+
+    assert list_results(record) == [(NO_HANG, Outcome.BROKEN)]
+    assert not record.hangs[0].is_over, "the rescue must not look like a recovery"
 
 
 @pytest.mark.slow
@@ -166,7 +185,7 @@ def test_missing_messages_are_lost_unless_a_dead_session_holds_them(
 
     record = collect(clients, fault)
 
-    assert (record.lost, record.has_held_messages) == (lost, is_held)
+    assert (record.missing.lost, record.has_held_messages) == (lost, is_held)
 
 
 @pytest.mark.slow
@@ -205,6 +224,16 @@ def test_faults_are_described_by_what_they_mean_to_the_clients(clients):
     assert [strike.hits_entry_point for strike in strikes] == [True, False, False, False]
     assert [strike.hits_leader for strike in strikes] == [False, False, True, True]
     assert [strike.cuts_off for strike in strikes] == [(), (), ("rmq2",), ()]
+
+
+def test_only_a_kill_is_known_to_leave_no_client_waiting(clients):
+    start(clients)
+    node = clients.cluster.nodes[0]
+    faults = [build_fault(clients.cluster, node) for build_fault in (killed, frozen, host_killed)]
+    for fault in faults:
+        clients.stack.timeline.add(EventKind.FAULT_INJECTED, fault.title)
+
+    assert [strike.holds_clients for strike in collect(clients, *faults).strikes] == [False, True, True]
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from pytest_rmqha.base.waiting import to_budget
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere
+from pytest_rmqha.checkers.ordinary_record import SAME_MOMENT, Hang, OrdinaryRecord
 from pytest_rmqha.checkers.ordinary_waits import check_waits
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client.stall import CONSUMER
@@ -18,7 +19,6 @@ from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.objectives import LATEST, SHORT_TICK, SILENT_PARTITION, Objectives
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.workload.history import TrafficKind
-from pytest_rmqha.workload.ordinary_record import SAME_MOMENT, Hang, OrdinaryRecord
 
 NO_HANG = "no_channel_hangs"
 SERVED = "ordinary_clients_are_served"

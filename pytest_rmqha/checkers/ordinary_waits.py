@@ -18,12 +18,12 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.checkers.availability import gaps_under_load
+from pytest_rmqha.checkers.ordinary_record import SAME_MOMENT, OrdinaryRecord, Strike
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.model.objectives import BALANCER_FAILOVER, BROKER_KILL, COLD_START, SILENT_PARTITION
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
-from pytest_rmqha.workload.ordinary_record import SAME_MOMENT, OrdinaryRecord, Strike
 
 SERVED_IN_TIME = "ordinary_clients_are_served_within"
 METRICS = {PUBLISHER: "publishing", CONSUMER: "delivery"}

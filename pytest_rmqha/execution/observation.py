@@ -10,6 +10,7 @@ from typing import Any
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.checkers.ordinary import check_ordinary_clients
+from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
 from pytest_rmqha.checkers.ordinary_waits import list_tuned_waits
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import HarnessError
@@ -17,7 +18,6 @@ from pytest_rmqha.execution.abnormal_state import describe_abnormal_state
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import LoadRun
-from pytest_rmqha.workload.ordinary_record import OrdinaryRecord
 
 
 @dataclass

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.checkers.ordinary import explain_hang
+from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
 from pytest_rmqha.model.known_risks import HELD_MESSAGES, UNNOTICED_CONNECTION_LOSS
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
 from pytest_rmqha.model.waits import WaitLength, is_materially_longer
@@ -13,7 +14,6 @@ from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.metrics.ordinary import measure_outage
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.worst_outages import Disruption, classify
-from pytest_rmqha.workload.ordinary_record import OrdinaryRecord
 
 
 def format_wait(words: Words, wait: WaitLength) -> str:

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.base.waiting import Budget, matches_in_time, seconds
+from pytest_rmqha.checkers.ordinary_record import Hang, Lag, LostConnection, MissingMessages, OrdinaryRecord, Strike
 from pytest_rmqha.client.stall import CONSUMER, DIRECT_PUBLISHER, PUBLISHER
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.faults.fault import Fault, FaultKind
@@ -28,7 +29,6 @@ from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.node import count_unacknowledged
 from pytest_rmqha.workload.fault_intervals import find_fault_intervals
 from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.ordinary_record import Hang, Lag, LostConnection, MissingMessages, OrdinaryRecord, Strike
 from pytest_rmqha.workload.outstanding import DEAD_SESSION_BUDGET
 from pytest_rmqha.workload.workload import Workload
 
@@ -70,7 +70,7 @@ class ClientStatus:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Status:
+class OrdinaryStatus:
     """The load client's answer to ``ordinary_status``."""
 
     clients: Mapping[str, ClientStatus]
@@ -79,8 +79,8 @@ class Status:
     missing: int
 
     @staticmethod
-    def of(answer: Mapping[str, Any]) -> Status:
-        return Status(
+    def of(answer: Mapping[str, Any]) -> OrdinaryStatus:
+        return OrdinaryStatus(
             clients={role: ClientStatus.of(client) for role, client in answer["roles"].items()},
             heartbeat=answer["heartbeat"] or 0,
             attempted=answer["attempted"],
@@ -190,7 +190,7 @@ class OrdinaryClients:
             return True
         before = self._read_status().clients[DIRECT_PUBLISHER]
 
-        def is_decided(status: Status) -> bool:
+        def is_decided(status: OrdinaryStatus) -> bool:
             client = status.clients[DIRECT_PUBLISHER]
             return client.progress > before.progress or client.hangs or not client.is_alive
 
@@ -257,7 +257,7 @@ class OrdinaryClients:
         """Wait until each client makes progress or is known to hang. Return those that do neither."""
         before = self._read_status() if self.sits_out_heartbeats else self._read_status(probe_after=FINAL_PROBE_DELAY)
 
-        def is_decided(status: Status) -> bool:
+        def is_decided(status: OrdinaryStatus) -> bool:
             return not _list_undecided(before, status)
 
         what = "the ordinary clients to be served"
@@ -325,11 +325,11 @@ class OrdinaryClients:
             return 0
         return count_unacknowledged(broker.evaluate, self.cluster.vhost)
 
-    def _await(self, matches: Callable[[Status], bool], what: str, within: Budget) -> bool:
+    def _await(self, matches: Callable[[OrdinaryStatus], bool], what: str, within: Budget) -> bool:
         return matches_in_time(self._read_status, matches, what=what, within=within, every=0.05)
 
-    def _read_status(self, **settings: float) -> Status:
-        return Status.of(self.wire.ask("ordinary_status", within=10, **settings))
+    def _read_status(self, **settings: float) -> OrdinaryStatus:
+        return OrdinaryStatus.of(self.wire.ask("ordinary_status", within=10, **settings))
 
     def _find_brokers(self, roles: Sequence[str]) -> dict[str, str]:
         """Return the broker of each of these clients, as far as the cluster tells."""
@@ -383,11 +383,11 @@ class OrdinaryClients:
         return tuple(strikes)
 
 
-def _have_started(status: Status) -> bool:
+def _have_started(status: OrdinaryStatus) -> bool:
     return all(client.progress for client in status.clients.values())
 
 
-def _list_undecided(before: Status, status: Status) -> tuple[str, ...]:
+def _list_undecided(before: OrdinaryStatus, status: OrdinaryStatus) -> tuple[str, ...]:
     """Return the client that has neither made progress nor been found to hang. The consumer needs the publisher."""
     for role in (PUBLISHER, CONSUMER):
         client = status.clients[role]
@@ -398,7 +398,7 @@ def _list_undecided(before: Status, status: Status) -> tuple[str, ...]:
     return ()
 
 
-def _allow_for_heartbeats(status: Status) -> Budget:
+def _allow_for_heartbeats(status: OrdinaryStatus) -> Budget:
     """Return the time in which both the client and the broker give up a silent connection."""
     return seconds(3 * (status.heartbeat or HEARTBEAT) + PROBING)
 

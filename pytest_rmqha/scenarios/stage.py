@@ -19,6 +19,7 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
 from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.checkers.vip import interruptions, stretches
 from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
@@ -44,7 +45,6 @@ from pytest_rmqha.stack.links import Detour, Links
 from pytest_rmqha.stack.vip import Vip
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import Load, LoadRun
-from pytest_rmqha.workload.ordinary_record import OrdinaryRecord
 from pytest_rmqha.workload.session_wire import SessionWire
 from pytest_rmqha.workload.workload import Workload
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from pytest_rmqha.base.text_layout import format_table
 from pytest_rmqha.base.timeline import Event
+from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
 from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.ordinary import format_wait
@@ -20,7 +21,6 @@ from pytest_rmqha.results.metrics.phases import (
 )
 from pytest_rmqha.workload.fault_intervals import began_at
 from pytest_rmqha.workload.history import History, Stream, TrafficGap, TrafficKind
-from pytest_rmqha.workload.ordinary_record import OrdinaryRecord
 
 TEXT_COLUMNS = 2
 """Each table starts with this many columns of text, which are followed by numbers."""

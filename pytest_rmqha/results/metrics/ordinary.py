@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
 from pytest_rmqha.client.stall import CONSUMER
 from pytest_rmqha.model.waits import Precision, WaitLength, find_longest
 from pytest_rmqha.workload.history import TrafficGap
-from pytest_rmqha.workload.ordinary_record import OrdinaryRecord
 
 
 def measure_outage(record: OrdinaryRecord, *roles: str) -> WaitLength:

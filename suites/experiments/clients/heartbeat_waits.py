@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from experiments.balancers.failover import await_preemption, await_takeover
+from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
 from pytest_rmqha.client.stall import PUBLISHER
 from pytest_rmqha.model.waits import Precision, WaitLength
 from pytest_rmqha.results.metrics.ordinary import measure_delay, measure_outage
@@ -18,7 +19,6 @@ from pytest_rmqha.testing import (
     keepalived_stopped,
     require_testable,
 )
-from pytest_rmqha.workload.ordinary_record import OrdinaryRecord
 
 RECONNECT = 3.0
 """Seconds for a client to connect again and receive a message. The gate's bound includes them as it measured them."""

@@ -17,7 +17,7 @@ BODY = """
 from dataclasses import replace
 from unittest.mock import Mock
 
-from pytest_rmqha.workload.ordinary_record import Hang, LostConnection, MissingMessages, OrdinaryRecord, Strike
+from pytest_rmqha.checkers.ordinary_record import Hang, LostConnection, MissingMessages, OrdinaryRecord, Strike
 from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.scenarios.experiment import experiment
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients

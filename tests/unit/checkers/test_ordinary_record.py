@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.checkers.ordinary import NO_HANG, NO_LOSS, SERVED, check_ordinary_clients
+from pytest_rmqha.checkers.ordinary_record import Hang, Lag, LostConnection, MissingMessages, OrdinaryRecord, Strike
 from pytest_rmqha.checkers.ordinary_waits import SERVED_IN_TIME
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client.ledger import Bitmap
@@ -19,7 +20,6 @@ from pytest_rmqha.model.waits import Precision, WaitLength
 from pytest_rmqha.report.ordinary import list_known_risks
 from pytest_rmqha.results.metrics.ordinary import measure_delay, measure_outage
 from pytest_rmqha.workload.history import Connect, History, Interval, Stream, TrafficGap
-from pytest_rmqha.workload.ordinary_record import Hang, Lag, LostConnection, MissingMessages, OrdinaryRecord, Strike
 
 KILL = Strike(title="rmq1 killed", start=100, healed=120, gone=130, hits_leader=True)
 CUT = replace(KILL, title="rmq2 cut off", hits_leader=False, cuts_off=("rmq2",))

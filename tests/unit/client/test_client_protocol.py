@@ -293,6 +293,7 @@ def make_consumer(ledger: Ledger, **options: Any) -> Consumer:
 class _Method:
     delivery_tag = 7
     redelivered = False
+    exchange = ""
     routing_key = "q"
 
 

@@ -19,7 +19,7 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.logs import AllowedLog
-from pytest_rmqha.checkers.ordinary import OrdinaryRecord
+from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
 from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.checkers.vip import interruptions, stretches
 from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.backends.adapters.http import NO_RESPONSE
 from pytest_rmqha.backends.adapters.queue_depth import QueueTimeout
-from pytest_rmqha.checkers.ordinary import OrdinaryRecord, Strike
+from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord, Strike
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.errors import ToolFailed

@@ -1,4 +1,4 @@
-"""Limits how long an ordinary client waits for a confirm or a delivery because of a fault.
+"""Limits how long an ordinary client waits for a confirm or a delivery.
 
 An excuse removes only the part of a wait that it explains:
 
@@ -62,9 +62,6 @@ def check_waits(record: OrdinaryRecord) -> list[Verdict]:
 
 def _check_wait(gap: TrafficGap, record: OrdinaryRecord) -> Verdict | None:
     strikes = [strike for strike in record.strikes if _is_near(strike, gap)]
-    if not strikes:
-        return None
-
     limit = _choose_limit(METRICS[gap.role], strikes, record)
     excuses = list(_list_excuses(gap, record))
     shared = list(_list_shared_waits(gap, record))
@@ -76,8 +73,9 @@ def _check_wait(gap: TrafficGap, record: OrdinaryRecord) -> Verdict | None:
     is_open = record.is_open(gap)
     length = f"at least {waited:.1f} s" if is_open else f"{waited:.1f} s"
     awaited = "a delivery" if gap.role == CONSUMER else "a confirm"
+    moment = f"after the fault “{strikes[0].title}”" if strikes else "while no fault was in effect"
     reason = (
-        f"an {gap.role} waited for {awaited} for {length} (limit {limit}) after the fault “{strikes[0].title}”. "
+        f"an {gap.role} waited for {awaited} for {length} (limit {limit}) {moment}. "
         "Its heartbeat does not explain that, and no new channel of its own was served meanwhile"
     )
     return Verdict(
@@ -131,10 +129,13 @@ def _list_excuses(gap: TrafficGap, record: OrdinaryRecord) -> Iterator[_Period]:
 
 def _list_silences(gap: TrafficGap, record: OrdinaryRecord) -> Iterator[_Period]:
     """Yield the periods in which the client's connection was dead, as far as the heartbeat allows for them."""
+    allowance = record.longest_silence  # for the whole wait, however many connections it takes
     for lost in record.lost_connections:
-        if lost.role == gap.role:
-            silent_since = max(lost.start, lost.answered_at)
-            yield _Period(silent_since, min(lost.end, silent_since + record.longest_silence))
+        silent_since = max(lost.start, lost.answered_at, gap.start)
+        silent_until = min(lost.end, silent_since + allowance, gap.end)
+        if lost.role == gap.role and silent_until > silent_since:
+            allowance -= silent_until - silent_since
+            yield _Period(silent_since, silent_until)
     if record.was_ended_by_return_of_vip(gap):
         yield _Period(gap.start, gap.start + record.longest_silence)
 

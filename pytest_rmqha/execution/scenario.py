@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
+from pytest_rmqha.backends.adapters.debug_log import warn_on_error
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.checkers.logs import AllowedLog
@@ -16,11 +17,14 @@ from pytest_rmqha.execution.mirroring import detect_mirroring
 from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits, watch_for_overload
 from pytest_rmqha.execution.stated_load import carry_load, judge_load
 from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.objectives import Objectives
+from pytest_rmqha.model.releases import MIRRORS_MISS_BOOTING_BROKERS
 from pytest_rmqha.report import allure
 from pytest_rmqha.scenarios.leased_stack import require_disposable
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.settings.settings import Settings
+from pytest_rmqha.stack.missed_mirrors import start_missed_mirrors
 from pytest_rmqha.workload.load import Load
 
 AFTER_REPAIR: list[Callable[[], None]] = []
@@ -56,7 +60,16 @@ def open_stage(
     with watch_for_overload(leased, queues, is_loaded=is_loaded) as stage:
         stage.application_file = settings.app
         stage.demonstrates = settings.is_reference
+        misses_mirrors = settings.series.has_mirrors and MIRRORS_MISS_BOOTING_BROKERS.is_in(settings.series.name)
+        if misses_mirrors and stack.disposable is not None:  # on servers, the queues are not the run's to repair
+            stage.chaos.after_recovery.append(partial(_complete_cold_start, stage))
         yield stage
+
+
+def _complete_cold_start(stage: Stage, fault: Fault) -> None:
+    if fault.stops_cluster and not stage.chaos.active:
+        with warn_on_error("start the missing mirrors"):  # the audit reports a queue that still lacks one
+            start_missed_mirrors(stage.cluster)
 
 
 class OpenStack:

@@ -87,6 +87,8 @@ class Chaos:
 
         self.before_injection: list[Callable[[Fault], None]] = []
         """These receive each fault that is about to be injected."""
+        self.after_recovery: list[Callable[[Fault], None]] = []
+        """These receive each fault that has been healed and is gone."""
         self.on_strike: list[Callable[[Fault], None]] = []
         """These receive each fault that is injected while no other is active.
 
@@ -216,6 +218,7 @@ class Chaos:
             raise NotHealed(f"healing “{fault}” failed: {format_error(error)}") from error
         self._forget(fault)
         self._record(EventKind.FAULT_GONE, fault, after=self._clock() - began)
+        _notify(self.after_recovery, fault)
 
     def _record_failed_heal(self, fault: Fault, error: BaseException) -> None:
         if fault not in self.unhealed:

@@ -1,6 +1,6 @@
 """The texts of known risks, which reports translate.
 
-The first are about clients. The others are those that a deployment's files show, and no run on a copy can.
+The first are about clients and brokers. The others are those that a deployment's files show, and no run on a copy can.
 """
 
 UNNOTICED_CONNECTION_LOSS = (
@@ -17,6 +17,13 @@ HELD_MESSAGES = (
 SILENTLY_DELETED_QUEUE = (
     "an exclusive queue was deleted while its broker was isolated, and its consumer was never notified "
     "(rabbitmq-server 12949, fixed in 4.2.0). Such a consumer must check from time to time that its queue exists"
+)
+
+START_MIRRORS = "[rabbit_mirror_queue_misc:on_vhost_up(V) || V <- rabbit_vhost:list_names()]."
+MISSED_MIRRORS = (
+    "mirrored queues stayed without some mirrors after the brokers had booted together, through a race in RabbitMQ "
+    "3.12 and 3.13, and the run had to start them. Use quorum queues, or after each start of the whole cluster "
+    f"run this on every broker: rabbitmqctl eval '{START_MIRRORS}'"
 )
 
 NO_REPLICATION = (

@@ -177,8 +177,8 @@ EXCLUSIVE_QUEUES_OUTLAST_PARTITIONS = SeriesChange("4.2")
 
 BLANK_MEMBER_REJECTED = SeriesChange("3.13")
 """Peer discovery cannot rejoin a member that has lost its data, until ``BLANK_MEMBER_REJOINS``."""
-MIRRORS_MISS_BOOTING_BROKERS = SeriesChange("3.13")
-"""A mirrored queue from ``load_definitions`` may get no mirror on a broker that boots at the same time (3.13.7)."""
+MIRRORS_MISS_BOOTING_BROKERS = SeriesChange("3.12")
+"""A mirrored queue that is declared or recovered gets no mirror on a broker that is still booting (3.12.13, 3.13.7)."""
 READABLE_DELIVERY_LIMITS = SeriesChange("3.13")
 QUOTE_STRIPPING = SeriesChange("3.13")
 """Single quotes in rabbitmq.conf are stripped since 3.13.7, which ships cuttlefish 3.4.0 (release notes)."""

@@ -224,11 +224,13 @@ def convert_times(dump: Mapping[str, Any], convert: Callable[[float], float]) ->
         for kind, samples in dump[key].items():
             converted[key][kind] = [[convert(at), value] for at, value in samples]
     converted["connects"] = [{**attempt, "at": convert(attempt["at"])} for attempt in dump["connects"]]
-    converted["redeliveries"] = [
-        [convert(start), convert(end), count] for start, end, count in dump.get("redeliveries", ())
-    ]
+    converted["redeliveries"] = []
+    for published, redelivered, count, delivered in dump.get("redeliveries", ()):
+        previous_delivery = convert(delivered) if delivered else 0
+        converted["redeliveries"].append([convert(published), convert(redelivered), count, previous_delivery])
+    converted["streams"] = [_convert_stream(stream, convert) for stream in dump.get("streams", ())]
     converted["session_ends"] = [convert(at) for at in dump.get("session_ends", ())]
-    for key in ("hangs", "lost_connections"):
+    for key in ("hangs", "lags", "lost_connections"):
         if key in dump:
             converted[key] = [_convert_fields(entry, convert) for entry in dump[key]]
     converted["window"] = [convert(at) if at else at for at in dump["window"]]
@@ -236,4 +238,11 @@ def convert_times(dump: Mapping[str, Any], convert: Callable[[float], float]) ->
 
 
 def _convert_fields(entry: Mapping[str, Any], convert: Callable[[float], float]) -> dict[str, Any]:
-    return {key: convert(value) if key in ("opened", "start", "end") else value for key, value in entry.items()}
+    """Return an entry with its times converted. A time of 0 means "never"."""
+    time_fields = ("opened", "start", "end", "unserved_until", "answered_at")
+    return {key: convert(value) if key in time_fields and value else value for key, value in entry.items()}
+
+
+def _convert_stream(stream: Mapping[str, Any], convert: Callable[[float], float]) -> dict[str, Any]:
+    late_originals = [[convert(second), count] for second, count in stream.get("late_originals", ())]
+    return {**stream, "late_originals": late_originals}

@@ -503,6 +503,10 @@ NOTES: Mapping[str, str] = {
         "节点被隔离期间，其上的独占队列被删除，而消费者始终未收到通知（rabbitmq-server 12949，已在 4.2.0 中修复）。"
         "此类消费者必须定期检查其队列是否存在"
     ),
+    known_risks.MISSED_MIRRORS: (
+        "由于 RabbitMQ 3.12 和 3.13 的竞态，各节点同时启动后镜像队列一直缺少部分镜像，本次运行不得不手动启动这些镜像。"
+        f"请改用仲裁队列，或在每次整个集群启动后在每个节点上执行：rabbitmqctl eval '{known_risks.START_MIRRORS}'"
+    ),
     known_risks.HELD_MESSAGES: (
         "均衡器故障或 VIP 漂移后，节点会保留消费者的旧会话及其预取的消息，最长三个心跳周期。"
         "如需缩短，请缩短心跳，或按手册“已知行为”一章的做法，在 keepalived 的 notify 脚本中结束原持有者的会话"

@@ -17,6 +17,7 @@ from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.execution.presentation import list_performance_rows, list_properties, present
 from pytest_rmqha.execution.stated_load import judge_load
+from pytest_rmqha.model.notes import KNOWN_RISK, Note
 from pytest_rmqha.report import allure
 from pytest_rmqha.report.ordinary import list_known_risks
 from pytest_rmqha.results.repairs import add_waits
@@ -35,6 +36,9 @@ def report_observation(item: pytest.Item, observed: Observed) -> None:
     """Add an experiment's chart, ledger, figures and forced stops to the test's reports."""
     own_events = [event for event in observed.events if event.at >= observed.began]
     add_notes(item, *list_forced_stop_notes(own_events))
+    for event in own_events:
+        if risk := event.data.get("known_risk"):
+            add_notes(item, Note(KNOWN_RISK, str(risk), (event.subject,)))
     _report_ordinary_clients(item, observed)
 
     run = item.config.stash[RUN]

@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pika
 import pytest
 
+from pytest_rmqha.backends.adapters.load_client import convert_times
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers import (
@@ -76,7 +77,7 @@ class Recording:
     def end(self):
         self.meter.end("p", "publish")
         self.meter.end("c", "deliver")
-        return History.from_dump({**self.ledger.dump(), **self.meter.dump()})
+        return History.from_dump(convert_times({**self.ledger.dump(), **self.meter.dump()}, float))
 
 
 @pytest.fixture

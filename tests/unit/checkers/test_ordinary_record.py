@@ -279,6 +279,7 @@ def test_wait_after_a_kill_that_no_probe_ends_is_a_timed_failure():
 
 TUNED_OUTAGE = (TrafficGap("p", "publish", 100, 128),)
 FREEZE = replace(KILL, title="rmq1 frozen", holds_clients=True)
+MANY_RESETS = tuple(replace(lose_connection(10)[0], start=at, end=at + 10) for at in range(100, 700, 10))
 TIMED_OUT = (Connect(PUBLISHER, 105, 15, ok=False),)
 
 
@@ -290,7 +291,8 @@ TIMED_OUT = (Connect(PUBLISHER, 105, 15, ok=False),)
         pytest.param(build_wait(19, role=CONSUMER), None, id="consumer within its limit"),
         pytest.param(build_wait(21, role=CONSUMER), 21, id="consumer over its limit"),
         pytest.param(build_wait(50, objectives=Objectives({(BROKER_KILL, "publishing"): 60})), None, id="agreed"),
-        pytest.param(build_wait(170, strikes=()), None, id="no fault"),
+        pytest.param(build_wait(170, strikes=()), 170, id="no fault"),
+        pytest.param(build_wait(600, lost_connections=MANY_RESETS), 469, id="one heartbeat for all connections"),
         pytest.param(build_wait(108, lost_connections=lose_connection(107)), None, id="heartbeat"),
         pytest.param(build_wait(300, lost_connections=lose_connection(300)), 169, id="longer than the heartbeat"),
         pytest.param(build_wait(60, lost_connections=lose_connection(60), heartbeat=0), 60, id="no heartbeats"),

@@ -31,10 +31,12 @@ def test_no_time_of_a_dump_is_left_unconverted(monkeypatch):
         dump = meter.dump()
     at = 10**8
     dump |= {
-        "redeliveries": [[at, at, 1]],
+        "redeliveries": [[at, at, 1, at]],
+        "streams": [{"late_originals": [[at, 1]]}],
+        "lags": [{"start": at, "end": at}],
         "session_ends": [at],
-        "hangs": [{"opened": at, "start": at, "end": at, "nacks": 1}],
-        "lost_connections": [{"start": at, "end": at}],
+        "hangs": [{"opened": at, "start": at, "end": at, "nacks": 1, "unserved_until": at}],
+        "lost_connections": [{"start": at, "end": at, "answered_at": at}],
     }
 
     assert all(dump[key] for key in dump.keys() - {"connects_unwritten", "longest_delay"})

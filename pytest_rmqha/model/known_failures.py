@@ -140,5 +140,7 @@ class Baseline:
     """The seconds by which the health checks alone can make one outage longer than another. For drafts only."""
     deployed_timer: float | None = None
     """The same for the deployed files, if they are at hand."""
+    deployed_defects: tuple[FileDefect, ...] = ()
+    """Their measured defects, for entries that accept a defect without stating its value."""
     untested_parts: tuple[str, ...] = ()
     """The ports and VIPs other than those through which the load's clients connect."""

@@ -13,12 +13,13 @@ from pytest_rmqha.scenarios.catalogue import CATALOGUE
 DAY = date(2030, 1, 10)
 
 
-def read_baseline(folder, terms=None):
+def read_baseline(folder, terms=None, *, is_deployed=False):
     request = fix_request.read_request(fix_request.build_parser().parse_args([str(folder)]))
     series = request.settings.series
     terms = terms or AgreementTerms()
     findings = list_findings(request.files, series, lossy=terms.lossy_queues, formerly_bound=terms.bound_routes)
-    return build_baseline(request.files, series, findings, terms, DAY, terms.bound_routes)
+    deployed = request.files if is_deployed else None
+    return build_baseline(request.files, series, findings, terms, DAY, terms.bound_routes, deployed)
 
 
 def append_draft(agreement, draft):

@@ -59,6 +59,7 @@ def build_baseline(
         matches = list_stated_matches(files, series, lossy=terms.lossy_queues, formerly_bound=formerly_bound)
         occurrences = list(dict.fromkeys(_list_occurrences(files, matches, findings)))
         routes = list_bound_routes(files)
+    has_open_entries = bool(terms.deviations) or not all(entry.cause for entry in terms.known_failures)
     return Baseline(
         day=day.isoformat(),
         entries=terms.known_failures,
@@ -71,6 +72,7 @@ def build_baseline(
         members=tuple(_name_members(files)),
         longest_timer=_find_longest_timer(balancers),
         deployed_timer=_find_longest_timer(_read_balancers(deployed, series)) if deployed else None,
+        deployed_defects=tuple(_list_measured_defects(deployed, series)) if deployed and has_open_entries else (),
         untested_parts=tuple(sorted(list_untested_parts(balancers))),
     )
 
@@ -79,6 +81,13 @@ def _read_balancers(files: Configuration, series: Series) -> list[Context]:
     facts = replace(TopologyFacts.of_topology(files.topology), configuration=files)
     stack = StackContext(list(files.members.values()), series, facts)
     return [Context(stack, member) for member in files.balancers.values()]
+
+
+def _list_measured_defects(files: Configuration, series: Series) -> Iterator[FileDefect]:
+    for match, _kind in list_stated_matches(files, series):
+        for part, extent in product(name_parts(match, files), read_values(match)):
+            if extent.at_most is not None:
+                yield FileDefect(rule=match.rule.id, subject=part, extent=extent)
 
 
 def _to_entry(deviation: Deviation) -> KnownFailure:

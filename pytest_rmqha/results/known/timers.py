@@ -11,7 +11,16 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.model.known_failures import BALANCER, BROKER, WAITS, Baseline, Extent, FailureKey, KnownFailure
+from pytest_rmqha.model.known_failures import (
+    BALANCER,
+    BROKER,
+    NO_EXTENT,
+    WAITS,
+    Baseline,
+    Extent,
+    FailureKey,
+    KnownFailure,
+)
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing, find_cause
 from pytest_rmqha.results.model import FAILED, Check
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, Trait
@@ -21,7 +30,7 @@ MARGIN = 1.5
 ASSUMED_TIMER = 5.0
 """The longest timer, in seconds, if the list states no ceiling and the deployed files are not at hand."""
 ASSUMED_REACTION = 15.0
-"""The seconds until a health check reacts, for an entry that accepts its defect without stating them."""
+"""The seconds until a health check reacts, if neither an entry nor the deployed files state them."""
 
 
 @dataclass(frozen=True)
@@ -101,13 +110,20 @@ def _list_ceilings(baseline: Baseline, defects: Sequence[ComparedFailure]) -> It
         entry = defect.entry
         if timer is None or entry is None or defect.standing is not Standing.KNOWN:
             continue
-        seconds = entry.ceiling or imply_ceiling(entry.extent, longest_timer)
+        part = (defect.listed_as or defect.key).subject
+        accepted = entry.extent if entry.cause else _find_deployed_value(baseline, part, defect.extent.value)
+        seconds = entry.ceiling or imply_ceiling(accepted, longest_timer)
         yield _Ceiling(
             timer=timer,
-            part=(defect.listed_as or defect.key).subject,
+            part=part,
             entry=replace(entry, cause=defect.causes[0]),
             seconds=seconds or compute_ceiling(ASSUMED_REACTION, longest_timer),
         )
+
+
+def _find_deployed_value(baseline: Baseline, part: str, value: str) -> Extent:
+    extents = [defect.extent for defect in baseline.deployed_defects if defect.subject == part]
+    return next((extent for extent in extents if extent.value == value), NO_EXTENT)
 
 
 def _has_shared_host(baseline: Baseline) -> bool:

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.config.agreement.terms import AgreementTerms
 from pytest_rmqha.model.known_failures import WAITS, Extent, FailureKey, FileDefect, KnownFailure, MemberNames
 from pytest_rmqha.report.known_draft import draft_run
 from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
@@ -81,6 +82,21 @@ def test_ceiling_comes_from_the_list_or_the_deployed_files_and_not_from_the_test
         return get_exit_code(change_baseline(manifest, longest_timer=15, deployed_timer=deployed_timer))
 
     assert (judge(ceiling), judge(ceiling + 0.1)) == (SAFE, UNSAFE)
+
+
+def test_single_entry_takes_its_value_from_the_deployed_files(request, tmp_path):
+    folder = shutil.copytree(request.config.rootpath / "examples/typical-pair", tmp_path / "config")
+    haproxy = folder / "haproxy.cfg"
+    haproxy.write_text(haproxy.read_text().replace("inter 5s", "inter 15s"))
+    single = replace(ENTRY, key=FailureKey(rule=SLOW_CHECK, subject=DEFECT.subject), cause="", extent=Extent())
+    deployed = read_baseline(folder, AgreementTerms(known_failures=(single,)), is_deployed=True)
+
+    def judge(seconds):
+        manifest = run_with_slow_checks(record("N2", blame(wait(seconds))), entries=[single])
+        fields = {"deployed_timer": deployed.deployed_timer, "deployed_defects": deployed.deployed_defects}
+        return get_exit_code(change_baseline(manifest, **fields))
+
+    assert (judge(83), judge(83.1)) == (SAFE, UNSAFE)  # 1.5 times 45 s, plus 15 s
 
 
 def test_written_ceiling_wins():

@@ -11,6 +11,7 @@ import pytest
 from pytest_rmqha.checkers.delivery import messages_were_at_risk, nothing_confirmed_is_lost
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.model.known_failures import WAITS
 from pytest_rmqha.report.known_draft import draft_run
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.results.model import Deselected, Manifest, Setting, Shard
@@ -21,6 +22,8 @@ from tests.support.stored_gates import GATES, LOAD, Wait, read_baseline, read_ga
 
 SEEDS = range(6)
 SLOW_CHECK = "haproxy.slow-check"
+CEILING = 28  # 1.5 times the 15 s in which HAProxy notices a dead broker, plus the interval of its checks
+SLOWER_TIMERS = {"V12"}  # HAProxy needs 30 s for a frozen broker
 NEAR_THEIR_LIMITS = {"G4", "G5", "N1", "N2", "N5", "S10", "C9", "V11", "K1", "V2"}
 """The scenarios in which the stack's slow health checks keep clients waiting for about as long as is allowed."""
 INCOMPLETE_LOAD = replace(LOAD, queue="invoices", delivered=Bitmap.first(10))
@@ -68,6 +71,13 @@ def split(records, baseline, chance):
     return shards
 
 
+def passes_in_any_way(records, baseline, chance):
+    shards = split(records, baseline, chance)
+    passes_in_shards = all(get_exit_code(shard) == SAFE for shard in shards)
+    whole_runs = [make_manifest(records, baseline), merge(shards, "merged")]
+    return passes_in_shards or any(get_exit_code(run) == SAFE for run in whole_runs)
+
+
 @pytest.fixture(params=GATES, scope="module")
 def adopted(request, tmp_path_factory):
     """Return the name of a gate, and the baseline with the draft of that gate as it was stored."""
@@ -108,7 +118,35 @@ def test_nothing_that_no_entry_covers_exits_with_0(adopted, addition):
         else:
             test.safety.append(IN_THE_LEASE[addition])
         worse = [*records[:index], replay(test), *records[index + 1 :]]
-        if get_exit_code(make_manifest(worse, baseline)) == SAFE:
+        if passes_in_any_way(worse, baseline, chance):
             passing.append(test.name)
 
     assert passing == []
+
+
+WAITS_BEYOND_THE_SLOW_CHECK = {
+    "above its ceiling": Wait("publishing_stalls_for_at_most", CEILING + 0.2, 15, (SLOW_CHECK,)),
+    "undecided above its ceiling": Wait("publishing_stalls_for_at_most", CEILING + 0.2, 25, ends_in_timer=True),
+    "endless": Wait("publishing_stalls_for_at_most", 15.2, 15, (SLOW_CHECK,), is_endless=True),
+    "long, and no rule is blamed": Wait("publishing_stalls_for_at_most", CEILING, 15),
+    "another rule is blamed": Wait("publishing_stalls_for_at_most", 15.2, 15, ("rabbitmq.long-ticktime",)),
+}
+
+
+@pytest.mark.parametrize("wait", WAITS_BEYOND_THE_SLOW_CHECK.values(), ids=WAITS_BEYOND_THE_SLOW_CHECK)
+def test_no_wait_that_the_slow_check_does_not_explain_exits_with_0(adopted, wait):
+    gate, baseline = adopted
+    chance = random.Random(gate)
+    tests = read_gate(gate)
+    records = [replay(test) for test in tests]
+    with_effect = {entry.key.scenario for entry in baseline.entries if entry.key.check == WAITS}
+
+    results = {}
+    for index, test in enumerate(tests):
+        if test.scenario not in with_effect | SLOWER_TIMERS:
+            test.steps.append(wait)
+            worse = [*records[:index], replay(test), *records[index + 1 :]]
+            results[test.name] = passes_in_any_way(worse, baseline, chance)
+
+    assert len(results) > 10
+    assert [name for name, has_passed in results.items() if has_passed] == []

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from pytest_rmqha.model.queues.changes import QueueChange
+
 PLACEHOLDER = "TODO"
 """What a draft has for an owner and a reason. An agreement that still has it is refused."""
 WAITS = "clients_are_served_in_time"
@@ -131,6 +133,8 @@ class Baseline:
     """How many brokers, balancers, servers and files the stack has."""
     unlisted_routes: tuple[str, ...] = ()
     """The names of the stack's bound dead-letter routes that the list does not record."""
+    queue_changes: tuple[QueueChange, ...] = ()
+    """What changes in effect for the queues, if the deployed files were at hand."""
     parts: tuple[str, ...] = ()
     """All that a defect could have as its ``part``."""
     members: tuple[MemberNames, ...] = ()

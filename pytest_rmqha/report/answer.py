@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.known_failures import MADE_FOR
+from pytest_rmqha.model.queues.changes import QueueChange
 from pytest_rmqha.report.causes import CauseText, QuotedLine, describe_cause
 from pytest_rmqha.report.known_failures import (
     ComparedCause,
@@ -22,6 +23,7 @@ from pytest_rmqha.report.known_failures import (
     state_run_result,
 )
 from pytest_rmqha.report.locales.translator import Words
+from pytest_rmqha.report.queue_changes import describe_queue_changes
 from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing
@@ -39,17 +41,22 @@ class Answer:
     headline: str
     causes: list[CauseText]
     """What keeps the check from passing, worst first."""
+    queue_changes: list[str]
+    """What changes in effect for the queues."""
     to_remove: dict[Standing, list[ComparedCause]]
     """The entries that are no longer needed."""
     result: str
     """The number of causes of each standing, and whether the check passes."""
 
 
-def answer_plan(words: Words, items: Sequence[ComparedFailure], exit_code: int) -> Answer:
+def answer_plan(
+    words: Words, items: Sequence[ComparedFailure], exit_code: int, queue_changes: Sequence[QueueChange] = ()
+) -> Answer:
     worse = group_items(items).get(Standing.NEW, {})
     return Answer(
         headline=words(f"plan_{name_answer(exit_code)}"),
         causes=[_describe_items(words, cause, its_items) for cause, its_items in worse.items()],
+        queue_changes=describe_queue_changes(words, queue_changes),
         to_remove=_list_to_remove(words, items),
         result=state_result(words, items, exit_code),
     )
@@ -81,6 +88,7 @@ def answer_run(words: Words, manifest: Manifest) -> Answer:
     return Answer(
         headline=state_answer(words, manifest),
         causes=texts,
+        queue_changes=describe_queue_changes(words, manifest.baseline.queue_changes if manifest.baseline else ()),
         to_remove=_list_to_remove(words, items),
         result=state_run_result(words, manifest),
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from datetime import datetime
 
 import pytest
@@ -11,11 +12,13 @@ from pytest_rmqha.base.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.config.agreement.baseline import build_baseline
 from pytest_rmqha.config.source.findings import Finding, FindingKind
 from pytest_rmqha.model.known_failures import Baseline
+from pytest_rmqha.model.queues.changes import QueueChange
 from pytest_rmqha.report.answer import answer_plan
 from pytest_rmqha.report.known_draft import format_draft
 from pytest_rmqha.report.known_failures import format_items, state_result
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.terminal.answer import format_answer
+from pytest_rmqha.report.queue_changes import describe_queue_changes
+from pytest_rmqha.report.terminal.answer import format_answer, format_queue_changes
 from pytest_rmqha.report.terminal.summary import join_blocks
 from pytest_rmqha.results.exit_code import SAFE, UNSAFE
 from pytest_rmqha.results.known.comparison import compare, has_new
@@ -26,6 +29,7 @@ from pytest_rmqha.scenarios.catalogue import PROMISE, find_only_id
 from pytest_rmqha.session import redundancy
 from pytest_rmqha.session.agreement import compares_failures
 from pytest_rmqha.session.config_base import list_formerly_bound_routes
+from pytest_rmqha.session.deployed import list_queue_changes
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.runtest.recorder import to_check
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, RUN, SETTINGS, is_dry_run
@@ -46,7 +50,8 @@ def _build_baseline(config: pytest.Config, findings: Sequence[Finding]) -> Basel
     stash = config.stash
     day = datetime.fromtimestamp(stash[RUN].started).date()
     routes = list_formerly_bound_routes(config)
-    return build_baseline(stash[CONFIGURATION], stash[SETTINGS].series, findings, stash[AGREEMENT], day, routes)
+    baseline = build_baseline(stash[CONFIGURATION], stash[SETTINGS].series, findings, stash[AGREEMENT], day, routes)
+    return replace(baseline, queue_changes=list_queue_changes(config))
 
 
 def _get_plan_baseline(config: pytest.Config) -> Baseline:
@@ -99,6 +104,10 @@ def draft_plan(config: pytest.Config) -> str:
     return format_draft(_get_plan_baseline(config), compare_plan(config))
 
 
+def get_plan_queue_changes(config: pytest.Config) -> tuple[QueueChange, ...]:
+    return _get_plan_baseline(config).queue_changes
+
+
 def format_plan_comparison(config: pytest.Config) -> list[str]:
     """Return the last lines of a plan: the comparison, the draft and the result."""
     if not compares_failures(config):
@@ -106,6 +115,7 @@ def format_plan_comparison(config: pytest.Config) -> list[str]:
     items = compare_plan(config)
     baseline = _get_plan_baseline(config)
     lines = ["", *format_items(baseline, items, get_width())]
+    lines += format_queue_changes(describe_queue_changes(ENGLISH, baseline.queue_changes), get_width())
     if draft := _format_plan_draft(baseline, items):
         if lines[-1]:
             lines.append("")
@@ -120,7 +130,7 @@ def format_plan_comparison(config: pytest.Config) -> list[str]:
 def format_plan_answer(config: pytest.Config, remarks: Sequence[str]) -> list[str]:
     """Return a whole plan for a pull request. It ends with the ``remarks``."""
     items = compare_plan(config)
-    answer = answer_plan(ENGLISH, items, UNSAFE if has_new(items) else SAFE)
+    answer = answer_plan(ENGLISH, items, UNSAFE if has_new(items) else SAFE, get_plan_queue_changes(config))
     blocks = format_answer(answer, get_width())
     blocks.append(_format_plan_draft(_get_plan_baseline(config), items))
     blocks.append(wrap_all([answer.result, *remarks], get_width()))

@@ -131,6 +131,10 @@ haproxy.address-in-heading:
   source: HAProxy 1.6 to 2.7, the configuration parser
   note: A defect only if the image's tag states the version.
 
+definitions.lost-dead-letter-route:
+  source: rabbitmq.com/docs/dlx
+  note: It is reported only if the deployed files or the agreement show that the queue had a route.
+
 definitions.unbound-dead-letter-route:
   source: rabbitmq.com/docs/dlx
   note: It is a defect only if the deployed files or the agreement show that the route had a binding.

@@ -17,6 +17,7 @@ from pytest_rmqha.commands.output.plan import RunPlan, build_plan, describe_size
 from pytest_rmqha.commands.output.spelling import VERIFY, spell_options
 from pytest_rmqha.results.model import SUCCESSFUL, name_outcome
 from pytest_rmqha.session import ending
+from pytest_rmqha.session.agreement import wants_only_answer
 from pytest_rmqha.session.capacity import state_client_limit
 from pytest_rmqha.session.collection import resumed_run
 from pytest_rmqha.session.collection.experiments import group_by_experiment
@@ -156,7 +157,7 @@ def has_plan(config: pytest.Config) -> bool:
 
 
 def _describe_settings(config: pytest.Config) -> list[str]:
-    if SETTINGS not in config.stash:
+    if SETTINGS not in config.stash or wants_only_answer(config):
         return []
     settings = config.stash[SETTINGS]
     if get_verbosity(config) > 0 or settings.set_by_environment:

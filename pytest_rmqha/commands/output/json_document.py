@@ -19,6 +19,7 @@ from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind, select_errors
 from pytest_rmqha.deployment.describe import COLUMNS
 from pytest_rmqha.model.notes import CLIENT_LIMIT
+from pytest_rmqha.model.queues.changes import QueueChange
 from pytest_rmqha.procedures.upgrade.blockers import UpgradeBlocker
 from pytest_rmqha.report.causes import describe_cause
 from pytest_rmqha.report.known_draft import draft_run
@@ -37,7 +38,8 @@ from pytest_rmqha.results.runs.manifest import DOCUMENT
 from pytest_rmqha.results.untested import collect_notes, collect_untested
 from pytest_rmqha.session.agreement import compares_failures
 from pytest_rmqha.session.capacity import state_client_limit
-from pytest_rmqha.session.known_failures import compare_plan, draft_plan, make_is_new
+from pytest_rmqha.session.deployed import find_causing_lines, select_old_findings
+from pytest_rmqha.session.known_failures import compare_plan, draft_plan, get_plan_queue_changes, make_is_new
 from pytest_rmqha.session.output.findings import count_findings, get_promise_title
 from pytest_rmqha.session.output.outlook import expect_verdict
 from pytest_rmqha.session.output.summary import predict_problems
@@ -56,7 +58,7 @@ def format_document(
     if config is not None and result is not None:
         document |= describe_result(result, config.stash[RUN].folder, get_command(config))
         if result.baseline:
-            document |= _describe_comparison(compare_run(result), draft_run(result))
+            document |= _describe_comparison(compare_run(result), draft_run(result), result.baseline.queue_changes)
         has_failed_afterwards = exit_code != SAFE and get_exit_code(result) == SAFE
         if has_failed_afterwards and not overall_result(result).failed:
             document |= {"verdict": ENGLISH(f"verdict_{RunVerdict.INCOMPLETE}"), "summary": ENDED_ABNORMALLY}
@@ -65,7 +67,7 @@ def format_document(
         document["findings"] = [str(finding) for finding in config.stash.get(FINDINGS, [])]
         document["defects"] = _describe_defects(config)
         if compares_failures(config):
-            document |= _describe_comparison(compare_plan(config), draft_plan(config))
+            document |= _describe_comparison(compare_plan(config), draft_plan(config), get_plan_queue_changes(config))
         defects = config.stash.get(DEFECTS, [])
         counts = count_findings(defects)
         document["counts"] = {f"{kind}s": counts[kind] for kind in (*FindingKind, WARNING)}
@@ -99,14 +101,29 @@ def _describe_plan(plan: RunPlan) -> Document:
     }
 
 
-def _describe_comparison(items: Sequence[ComparedFailure], draft: str) -> Document:
-    return {"known_failures": [asdict(item) for item in items], "draft": draft}
+def _describe_comparison(items: Sequence[ComparedFailure], draft: str, changes: Sequence[QueueChange]) -> Document:
+    return {
+        "known_failures": [asdict(item) for item in items],
+        "draft": draft,
+        "queue_changes": [asdict(change) for change in changes],
+    }
 
 
 def _describe_defects(config: pytest.Config) -> list[Document]:
     is_new = make_is_new(config)
     defects = [defect for defect in config.stash.get(DEFECTS, []) if defect.rule]
-    return [_describe_defect(defect) | {"is_new": is_new(defect)} for defect in defects]
+    old_findings = select_old_findings(config)
+    causing_lines = find_causing_lines(config)
+    documents = []
+    for defect in defects:
+        is_deployed = defect in old_findings
+        line = None if is_deployed else causing_lines.get(defect)
+        document = _describe_defect(defect)
+        document["is_new"] = is_new(defect)
+        document["is_deployed"] = is_deployed
+        document["changed_line"] = asdict(line) if line else None
+        documents.append(document)
+    return documents
 
 
 def _describe_defect(defect: Finding) -> Document:

@@ -9,7 +9,7 @@ from datetime import date
 from itertools import product
 from typing import NamedTuple
 
-from pytest_rmqha.config.agreement.stack_size import count_stack
+from pytest_rmqha.config.agreement.stack_size import count_stack, follow_management_port
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.parts import list_parts, name_parts
@@ -64,7 +64,7 @@ def build_baseline(
     return Baseline(
         day=day.isoformat(),
         entries=terms.known_failures,
-        made_for=dict(terms.made_for),
+        made_for=follow_management_port(terms.made_for, files),
         deviations=tuple(map(_to_entry, terms.deviations)),
         defects=tuple(dict.fromkeys(_count_hosts(occurrences, files))),
         size=count_stack(files, balancers),

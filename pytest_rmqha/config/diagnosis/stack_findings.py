@@ -8,7 +8,7 @@ from dataclasses import replace
 from pytest_rmqha.config.diagnosis.certainty import list_client_backends, list_tested_instances
 from pytest_rmqha.config.diagnosis.rule import WHOLE_FILE, Certainty, Match, Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
-from pytest_rmqha.config.diagnosis.rules.definitions_routes import UNBOUND_ROUTE
+from pytest_rmqha.config.diagnosis.rules.definitions_routes import LOST_ROUTE, UNBOUND_ROUTE
 from pytest_rmqha.config.diagnosis.stack_check import (
     check_stack,
     list_searched_members,
@@ -24,6 +24,7 @@ from pytest_rmqha.config.rabbitmq.declared_queues import get_name
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.findings import Finding, FindingKind, sort_worst_first
 from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.model.severity import Severity
 
@@ -58,14 +59,20 @@ def list_stated_matches(
     """Yield each match of the rules that a plan can state, with its kind. One that is only suspect has none.
 
     As in a run, the ``lossy`` queues may lose messages. ``formerly_bound`` names the dead-letter routes that are known
-    to have led to a queue, so that a change must have cut them.
+    to have led to a queue, and the queues that used them, so that a change must have cut them.
     """
     rules = [rule for rule in ALL_RULES if rule.is_stated]
     excused = _name_lossy_queues(files, lossy)
     routes: dict[str, DeadLetterRoute] = {}
+    lost_routes = []
     for match in match_configuration(rules, files, series):
+        if match.rule.id == LOST_ROUTE and match.subject not in formerly_bound:
+            continue
         if _is_intended(match.rule.severity, match.subject, excused):
             yield match, None  # it stays suspect, because its line has not been repaired
+            continue
+        if match.rule.id == LOST_ROUTE:
+            lost_routes.append(match)
             continue
         if match.rule.id == UNBOUND_ROUTE:
             routes = routes or _name_unbound_routes(match.context.stack)
@@ -77,6 +84,19 @@ def list_stated_matches(
                 continue
         # One warning may cover several subjects, but a known failure of one must not cover the others.
         yield match, None if match.is_duplicate and not match.subject else match.kind
+    for match in _describe_lost_routes(lost_routes):
+        yield match, FindingKind.DEFECT
+
+
+def _describe_lost_routes(matches: Sequence[Match]) -> Iterator[Match]:
+    """Give the queues that lose their routes through one line the same sentence, so that it is printed once."""
+    queues_by_line: dict[tuple[int, str], dict[str, None]] = {}
+    for match in matches:
+        queues_by_line.setdefault((match.number, match.detail), {})[match.subject] = None
+    names_by_line = {line: format_list(list(queues)) for line, queues in queues_by_line.items()}
+    for match in matches:
+        names = names_by_line[match.number, match.detail]
+        yield replace(match, detail=f"{match.detail}, so the broker drops the dead letters of {names}", depends_on="")
 
 
 def list_bound_routes(files: Configuration) -> list[str]:

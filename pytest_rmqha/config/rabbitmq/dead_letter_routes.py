@@ -41,7 +41,7 @@ class DeadLetterRoute:
     @property
     def names(self) -> list[str]:
         """The names by which it is recognised after a change, which may replace either the route or its queues."""
-        queues = [str(queue) for queue in self.queues]
+        queues = [str(queue) for queue in self.queues if queue.type != "stream"]  # a stream has no dead letters
         return queues if self.key is None else [str(self), *queues]  # without a key, it depends on the queue
 
 
@@ -74,6 +74,21 @@ def list_bound_names(definitions: Definitions) -> list[str]:
     return sorted(set(names))
 
 
+@lru_cache(maxsize=8)
+def judge_published_keys(definitions: Definitions) -> Mapping[Queue, Mapping[str, bool]]:
+    """Return the queues whose dead letters keep their keys, and for each key that leads there whether it is routed."""
+    routers = resolve_routers(definitions)
+    alternating = _find_alternating_exchanges(definitions, routers)
+    keys_by_queue = {}
+    for declared in resolve_queues(definitions):
+        queue = declared.queue
+        router = routers[queue.vhost]
+        if queue.setting(EXCHANGE) is not None and queue.setting(ROUTING_KEY) is None:
+            keys = [route.key for route in router.routes_to(queue)]
+            keys_by_queue[queue] = {key: _may_route(queue, key, router, alternating) for key in keys}
+    return keys_by_queue
+
+
 def _find_alternating_exchanges(definitions: Definitions, routers: Mapping[str, Router]) -> set[EntryName]:
     """Return those that a policy may give an alternate exchange. A router knows only those that arguments give one."""
     policies = [policy for policy in definitions.policies if "alternate-exchange" in get_object(policy, "definition")]
@@ -81,7 +96,6 @@ def _find_alternating_exchanges(definitions: Definitions, routers: Mapping[str, 
 
 
 def _is_unbound(queue: Queue, router: Router, alternating: set[EntryName]) -> bool:
-    exchange = queue.setting(EXCHANGE)
     key = queue.setting(ROUTING_KEY)
     keys = [key]
     if key is None:
@@ -90,10 +104,13 @@ def _is_unbound(queue: Queue, router: Router, alternating: set[EntryName]) -> bo
             return False  # the files do not show the publishers' keys
         keys = [*published_keys, queue.name]
 
-    for reach in (router.reach(Route(exchange, key)) for key in keys):
-        has_alternate = any((queue.vhost, name) in alternating for name in reach.exchanges)
-        passed = [name for name in reach.exchanges if router.has_bindings(name)]
-        routes_by_headers = any(router.exchanges[name]["type"] == "headers" for name in passed)
-        if reach.queues or has_alternate or routes_by_headers:
-            return False
-    return True
+    return not any(_may_route(queue, key, router, alternating) for key in keys)
+
+
+def _may_route(queue: Queue, key: str, router: Router, alternating: set[EntryName]) -> bool:
+    """Return whether a dead letter of the queue that has this key can reach a queue."""
+    reach = router.reach(Route(queue.setting(EXCHANGE), key))
+    has_alternate = any((queue.vhost, name) in alternating for name in reach.exchanges)
+    passed = [name for name in reach.exchanges if router.has_bindings(name)]
+    routes_by_headers = any(router.exchanges[name]["type"] == "headers" for name in passed)
+    return bool(reach.queues) or has_alternate or routes_by_headers

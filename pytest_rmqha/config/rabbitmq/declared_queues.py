@@ -42,6 +42,8 @@ class DeclaredQueue:
     entry: Entry
     policy: Entry
     """Empty if none applies."""
+    candidates: tuple[Entry, ...]
+    """All policies with the highest priority."""
     operator_policy: str
     is_settled: bool
     may_lack_mirror: bool
@@ -128,6 +130,7 @@ def _resolve_queue(
         queue=Queue.from_api(reported),
         entry=entry,
         policy=policy,
+        candidates=tuple(candidates),
         operator_policy=str(operator_policy.get("name", "")),
         is_settled=_is_settled(candidates) and _is_settled(operator_candidates),
         may_lack_mirror=not all(map(_gives_mirror, outcomes)),

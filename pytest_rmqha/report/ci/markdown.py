@@ -75,15 +75,15 @@ def format_markdown(doc: Document) -> str:
 def format_plan_markdown(words: Words, plan: SavedPlan) -> str:
     """Return the answer of a plan. One without known failures has every defect as new."""
     items = plan.list_compared()
-    answer = answer_plan(words, items, plan.exit_code)
+    answer = answer_plan(words, items, plan.exit_code, plan.queue_changes)
     if plan.exit_code not in (SAFE, UNSAFE):
         messages = [*(error.message for error in plan.errors), *plan.obstacles]
         paragraphs = [f"## {answer.headline}", *map(_escape, messages), *_format_causes(words, answer.causes)]
     elif plan.known_failures is None:
         answer = answer_plan(words, items, UNSAFE if items else SAFE)
-        paragraphs = [f"## {answer.headline}", *_format_causes(words, answer.causes)]
+        paragraphs = [f"## {answer.headline}", *_format_causes(words, answer.causes), words("plan_only_files")]
     else:
-        paragraphs = list(_format_answer(words, answer))
+        paragraphs = [*_format_answer(words, answer), words("plan_only_files")]
         paragraphs += _format_draft(words, plan.draft, otherwise="jq -r .draft plan.json")
         paragraphs += _format_other_entries(words, None, items)
     return "\n\n".join(paragraphs) + "\n"
@@ -92,6 +92,9 @@ def format_plan_markdown(words: Words, plan: SavedPlan) -> str:
 def _format_answer(words: Words, answer: Answer) -> Iterator[str]:
     yield f"## {answer.headline}"
     yield from _format_causes(words, answer.causes)
+    if answer.queue_changes:
+        yield "### " + words("queue_changes")
+        yield "\n".join(f"- {_format_code(text)}" for text in answer.queue_changes)
     yield from _format_groups(words, answer.to_remove)
     yield _escape(answer.result)
 

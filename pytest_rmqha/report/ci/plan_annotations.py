@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.config.source.findings import ERROR, WARNING, FindingKind, describe_expected_failure
 from pytest_rmqha.model.known_failures import MADE_FOR
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.queues.changes import CitedLine
 from pytest_rmqha.report.ci.annotations import Annotation, AnnotationLevel, Checkout
 from pytest_rmqha.report.ci.saved_plan import PlanFinding, SavedPlan
 from pytest_rmqha.report.locales.translator import ENGLISH
 
 MAX_ANNOTATIONS = 50
 """GitHub shows at most this many for a job."""
+MAX_PLACES = 12
+"""The unchanged lines that the annotation of a changed line names."""
 
 
 def build_plan_annotations(plan: SavedPlan, checkout: Checkout) -> list[Annotation]:
     """Return the annotations by level, and within a level in the plan's order. A failed plan always gets an error."""
     findings = [finding for finding in (*plan.errors, *plan.defects) if not _is_known(finding)]
-    annotations = [_annotate(finding, checkout) for finding in findings]
+    annotations = list(_annotate_findings(findings, checkout))
     if missing := [sanitise(item.message) for item in plan.known_failures or () if MADE_FOR in item.causes]:
         annotations.append(Annotation(AnnotationLevel.ERROR, ENGLISH("known_smaller"), "\n".join(missing)))
     has_error = any(annotation.level is AnnotationLevel.ERROR for annotation in annotations)
@@ -33,7 +40,30 @@ def build_plan_annotations(plan: SavedPlan, checkout: Checkout) -> list[Annotati
 
 
 def _is_known(finding: PlanFinding) -> bool:
-    return finding.kind is FindingKind.DEFECT and finding.severity != ERROR and not finding.is_new
+    if finding.severity == ERROR:
+        return False
+    return not finding.is_new if finding.kind is FindingKind.DEFECT else finding.is_deployed
+
+
+def _annotate_findings(findings: Sequence[PlanFinding], checkout: Checkout) -> Iterator[Annotation]:
+    """Yield an annotation for each finding, but only one for all that a changed line causes in unchanged files."""
+    consequences: dict[tuple[CitedLine, str, FindingKind | None], list[PlanFinding]] = {}
+    for finding in findings:
+        line = finding.changed_line
+        if line and checkout.make_relative(line.file):
+            consequences.setdefault((line, finding.rule, finding.kind), []).append(finding)
+        else:
+            yield _annotate(finding, checkout)
+    for (line, _, _), its_findings in consequences.items():
+        yield _annotate_changed_line(line, its_findings, checkout)
+
+
+def _annotate_changed_line(line: CitedLine, findings: Sequence[PlanFinding], checkout: Checkout) -> Annotation:
+    places = [f"{checkout.make_relative(finding.file) or finding.file}:{finding.line or 1}" for finding in findings]
+    moved = findings[0].model_copy(update={"file": line.file, "line": line.line, "subject": ""})
+    annotation = _annotate(moved, checkout)
+    found_in = sanitise(f"Found in unchanged lines: {format_list(places, MAX_PLACES)}")
+    return replace(annotation, text=f"{annotation.text}\n{found_in}")
 
 
 def _annotate(finding: PlanFinding, checkout: Checkout) -> Annotation:

@@ -9,6 +9,7 @@ from pydantic import BaseModel, ValidationError
 from pytest_rmqha.config.source.findings import FindingKind
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.known_failures import FailureKey
+from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing, find_cause
 
 
@@ -28,6 +29,10 @@ class PlanFinding(BaseModel):
     promise_title: str | None = None
     depends_on: str | None = None
     is_new: bool = True
+    is_deployed: bool = False
+    """Whether the deployed files have it too."""
+    changed_line: CitedLine | None = None
+    """If its own file is unchanged, the line of the change that can explain it."""
 
 
 class SavedPlan(BaseModel):
@@ -40,6 +45,7 @@ class SavedPlan(BaseModel):
     known_failures: tuple[ComparedFailure, ...] | None = None
     """None if the plan was not asked to compare."""
     draft: str = ""
+    queue_changes: tuple[QueueChange, ...] = ()
     verdict: None = None
     """Only a run has one. Its JSON must not be taken for a plan without defects."""
 

@@ -284,6 +284,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "死信无法到达任何队列",
         "用该路由键把持久队列绑定到死信交换机，或更正路由键或交换机。",
     ),
+    "definitions.lost-dead-letter-route": (
+        "队列失去了死信路由",
+        "在队列参数或对其生效的那一条策略中重新设置 dead-letter-exchange。",
+    ),
     "definitions.binding-without-queue": ("绑定指向未定义的队列", "定义该队列，或删除该绑定。"),
     "definitions.dead-letter-cycle": (
         "死信循环导致消息被丢弃",

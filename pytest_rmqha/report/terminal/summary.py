@@ -25,8 +25,9 @@ from pytest_rmqha.report.known_failures import format_items, state_run_result
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.ordinary import list_client_rows
+from pytest_rmqha.report.queue_changes import describe_queue_changes
 from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
-from pytest_rmqha.report.terminal.answer import format_answer
+from pytest_rmqha.report.terminal.answer import format_answer, format_queue_changes
 from pytest_rmqha.report.terminal.causes import format_cause
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.steps import format_rollout, format_upgrade
@@ -146,6 +147,7 @@ def _format_known_failures(manifest: Manifest, document: Path | None, width: int
     if manifest.baseline is None:
         return []
     lines = format_items(manifest.baseline, compare_run(manifest), width)
+    lines += format_queue_changes(describe_queue_changes(ENGLISH, manifest.baseline.queue_changes), width)
     return lines + _format_draft(manifest, document, width) + wrap(state_run_result(ENGLISH, manifest), width)
 
 

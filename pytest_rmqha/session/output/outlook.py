@@ -17,9 +17,11 @@ from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.queues.limit import MAX_QUEUES, describe_excess
 from pytest_rmqha.procedures.fix.outside_files import advise_enclosing_folder
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.session import redundancy
 from pytest_rmqha.session.agreement import wants_only_answer
 from pytest_rmqha.session.collection.uncollected import list_collection_errors
+from pytest_rmqha.session.deployed import select_old_findings
 from pytest_rmqha.session.known_failures import format_plan_answer, format_plan_comparison
 from pytest_rmqha.session.output.findings import PlanItem, group_by_cause
 from pytest_rmqha.session.output.plan import predict_refusal
@@ -28,7 +30,6 @@ from pytest_rmqha.session.stash import CONFIGURATION, DEFECTS, FINDINGS, SETTING
 
 NOT_SAFE = "NOT SAFE"
 NOTHING_STARTED = "Nothing was started. To test the stack, run the same command without --rmq-plan."
-ONLY_FILES = "Nothing was started, so only a run can show that the change is harmless."
 TRY_FIX = "run 'rmqha fix' on the same files"
 
 
@@ -82,12 +83,14 @@ def format_short_answer(config: pytest.Config) -> list[str]:
     files = config.stash[CONFIGURATION]
     findings = config.stash[DEFECTS]
     remarks = [*format_unread(files), *describe_excess(files.queue_count)]
-    # The agreement does not record risks, so all are listed: new ones cannot be distinguished from old ones.
-    if risks := [_name_risk(item) for item in group_by_cause(findings) if item.kind == FindingKind.RISK]:
+    # The agreement does not record risks, so only the deployed files can show that one is old.
+    old_findings = select_old_findings(config)
+    new_findings = [finding for finding in findings if finding not in old_findings]
+    if risks := [_name_risk(item) for item in group_by_cause(new_findings) if item.kind == FindingKind.RISK]:
         remarks.append(escape(f"Risks, which do not fail the check: {'; '.join(risks)}."))
     counts = _format_counts(findings, len(list_blockers(config)))
     remarks.append(f"In all, the files show {counts}; -v lists them, with what was assumed.")
-    remarks.append(ONLY_FILES)
+    remarks.append(ENGLISH("plan_only_files"))
     return format_plan_answer(config, remarks)
 
 

@@ -31,6 +31,7 @@ from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.session.collection.experiments import ExperimentGroup
 from pytest_rmqha.session.collection.sharding import preview_shards
 from pytest_rmqha.session.config_base import list_formerly_bound_routes
+from pytest_rmqha.session.deployed import list_cut_routes
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.parallel import sizing
 from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, CONFIGURATION, SETTINGS
@@ -154,7 +155,7 @@ def list_defects(config: pytest.Config, findings: Sequence[Finding]) -> list[Fin
         settings.series,
         predicting=selected_rules,
         lossy=terms.lossy_queues,
-        further=findings,
+        further=[*findings, *list_cut_routes(config)],
         formerly_bound=list_formerly_bound_routes(config),
     )
 

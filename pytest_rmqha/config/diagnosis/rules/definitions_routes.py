@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.entries import list_defined
-from pytest_rmqha.config.diagnosis.examples import Example, FileTexts, definitions_json
+from pytest_rmqha.config.diagnosis.examples import Example, FileTexts, definitions_json, queue_json
 from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, describe_unread, finder_rule
 from pytest_rmqha.config.rabbitmq.dead_letter_routes import (
     EXCHANGE,
@@ -17,10 +17,11 @@ from pytest_rmqha.config.rabbitmq.dead_letter_routes import (
 )
 from pytest_rmqha.config.rabbitmq.declared_queues import get_name
 from pytest_rmqha.model.notes import format_list
-from pytest_rmqha.model.queues.queue import describe
+from pytest_rmqha.model.queues.queue import describe, quote_name
 from pytest_rmqha.model.severity import Severity
 
 UNBOUND_ROUTE = "definitions.unbound-dead-letter-route"
+LOST_ROUTE = "definitions.lost-dead-letter-route"
 BIND_ROUTE = "Bind a durable queue to the dead-letter exchange with this key, or correct the key or the exchange."
 MAX_SHOWN = 3
 
@@ -65,6 +66,34 @@ def find_unbound_routes(context: Context) -> Iterator[Place]:
 def _name_setting(route: DeadLetterRoute, section: str) -> str:
     key = EXCHANGE if route.key is None else ROUTING_KEY
     return f"x-{key}" if section == "queues" else key
+
+
+@finder_rule(
+    id=LOST_ROUTE,
+    title="A queue has lost its dead-letter route",
+    severity=Severity.LOSS,
+    claims={Certainty.DEFECT: always},
+    source="rabbitmq.com/docs/dlx",
+    message="a queue whose dead-letter exchange a change has removed drops the messages that are rejected or expire",
+    fix="Set dead-letter-exchange again, in the queue's arguments or in the one policy that applies to it.",
+    example=Example(before=queue_json({}), after=queue_json({"x-dead-letter-exchange": "failed"})),
+)
+def find_queues_without_route(context: Context) -> Iterator[Place]:
+    """Yield each queue that has no dead-letter exchange. ``stack_findings`` keeps those that are known to have had one.
+
+    The place is the queue's policy, which may have displaced another, or else the queue.
+    """
+    for source in list_defined(context, "queues", "policies"):
+        for declared in source.list_queues(context):
+            queue = declared.queue
+            section = "policies" if queue.policy else "queues"
+            if source.section != section or queue.setting(EXCHANGE) is not None:
+                continue
+            detail = "neither an argument nor a policy sets a dead-letter exchange"
+            if queue.policy:
+                detail = f"the policy {quote_name(queue.policy)} applies, and sets no dead-letter exchange"
+            place = source.place("name", detail, depends_on="whether the queue had a dead-letter route")
+            yield replace(place, subject=str(queue))
 
 
 @finder_rule(

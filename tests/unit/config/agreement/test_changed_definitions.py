@@ -2,6 +2,7 @@
 
 import copy
 import json
+import re
 
 import pytest
 
@@ -154,3 +155,23 @@ def test_draft_for_thousands_of_queues_is_accepted(tmp_path, monkeypatch):
 
     assert len(draft) > 1_000_000
     assert {item.standing for item in compare(read_baseline(folder, terms))} == {"known"}
+
+
+@pytest.mark.parametrize(
+    ("server_port", "is_kept", "passes"), [(15672, True, True), (15672, False, False), (5672, True, False)]
+)
+def test_only_the_management_ui_may_move_to_another_port(tmp_path, server_port, is_kept, passes):
+    def write_listener(folder, port, *, is_complete=True):
+        file = write_stack(folder) / HAPROXY
+        addresses = list(dict.fromkeys(re.findall(r"server \S+ (\S+):5672", file.read_text())))
+        lines = ["", "listen further", f"    bind :{port}"]
+        for number, address in enumerate(addresses if is_complete else addresses[1:]):
+            lines.append(f"    server broker{number} {address}:{server_port} check")
+        file.write_text(file.read_text() + "\n".join(lines) + "\n")
+        return folder
+
+    baseline = read_baseline(write_listener(tmp_path / "base", 15672))
+    terms = append_draft(tmp_path / "agreement.yaml", format_draft(baseline, compare(baseline)))
+    items = compare(read_baseline(write_listener(tmp_path / "moved", 443, is_complete=is_kept), terms))
+
+    assert any("made_for" in item.causes for item in items) is not passes

@@ -1,0 +1,1 @@
+"""Compares the files under test with the deployed ones, by their effect."""

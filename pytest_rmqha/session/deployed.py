@@ -1,0 +1,101 @@
+"""Asks the deployed files of ``--rmq-config-base`` what a change does to the queues, and which findings are old."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import NamedTuple
+
+import pytest
+
+from pytest_rmqha.config.changes.cut_routes import find_cut_routes
+from pytest_rmqha.config.changes.effective_queues import EffectiveQueues
+from pytest_rmqha.config.changes.lines import ChangedLines
+from pytest_rmqha.config.changes.queues import compare_queues
+from pytest_rmqha.config.diagnosis.stack_findings import list_findings
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.findings import Finding, FindingKind
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
+from pytest_rmqha.session.config_base import read_deployed
+from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, SETTINGS
+
+DEPLOYED: pytest.StashKey[Configuration | None] = pytest.StashKey()
+
+
+class _FindingId(NamedTuple):
+    """What stays the same if a finding's lines are moved."""
+
+    rule: str
+    subject: str
+    kind: FindingKind | None
+    text: str
+
+
+def list_queue_changes(config: pytest.Config) -> tuple[QueueChange, ...]:
+    stacks = _resolve_queues(config)
+    return compare_queues(*stacks) if stacks else ()
+
+
+def list_cut_routes(config: pytest.Config) -> list[Finding]:
+    stacks = _resolve_queues(config)
+    return list(find_cut_routes(*stacks)) if stacks else []
+
+
+def _resolve_queues(config: pytest.Config) -> tuple[EffectiveQueues, EffectiveQueues] | None:
+    """Return the queues before and after the change, if the deployed files are at hand."""
+    deployed = _get_deployed(config)
+    if deployed is None:
+        return None
+    before = EffectiveQueues(deployed, _find_deployed_series(config, deployed))
+    after = EffectiveQueues(config.stash[CONFIGURATION], config.stash[SETTINGS].series)
+    return before, after
+
+
+def select_old_findings(config: pytest.Config) -> set[Finding]:
+    """Return the findings of the plan that the deployed files have too, and at least as often."""
+    deployed = _get_deployed(config)
+    if deployed is None:
+        return set()
+    series = _find_deployed_series(config, deployed)
+    old_findings = list_findings(deployed, series, lossy=config.stash[AGREEMENT].lossy_queues)
+    findings = config.stash.get(DEFECTS, [])
+    added = Counter(map(_identify, findings)) - Counter(map(_identify, old_findings))
+    return {finding for finding in findings if _identify(finding) not in added}
+
+
+def find_causing_lines(config: pytest.Config) -> dict[Finding, CitedLine | None]:
+    """Return for each finding of the plan the changed line in another file that can explain it, if any."""
+    deployed = _get_deployed(config)
+    if deployed is None:
+        return {}
+    changed_lines = ChangedLines(deployed, config.stash[CONFIGURATION])
+    return {finding: changed_lines.find_cause(finding) for finding in config.stash.get(DEFECTS, [])}
+
+
+def _get_deployed(config: pytest.Config) -> Configuration | None:
+    if DEPLOYED not in config.stash:
+        config.stash[DEPLOYED] = _read_if_usable(config)
+    return config.stash[DEPLOYED]
+
+
+def _read_if_usable(config: pytest.Config) -> Configuration | None:
+    settings = config.stash[SETTINGS]
+    if settings.config_base is None:
+        return None
+    try:
+        return read_deployed(settings, config.stash[CONFIGURATION])
+    except UserInputError:  # the header says that the files cannot be compared
+        return None
+
+
+def _find_deployed_series(config: pytest.Config, deployed: Configuration) -> Series:
+    """Return the series of the run, unless the change replaces the one that the files state."""
+    version = deployed.deployment.version
+    if version and version != config.stash[CONFIGURATION].deployment.version:
+        return Series(version)
+    return config.stash[SETTINGS].series
+
+
+def _identify(finding: Finding) -> _FindingId:
+    return _FindingId(rule=finding.rule, subject=finding.subject, kind=finding.kind, text=finding.text)

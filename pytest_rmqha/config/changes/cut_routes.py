@@ -16,7 +16,7 @@ from pytest_rmqha.config.rabbitmq.dead_letter_routes import EXCHANGE, judge_publ
 from pytest_rmqha.config.rabbitmq.declared_queues import DeclaredQueue, get_name, get_object
 from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind
 from pytest_rmqha.model.notes import format_list
-from pytest_rmqha.model.queues.changes import DEAD_LETTERS, SOURCE, TYPE, CitedLine
+from pytest_rmqha.model.queues.changes import DEAD_LETTERS, SOURCE, TYPE
 from pytest_rmqha.model.queues.queue import Queue, quote_name
 
 
@@ -29,8 +29,7 @@ def find_cut_routes(deployed: EffectiveQueues, tested: EffectiveQueues) -> Itera
     differences = QueueLines(deployed, tested)
     for queue, reason in reasons.items():
         if reason:
-            lines = differences.cite_settings(queue, [DEAD_LETTERS, SOURCE, TYPE])
-            line = lines[0] if lines else CitedLine(str(tested.stack.definitions.files[0].origin), 0)
+            line = differences.locate_change(queue, [DEAD_LETTERS, SOURCE, TYPE])
             yield Finding(
                 file=line.file,
                 line=line.line,

@@ -42,6 +42,7 @@ class QueueLines:
 
         old_entries = _index_entries(deployed.stack.definitions)
         new_entries = _index_entries(tested.stack.definitions)
+        self._new_entries = new_entries
         for entry_id, defined in (old_entries | new_entries).items():
             lines = _cite_differences(old_entries.get(entry_id), new_entries.get(entry_id))
             self._lines[entry_id] = lines
@@ -77,6 +78,12 @@ class QueueLines:
             if setting in settings:
                 lines += self._cite_broker_setting(key)
         return lines
+
+    def locate_change(self, queue: Queue, settings: Collection[str]) -> CitedLine:
+        """Return the first of those lines that is in the queue's file under test, or else the queue's own line."""
+        own_line = _cite_key(self._new_entries[_identify_queue(queue)], "name")
+        lines = [line for line in self.cite_settings(queue, settings) if line.file == own_line.file]
+        return lines[0] if lines else own_line
 
     def _list_dead_letter_entries(self, stack: EffectiveQueues, queue: Queue) -> Iterator[_EntryId]:
         """Yield the exchanges and the changed bindings on the way of its dead letters, and the queues at the end."""

@@ -202,5 +202,5 @@ def test_deployed_files_show_further_losses_of_a_route(change, deployed, section
     (finding,) = find_cut_routes(before, after)
 
     assert reason in finding.text
-    assert finding.line
+    assert quote(finding)[0] == "new"
     assert list(find_cut_routes(after, after)) == []

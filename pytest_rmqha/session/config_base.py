@@ -10,7 +10,6 @@ import pytest
 
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.config.diagnosis.stack_findings import list_bound_routes
 from pytest_rmqha.config.diagnosis.suspects import find_symptoms
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
@@ -21,7 +20,7 @@ from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.scenarios.catalogue import BALANCERS
 from pytest_rmqha.session.collection.experiments import ExperimentGroup
-from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, RUN, SETTINGS
+from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.settings.inputs import replace_own_files
 from pytest_rmqha.settings.settings import Settings
 
@@ -70,24 +69,6 @@ def read_deployed(settings: Settings, files: Configuration) -> Configuration:
             "pass the folder with your change as --rmq-config or --rmq-deployment",
         )
     return load_configuration(replace_own_files(settings, base), files.topology, checks_layout=False)
-
-
-def find_deployed(config: pytest.Config) -> Configuration | None:
-    """Return the files of ``--rmq-config-base``, or None if there are none or they are unusable."""
-    settings = config.stash[SETTINGS]
-    if settings.config_base is None:
-        return None
-    try:
-        return read_deployed(settings, config.stash[CONFIGURATION])
-    except UserInputError:  # the header says that the files cannot be compared
-        return None
-
-
-def list_formerly_bound_routes(config: pytest.Config) -> frozenset[str]:
-    """Return the dead-letter routes that lead to a queue in the deployed files, or did when the agreement was made."""
-    routes = config.stash[AGREEMENT].bound_routes
-    deployed = find_deployed(config)
-    return routes.union(list_bound_routes(deployed)) if deployed else routes
 
 
 def has_nothing_to_roll_out(settings: Settings, files: Configuration) -> bool:

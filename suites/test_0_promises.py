@@ -41,7 +41,13 @@ from experiments.baseline.queue_leader_killed import (
     kill_leaders_of_user_queues,
 )
 from experiments.baseline.redundancy import diagnose_single_proxy
-from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
+from experiments.baseline.routes import (
+    check_exchange_types,
+    check_routes,
+    count_routes,
+    find_missing_types,
+    publish_on_routes,
+)
 from experiments.baseline.shovels import follow_shovels
 from experiments.baseline.spare_brokers import SpareBrokers, try_spare_brokers
 from experiments.deselection import deselect_with_notes
@@ -282,11 +288,11 @@ def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diag
 
 
 @pytest.mark.rmq_scenario(
-    "G15", title="every route works through every broker", situation="no fault", traits=["no_fault"]
+    "G15", title="each route that can be tried works through every broker", situation="no fault", traits=["no_fault"]
 )
 @experiment(seconds=2, faults=[])
 def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
-    """One message is published on each of the user's bindings through each broker. The brokers must route it alike.
+    """One message is published on each of the user's bindings through each broker. Each broker must route it.
     Each shovel within the cluster must deliver the messages that are published to its source."""
     with user_queues(rmq_stage) as declared:
         inventory = read_inventory(rmq_stage, declared.queues)
@@ -296,7 +302,8 @@ def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
     log = read_warnings(rmq_stage.cluster.nodes, declared.queues)
 
     rmq_note(*notes, *shovels.notes, *log.list_notes())
-    judge(check_exchange_types(missing_types, rmq_stage.stack), check_routes(results), *shovels.verdicts)
+    routes = check_routes(results, count_routes(inventory))
+    judge(check_exchange_types(missing_types, rmq_stage.stack), routes, *shovels.verdicts)
 
 
 @pytest.mark.rmq_scenario(

@@ -43,6 +43,7 @@ from pytest_rmqha.testing import (
 MAX_ROUTES = 300
 ROUTED = "routed"
 RETURNED = "returned as unroutable"
+UNTRIED = "a broker returned the test message, as a plugin's exchange or a route without a lasting queue may"
 QUEUE_IS_FULL = "Check queue limits"  # the API's error for a message that was routed, and then rejected
 
 
@@ -60,22 +61,30 @@ class RouteResult:
         return set(self.answers.values()) == {ROUTED}
 
     @property
+    def is_untried(self) -> bool:
+        """Whether a broker returned the message, and may have been right to. That shows nothing about the route."""
+        return not self.is_routed and not self.failures
+
+    @property
     def failures(self) -> dict[str, str]:
         """Return the brokers that failed, with their answers."""
         allowed = (ROUTED,) if self._must_be_routed() else (ROUTED, RETURNED)
         return {broker: answer for broker, answer in self.answers.items() if answer not in allowed}
 
     def _must_be_routed(self) -> bool:
-        """Return whether one broker routed the message, and nothing would explain why another returned it.
+        """Return whether nothing would explain why a broker returned the message.
 
         A plugin's exchange may route by rules of its own, and a temporary queue may have been deleted meanwhile.
         """
         reach = self.router.reach(self.route)
         uses_plugin = any(self.router.exchanges[name]["type"] not in BUILT_IN for name in reach.exchanges)
         has_only_temporary_queues = all(queue.auto_delete or queue.setting("expires") for queue in reach.queues)
-        if uses_plugin or has_only_temporary_queues:
-            return False
-        return ROUTED in self.answers.values()
+        return not uses_plugin and not has_only_temporary_queues
+
+    @property
+    def is_refused_everywhere(self) -> bool:
+        """Whether every broker answered with an error, so that the test message may be at fault."""
+        return all(answer not in (ROUTED, RETURNED) for answer in self.answers.values())
 
     def __str__(self) -> str:
         exchange = describe("exchange", self.vhost, self.route.exchange or "amq.default")
@@ -104,10 +113,17 @@ def publish_on_routes(stage: Stage, inventory: Inventory) -> tuple[list[RouteRes
         results.append(RouteResult(vhost=vhost, route=route, router=routers[vhost], answers=by_broker))
 
     notes = list(_list_coverage(inventory, results))
+    untried = tuple(str(result) for result in results if result.is_untried)
+    if untried:
+        notes.append(Note(NOT_TESTED, f"{len(untried)} of {len(routes)} routes: {UNTRIED}", untried))
     omitted = len(routes) - len(chosen)
     if omitted:
         notes.append(Note(NOT_TESTED, f"{omitted} of {len(routes)} routes: at most {MAX_ROUTES} are published on"))
     return results, notes
+
+
+def count_routes(inventory: Inventory) -> int:
+    return len(_order_routes(build_routers(inventory)))
 
 
 def is_unroutable(stage: Stage, inventory: Inventory, vhost: str, route: Route) -> bool:
@@ -210,20 +226,26 @@ def _list_coverage(inventory: Inventory, results: Sequence[RouteResult]) -> Iter
             yield Note(NOT_TESTED, "routed no test message to a queue on every broker", (subject,))
 
 
-def check_routes(results: Sequence[RouteResult]) -> Verdict:
-    """Check that no route fails through one broker while it works through another."""
+def check_routes(results: Sequence[RouteResult], route_count: int = 0) -> Verdict:
+    """Check that each route that could be tried works. ``route_count`` includes those that were not published on."""
     name = "every_broker_routes_alike"
     failed = [result for result in results if result.failures]
-    failed_on_some_brokers = [result for result in failed if len(result.failures) < len(result.answers)]
-    count = Count(len(failed_on_some_brokers), "routes")
-    if failed_on_some_brokers:
-        reason = _describe_failures(failed_on_some_brokers)
-        return check(name, False, reason, count=count, severity=Severity.OUTAGE).about(failed_on_some_brokers)
-    if failed:  # on every broker, so the test message may be at fault
+    broken = [result for result in failed if not result.is_refused_everywhere]
+    count = Count(len(broken), "routes")
+    if broken:
+        reason = _describe_failures(broken)
+        return check(name, False, reason, count=count, severity=Severity.OUTAGE).about(broken)
+    if failed:
         return Verdict(Outcome.UNDECIDED, name, _describe_failures(failed))
-    if not any(result.is_routed for result in results):
+    working_count = sum(result.is_routed for result in results)
+    if not working_count:
         return Verdict(Outcome.UNDECIDED, name, "no test message was routed to a queue through every broker")
-    return check(name, True, f"no broker failed on {format_count(len(results), 'route')}", count=count)
+
+    reason = f"{format_count(working_count, 'route')} worked through every broker"
+    untried_count = max(route_count, len(results)) - working_count
+    if untried_count:
+        reason += f"; {format_count(untried_count, 'route')} could not be tried"
+    return check(name, True, reason, count=count)
 
 
 def _describe_failures(results: Sequence[RouteResult]) -> str:

@@ -104,6 +104,7 @@ def test_missing_plugin_of_an_internal_exchange_is_found(publish):
         (SHARDS, (True, True), Outcome.HELD, "tested"),
         (DIRECT, (True, FULL), Outcome.HELD, "tested"),
         (DIRECT, (True, False), Outcome.BROKEN, "not_tested"),
+        (DIRECT, (False, False), Outcome.BROKEN, "not_tested"),
         (SHARDS, (True, False), Outcome.HELD, "not_tested"),
         (SHARDS, (False, False), Outcome.HELD, "not_tested"),
         (SHARDS, (NOT_FOUND, NOT_FOUND), Outcome.UNDECIDED, "not_tested"),
@@ -114,10 +115,29 @@ def test_missing_plugin_of_an_internal_exchange_is_found(publish):
 def test_brokers_are_judged_by_their_differences(publish, entries, answers, outcome, kind):
     observation = publish(entries, *(Broker(f"rmq{n}", answer) for n, answer in enumerate(answers)))
 
-    assert (checks().check_routes(observation.results).outcome, [note.kind for note in observation.notes]) == (
-        outcome,
-        [kind],
-    )
+    assert checks().check_routes(observation.results).outcome is outcome
+    assert {note.kind for note in observation.notes} == {kind}
+
+
+def test_pass_counts_and_lists_the_routes_that_could_not_be_tried(publish):
+    entries = (exchange("e", "x-local-random"), queue("q"), bind("e", "q", "1"))
+    observation = publish(entries, Broker("rmq1"), Broker("rmq2", False))
+
+    verdict = checks().check_routes(observation.results, checks().count_routes(inventory(*entries)))
+
+    assert verdict.reason == "1 route worked through every broker; 1 route could not be tried"
+    note = observation.notes[-1]
+    assert (note.kind, note.names) == ("not_tested", ('exchange e in vhost shop with key "1"',))
+    assert note.text.startswith("1 of 2 routes")
+
+
+def test_pass_counts_the_routes_beyond_the_limit(publish):
+    entries = (exchange("busy"), queue("q"), *(bind("busy", "q", str(key)) for key in range(400)))
+    observation = publish(entries, Broker("rmq1"))
+
+    verdict = checks().check_routes(observation.results, checks().count_routes(inventory(*entries)))
+
+    assert verdict.reason == "300 routes worked through every broker; 101 routes could not be tried"
 
 
 def test_unreachable_api_is_undecided_and_queues_are_still_purged(publish):

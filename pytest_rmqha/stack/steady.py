@@ -82,6 +82,10 @@ class SteadyState:
             return []
         return problems
 
+    def queue_problems(self) -> list[Problem]:
+        """Return the current problems of the queues alone."""
+        return _run_probe(self._check_queues)
+
     def _list_probes(self, *, metadata: bool) -> list[Probe]:
         """Return the probes that apply to this stack, in the order in which their problems are reported."""
         probes: list[Probe] = [self._check_brokers, self._check_queues, self._check_proxies]

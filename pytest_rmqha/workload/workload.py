@@ -83,6 +83,8 @@ class _CurrentBatch:
     """The same for the streams that began after the history was collected, and so are missing from it."""
     swept_queues: frozenset[str] = frozenset()
     """The queues that were seen empty in the search for missing messages."""
+    unrecovered_queues: frozenset[str] = frozenset()
+    """The queues that did not answer when their time for recovery had run out."""
     at_risk: int | None = None
     needs_risk: bool = False
 
@@ -507,6 +509,21 @@ class Workload:
         """Record that these queues could not be read to the end: what is missing from them is undecided, not lost."""
         self._history = self.history.with_more_in(queues)
 
+    @property
+    def unrecovered_queues(self) -> frozenset[str]:
+        return self._batch.unrecovered_queues
+
+    def give_up_on(self, queues: Collection[str]) -> None:
+        """Neither wait for these queues nor search them, because their time for recovery has run out.
+
+        What is missing from them is undecided. The other queues are drained as usual, so their losses still show.
+        """
+        self._batch.unrecovered_queues |= frozenset(queues)
+
+    def _holds_awaited_messages(self, queues: Queues) -> bool:
+        awaited = [queue for queue in queues if queue not in self.unrecovered_queues]
+        return bool(awaited) and self.holds(awaited)
+
     def _sweep(self, queues: Queues) -> frozenset[str]:
         """Fetch the messages that are still queued directly from a broker. Return the queues that may hold more."""
         if not queues or self.broker is None:
@@ -524,10 +541,11 @@ class Workload:
         self.wire.ask("stop", stream="*", within=settle.seconds + ANSWER_MARGIN)
         incomplete_queues: Queues = ()
         if drain:
-            incomplete_queues = await_outstanding(self.wire, self.timeline, self.holds, settle)
+            incomplete_queues = await_outstanding(self.wire, self.timeline, self._holds_awaited_messages, settle)
         self.wire.ask("stop", role="*", within=30)
 
-        undrained = self._sweep(incomplete_queues)
+        searched = [queue for queue in incomplete_queues if queue not in self.unrecovered_queues]
+        undrained = self._sweep(searched) | self.unrecovered_queues
         self._batch.uncollected_vhost_by_stream.clear()
 
         history = History.from_dump(self.ledger()).with_more_in(undrained)

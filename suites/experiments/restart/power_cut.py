@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from experiments.events import find_last_injection
+from experiments.restart.queue_recovery import give_up_on_silent_queues
 from experiments.restart.recovery_points import MIN_LOAD_TIME, await_exposure
 from experiments.restart.whole_cluster import seconds_since_heal
 from experiments.waits import note_early_end
@@ -95,6 +96,8 @@ def cut_power_under_load(
         is_available = not unavailable and all(problem.queue for problem in problems)
         is_served = is_available and _await_confirms(load)
         has_spent_load = max(take_sample(load).attempted.values()) >= MAX_MESSAGES
+        if not is_available:
+            give_up_on_silent_queues(stage)
         history = _read_back(load, unavailable)
 
     # Surviving brokers keep the counters rising after the cut. Without any, the last sample is the most exact.

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, replace
 
 from experiments.events import find_last_event, list_events
 from experiments.probes.logins import probe_login
+from experiments.restart.queue_recovery import recovering_queues
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
 from pytest_rmqha.model import releases
 from pytest_rmqha.scenarios.experiment import Companion
@@ -109,7 +110,8 @@ class RestartLoad:
         if self.sudden:
             stage.cluster.await_written("quorum.load")
         with workload.running():
-            yield
+            with recovering_queues(stage):
+                yield
             took = _measure_recovery(stage.events)
             left = {queue: stage.cluster.settled_messages(queue, first) for queue in parked}
             for queue in parked:
@@ -368,8 +370,9 @@ def kill_all_nodes_and_start_one(stage: Stage) -> OneAlone:
 
     with workload.running():
         stage.cluster.await_written("quorum.load")
-        with stage.chaos.inject(_kill_all(stage.cluster, first)):
-            started_at = start_timed(first)
-            wait = watch_waiting(first, started_at, stage.series)
-        healthy_after = seconds_since_heal(stage.events)
+        with recovering_queues(stage):
+            with stage.chaos.inject(_kill_all(stage.cluster, first)):
+                started_at = start_timed(first)
+                wait = watch_waiting(first, started_at, stage.series)
+            healthy_after = seconds_since_heal(stage.events)
     return OneAlone(history=workload.history, peer_wait=wait, healthy_after=healthy_after)

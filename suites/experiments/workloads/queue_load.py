@@ -171,6 +171,7 @@ class QueueLoad:
         self._live: Sequence[Target] = ()
         self._targets_by_stream: dict[str, Target] = {}
         self._deleted: set[Queue] = set()
+        self._read_to_end: set[Queue] = set()  # the lease asks again after it has reset the load client
         self._uses_statistics = True  # whether a queue's statistics count as evidence that it has messages
 
     def end_session(self) -> None:
@@ -325,7 +326,8 @@ class QueueLoad:
         """Start a reader on each of the queues that still exists. Return the vhost and name of all that exist."""
         existing = {(entry["vhost"], entry["name"]) for entry in self.stage.cluster.any_answering().api.queues()}
         self._deleted |= {queue for queue in queues if (queue.vhost, queue.name) not in existing}
-        self._publish_end_markers(set(queues) - self._deleted)
+        awaited = {queue for queue in queues if queue.name not in self.workload.unrecovered_queues}
+        self._publish_end_markers(awaited - self._deleted)
         for number, queue in enumerate(queues):
             if (queue.vhost, queue.name) in existing:
                 self._consume(queue, f"{READER}.{number}", timed=False)
@@ -444,8 +446,8 @@ class QueueLoad:
             if target.queue == queue:
                 _, delivered = self.workload.progress().get(self.name_client(target, END_MARKER), (0, 0))
                 if delivered:
-                    return True
-        return False
+                    self._read_to_end.add(queue)
+        return queue in self._read_to_end
 
     def _reports_messages(self, queue: Queue) -> bool:
         """Return whether the broker has messages of the queue, ready or not.

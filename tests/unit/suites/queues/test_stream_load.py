@@ -66,6 +66,24 @@ def test_stream_has_been_read_only_once_its_last_message_has_arrived(load, progr
     assert load._find_nonempty(["log"]) == (set() if is_read else {"log"})
 
 
+def test_stream_stays_read_after_the_load_client_was_reset(load):
+    load.workload.progress.return_value = {"end.0": (1, 1)}
+    load._find_nonempty(["log"])
+
+    load.workload.progress.return_value = {}
+
+    assert load._find_nonempty(["log"]) == set()
+
+
+def test_stream_beyond_recovery_gets_no_last_message_and_stays_unread(load):
+    load.workload.unrecovered_queues = {"log"}
+    load.workload.progress.return_value = {}
+
+    load.read_back(load.readable)
+
+    assert (load.workload.publish.called, load._find_nonempty(["log"])) == (False, {"log"})
+
+
 def test_deleted_stream_holds_nothing(load):
     stub(load.stage.cluster.any_answering().api, "queues", return_value=[])
 

@@ -17,12 +17,13 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width
 from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.fix.delivery import deliver, shorten
-from pytest_rmqha.commands.fix.ending import Ending, describe_plan
+from pytest_rmqha.commands.fix.ending import Ending, describe_plan, describe_recovery_points
 from pytest_rmqha.commands.fix.request import (
     Request,
     build_parser,
     list_predicting_rules,
     list_run_arguments,
+    list_undecided_streams,
     make_copy,
     read_earlier_run,
     read_request,
@@ -31,6 +32,7 @@ from pytest_rmqha.commands.fix.request import (
 )
 from pytest_rmqha.commands.fix.runs import NoResult, Runner
 from pytest_rmqha.commands.parser import add_unparsed_command, asks_for_help, refuse_undeclared_options
+from pytest_rmqha.config.agreement.stream_loss import format_stream_decision
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.model.queues.limit import describe_excess
 from pytest_rmqha.procedures.fix import patch
@@ -104,8 +106,11 @@ def _fix(request: Request, scratch: Path) -> Ending:
     if request.settings.plan:
         plan = search.plan()
         lines = summary.format_plan(plan, workspace.originals, get_width())
+        streams = list_undecided_streams(request)
+        if streams:
+            lines += ["", *format_stream_decision(streams, get_width())]
         print("\n".join([*lines, *describe_excess(request.files.queue_count)]))
-        return Ending(SAFE, describe_plan(plan))
+        return Ending(SAFE, describe_plan(plan) | describe_recovery_points(streams))
 
     outcome = search.run(earlier, request.arguments.rounds)
     return deliver(request, workspace, outcome, runner)

@@ -203,6 +203,7 @@ class Prediction:
     metric: str = ""  # the metric that a deviation can accept, if only one is missed
     is_race: bool = False  # it fails only in some runs, so the plan names the defect and expects no failure
     lacks_redundancy: bool = False  # the number of hosts decides it, so it needs no recorded run
+    is_by_design: bool = False  # the broker always behaves so, and an agreement can accept it, so it implies no defect
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -228,7 +229,7 @@ class Rule:
     # To report the defect before anything has failed.
     claims: Mapping[Certainty, Condition] = field(default_factory=dict, hash=False)  # the plan states the strongest
     depends_on: str = ""  # it continues "the harm depends on" for a risk, unless the text says that
-    predicts: Prediction | None = None  # the promise that will fail, which implies a defect
+    predicts: Prediction | None = None  # the promise that will fail, which usually implies a defect
     values: Callable[[Match], Iterable[Extent]] | None = None  # for known failures; ``values.py`` has the default
     hides_settings: bool = False  # other rules may misread the file, so their silence shows no repair
     races: tuple[Race, ...] = ()  # if their test fails, a draft of known failures lists these checks too
@@ -268,8 +269,12 @@ class Rule:
 
     def can_claim(self, certainty: Certainty) -> bool:
         """Return whether any match can have this certainty."""
-        is_implied = certainty is Certainty.DEFECT and self.predicts is not None
+        is_implied = certainty is Certainty.DEFECT and self.predicts_defect
         return certainty in self.claims or is_implied
+
+    @property
+    def predicts_defect(self) -> bool:
+        return self.predicts is not None and not self.predicts.is_by_design
 
     @property
     def is_stated(self) -> bool:
@@ -345,7 +350,7 @@ class Match:
         """Return whether the rule makes this claim, and it holds here. Only that claim's condition is tested."""
         if certainty > self.at_most:
             return False
-        if certainty is Certainty.DEFECT and self._meets_prediction():
+        if certainty is Certainty.DEFECT and self.rule.predicts_defect and self._meets_prediction():
             return True
         condition = self.rule.claims.get(certainty)
         return condition is not None and condition(self)

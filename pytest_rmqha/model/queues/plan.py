@@ -25,6 +25,7 @@ ABSENCE = delivery_after(RECONNECT)
 ABSENCE_MS = ABSENCE * 1000
 BACKLOG = 100
 """Messages that accumulate during the absence."""
+LONGEST_POWER_CUT = 300  # seconds that a message may spend in its queue before it is read back
 MAX_BACKLOG = 3000
 """The experiment overfills a queue whose length limit is below this: 150 messages per second during the absence."""
 MESSAGE_BYTES = 64

@@ -276,6 +276,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "definitions.not-durable": ("非持久的队列或交换机在重启时丢失", "将其声明为持久的（durable）。"),
     "definitions.guest-user": ("定义中含有默认用户 guest", "用您自己的用户取代 guest。"),
     "definitions.no-permissions": ("应用程序的用户都没有权限", "为应用程序的用户授予其虚拟主机上的权限。"),
+    "definitions.unsynced-stream": (
+        "所有主机同时断电时，流会丢失最新的消息",
+        "请决定能否接受这种丢失：如果能，请在约定文件的 recovery_points 中列出该流；如果不能，请改用仲裁队列。",
+    ),
     "definitions.drops-messages": (
         "消费者离线期间，队列会丢弃消息",
         "提高或取消该上限，或将死信转发到持久队列。如果丢弃是有意的，请在约定文件的 lossy_queues 中列出该队列。",

@@ -9,6 +9,7 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import wrap, wrap_all
 from pytest_rmqha.config.diagnosis.rule import Prediction
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES, RULES_BY_ID
+from pytest_rmqha.config.diagnosis.rules.definitions_streams import UNSYNCED_STREAM
 from pytest_rmqha.config.source.findings import Finding, describe_expected_failure
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.procedures.fix.decisions import DecisionEffect, select_naming
@@ -223,6 +224,8 @@ def _list_suggestions(outcome: SearchResult, gate: Manifest) -> list[str]:
     for cause in causes:
         text = describe_cause(ENGLISH, gate, cause)
         if not cause.ids or not text.fix or cause.fix in taken_up:
+            continue
+        if cause.rule == UNSYNCED_STREAM:  # it is presented as a decision for the agreement
             continue
         sentences = [f"{text.title} ({', '.join(cause.ids)}). {text.fix}"]
         if cause.positions:

@@ -11,6 +11,7 @@ import pytest
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width, wrap_all
+from pytest_rmqha.config.agreement.stream_loss import format_stream_decision, list_unaccepted_streams
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind
@@ -24,7 +25,7 @@ from pytest_rmqha.session.known_failures import format_plan_answer, format_plan_
 from pytest_rmqha.session.output.findings import PlanItem, group_by_cause
 from pytest_rmqha.session.output.plan import predict_refusal
 from pytest_rmqha.session.output.upgrade_blockers import list_blockers
-from pytest_rmqha.session.stash import CONFIGURATION, DEFECTS, FINDINGS, SETTINGS
+from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, FINDINGS, SETTINGS
 
 NOT_SAFE = "NOT SAFE"
 NOTHING_STARTED = "Nothing was started. To test the stack, run the same command without --rmq-plan."
@@ -69,7 +70,9 @@ def format_outlook(config: pytest.Config) -> list[str]:
     if any(finding.kind is FindingKind.DEFECT and finding.rule in editable_rules for finding in findings):
         advice = advise_enclosing_folder(files.deployment) or TRY_FIX
         lines.append(escape(f"For a tested patch, {advice}."))
-    return [*wrap_all(lines, get_width()), NOTHING_STARTED, *format_plan_comparison(config)]
+    streams = list_unaccepted_streams(files, config.stash[SETTINGS].series, config.stash[AGREEMENT])
+    decision = format_stream_decision(streams, get_width())
+    return [*decision, *wrap_all(lines, get_width()), NOTHING_STARTED, *format_plan_comparison(config)]
 
 
 def is_short_answer(config: pytest.Config) -> bool:

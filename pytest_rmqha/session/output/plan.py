@@ -14,6 +14,7 @@ from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.short_paths import shorten_path
 from pytest_rmqha.base.text_layout import get_width, wrap
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
+from pytest_rmqha.config.agreement.stream_loss import list_unaccepted_streams, omit_accepted_streams
 from pytest_rmqha.config.diagnosis.stack_check import check_importable, check_stack
 from pytest_rmqha.config.diagnosis.stack_findings import list_findings
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -142,14 +143,16 @@ def list_defects(config: pytest.Config, findings: Sequence[Finding]) -> list[Fin
     files = config.stash[CONFIGURATION]
     if not files.own:
         return list(findings)
-    if settings.upgrade_to is not None:
-        return list_findings(files, settings.series, predicting=(), further=findings)
-    selected_ids = {name for item in config.stash.get(CHOSEN, []) for name in item.stash[MARKS].ids}
     terms = config.stash[AGREEMENT]
+    unaccepted_streams = list_unaccepted_streams(files, settings.series, terms)
+    if settings.upgrade_to is not None:
+        stated = list_findings(files, settings.series, predicting=(), further=findings)
+        return omit_accepted_streams(stated, unaccepted_streams)
+    selected_ids = {name for item in config.stash.get(CHOSEN, []) for name in item.stash[MARKS].ids}
     # A lossy queue removes only the predictions about itself, and not those of whole rules.
     rules = select_predicting_rules(replace(terms, lossy_queues=()), settings.budget_scale)
     selected_rules = [rule for rule in rules if rule.predicts and rule.predicts.promise in {START, *selected_ids}]
-    return list_findings(
+    stated = list_findings(
         files,
         settings.series,
         predicting=selected_rules,
@@ -157,6 +160,7 @@ def list_defects(config: pytest.Config, findings: Sequence[Finding]) -> list[Fin
         further=findings,
         formerly_bound=list_formerly_bound_routes(config),
     )
+    return omit_accepted_streams(stated, unaccepted_streams)
 
 
 def predict_refusal(findings: Sequence[Finding], settings: Settings) -> str:

@@ -11,12 +11,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from experiments.restart.power_cut import PowerCut
-from experiments.restart.recovery_points import MIN_LOAD_TIME, WRITEBACK, find_agreed_point
+from experiments.restart.recovery_points import MIN_LOAD_TIME, find_agreed_point
 from experiments.workloads.queue_loss import MAX_LOCATED, QueueLoss, name_losing_queues
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
 from pytest_rmqha.config.diagnosis.replication import UNMIRRORED_QUEUE, find_replication_rule
+from pytest_rmqha.config.diagnosis.rules.definitions_streams import ACCEPT_OR_REPLACE, UNSYNCED_STREAM
 from pytest_rmqha.model.queues.plan import list_represented
-from pytest_rmqha.model.queues.queue import RecoveryPoint
+from pytest_rmqha.model.queues.queue import Queue, RecoveryPoint
+from pytest_rmqha.model.queues.write_back import WRITEBACK, format_recovery_point, is_write_back_accepted
 from pytest_rmqha.testing import History, Outcome, Stage, Stream, Verdict, check, format_list
 
 REMEDY = (
@@ -131,14 +133,33 @@ def _report_loss(
     reason = f"{verdict.reason}: {format_list(descriptions, separator='; ')}"
 
     queues = list_represented([cut.targets[stream.name] for stream in streams])
+    unsynced = [] if has_survivors else _list_unsynced_streams(stage, cut, streams)
     locations = []
     for queue in queues[:MAX_LOCATED]:
         rule = find_replication_rule(queue, stage.stack.series)
         if rule == UNMIRRORED_QUEUE and not has_survivors:
             rule = ""
         advice = FIND_SETTING if queue.type == "quorum" else REMEDY
+        if queue in unsynced:
+            rule = UNSYNCED_STREAM
+            advice = ACCEPT_OR_REPLACE
         lines = loss.locate(queue, ["name"], f"its type is {queue.type}", fix=advice)
         locations += [replace(line, rule=rule) for line in lines]
 
     fix = FIND_SETTING if any(queue.type == "quorum" for queue in queues) else REMEDY
+    if all(queue in unsynced for queue in queues):
+        entries = ", ".join(format_recovery_point(queue) for queue in unsynced)
+        fix = f"{ACCEPT_OR_REPLACE} To accept it, add: recovery_points: [{entries}]"
     return replace(verdict, reason=reason, locations=tuple(dict.fromkeys(locations)), fix=fix)
+
+
+def _list_unsynced_streams(stage: Stage, cut: PowerCut, losing: Sequence[Stream]) -> list[Queue]:
+    """Return the queues of the type "stream" whose loss a recovery point for the kernel's write-back would accept."""
+    targets = []
+    for stream in losing:
+        target = cut.targets[stream.name]
+        if target.queue.type != "stream" or _has_loss_after_cut(cut, stream):
+            continue
+        if not is_write_back_accepted(stage.recovery_points, target.queue):
+            targets.append(target)
+    return list(list_represented(targets))

@@ -7,10 +7,8 @@ from collections.abc import Callable, Sequence
 from experiments.restart.recovery_points import split_by_recovery_point
 from experiments.workloads.queue_load import to_target
 from experiments.workloads.user_queues import UserQueues, plan_load
-from pytest_rmqha.model.queues.plan import Target, limits_in_reach
+from pytest_rmqha.model.queues.plan import LONGEST_POWER_CUT, Target, limits_in_reach
 from pytest_rmqha.testing import NOT_TESTED, Note, Stage
-
-LONGEST_WAIT = 300  # seconds that a message may spend in its queue before it is read back
 
 
 def declare_synced_queue(stage: Stage) -> Target:
@@ -36,4 +34,4 @@ def choose_kinds(stage: Stage, declared: UserQueues, note: Callable[..., None]) 
 
 
 def keeps_backlog(target: Target) -> bool:
-    return not limits_in_reach(target.queue, LONGEST_WAIT)
+    return not limits_in_reach(target.queue, LONGEST_POWER_CUT)

@@ -6,12 +6,11 @@ from collections.abc import Sequence
 
 from pytest_rmqha.model.queues.plan import Target
 from pytest_rmqha.model.queues.queue import RecoveryPoint, find_recovery_point
+from pytest_rmqha.model.queues.write_back import WRITEBACK
 from pytest_rmqha.testing import Stage, watch_for
 
 MIN_LOAD_TIME = 2.0
 """Seconds for which the load runs before the cut, at least."""
-WRITEBACK = 35.0
-"""Seconds within which Linux writes cached data by default: ``dirty_expire_centisecs`` and one more interval."""
 
 
 def find_agreed_point(stage: Stage, target: Target) -> RecoveryPoint | None:

@@ -48,7 +48,8 @@ def test_each_rule_lists_exactly_the_series_on_which_a_run_has_confirmed_it():
         assert set(rule.predicts.confirmed_on) == {series for rule_id, series in confirmed if rule_id in sharing}, (
             rule.id
         )
-        assert rule.predicts.confirmed_on or rule.predicts.is_race or rule.predicts.lacks_redundancy, rule.id
+        needs_no_run = rule.predicts.is_race or rule.predicts.lacks_redundancy or rule.predicts.is_by_design
+        assert rule.predicts.confirmed_on or needs_no_run, rule.id
 
 
 def test_every_predicted_promise_is_in_the_gate():

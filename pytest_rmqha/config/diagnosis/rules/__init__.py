@@ -10,6 +10,7 @@ from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
     definitions_import,
     definitions_policies,
     definitions_routes,
+    definitions_streams,
     definitions_users,
     deployment_compose,
     deployment_pods,

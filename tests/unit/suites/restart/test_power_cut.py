@@ -13,7 +13,9 @@ import pytest
 from pytest_rmqha.base import clock
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
 from pytest_rmqha.checkers.verdict import HOOKS, Outcome, install_hook, judge, recording
+from pytest_rmqha.config.agreement.reader import read_agreement
 from pytest_rmqha.config.agreement.terms import AgreementTerms, apply_deviations
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.faults.fault import Fault
@@ -152,7 +154,30 @@ def test_any_other_loss_fails_the_scenario_and_the_lease(lost, points, message):
     assert list_outcomes(verdicts) == [("BROKEN", LOSS)]
     assert list_lease_outcomes(stage) == [Outcome.BROKEN]
     assert message in verdicts[0].reason
-    assert verdicts[0].fix == import_experiment("power_cut_loss").REMEDY
+    assert "recovery_points" in verdicts[0].fix
+
+
+def test_loss_in_a_stream_has_the_remedy_of_the_plan_which_accepts_it(tmp_path):
+    stage = make_stage_with_disks()
+    (failure,) = judge_loss(stage, observe(stage, log=range(100)))
+    remedy, _, entry = failure.fix.partition(" To accept it, add: ")
+    agreement = tmp_path / "agreement.yaml"
+    agreement.write_text(entry)
+
+    stage = make_stage_with_disks(*read_agreement(agreement, ()).recovery_points)
+    verdicts = judge_loss(stage, observe(stage, log=range(10, 100)))
+
+    assert remedy == RULES_BY_ID["definitions.unsynced-stream"].fix
+    assert list_outcomes(verdicts) == [("ACCEPTED", RECOVERY_POINT), ("HELD", LOSS)]
+
+
+@pytest.mark.parametrize(("lost", "points"), [(range(70, 101), []), (range(100), [make_point(60)])])
+def test_no_entry_is_offered_for_a_loss_that_it_would_not_accept(lost, points):
+    stage = make_stage_with_disks(*points)
+
+    (failure,) = judge_loss(stage, observe(stage, log=lost))
+
+    assert "To accept it" not in failure.fix
 
 
 def test_accepted_loss_does_not_excuse_another_queue():

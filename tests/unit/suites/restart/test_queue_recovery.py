@@ -79,6 +79,24 @@ def test_silent_queue_costs_one_wait_and_does_not_hide_the_loss_in_another():
     assert counts == {"dead": (0, 1), "alive": (1, 0)}
 
 
+@pytest.mark.parametrize(("unrecovered", "waited"), [(["dead"], 0), ([], 75)])
+def test_only_a_queue_that_was_given_up_is_not_awaited_for_a_dead_session(unrecovered, waited):
+    restart = Restart(silent_for=9999)
+    ask = restart.workload.wire.ask
+
+    def answer(verb, **options):
+        if verb == "drain":
+            return {"missing": 2, "queues": ["dead", "alive"]}
+        return ask(verb, **options)
+
+    stub(restart.workload.wire, "ask", side_effect=answer)
+    restart.workload.give_up_on(unrecovered)
+
+    restart.workload.collect()
+
+    assert restart.elapsed == pytest.approx(waited, abs=2)
+
+
 @pytest.mark.parametrize(("stayed_down", "unrecovered"), [(True, {"dead"}), (False, set())])
 def test_failure_gives_up_on_queues_only_if_the_wait_for_the_brokers_ran_out(stayed_down, unrecovered):
     restart = Restart(silent_for=9999)

@@ -8,7 +8,7 @@ import math
 from experiments.balancers.failover import takeover_time
 from experiments.balancers.vip_members import find_instances
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
-from pytest_rmqha.testing import Balancer, Event, EventKind, History, Stage, clock, find_event
+from pytest_rmqha.testing import Balancer, Connect, Event, EventKind, History, Stage, clock, find_event
 
 WATCHER_DELAY = 1.0  # seconds by which clients may notice a move of the VIP before the timeline does
 
@@ -27,7 +27,25 @@ def omit_fail_back(stage: Stage, history: History, old: Balancer) -> History:
     healed_at = _find_heal_time(stage)
     taken_back_at = takeover_time(stage, old, healed_at) - WATCHER_DELAY
     began, _ = history.window
-    return history.during(began, max(healed_at, taken_back_at))
+    end = max(healed_at, taken_back_at)
+    earlier = history.during(began, end)
+    return dataclasses.replace(earlier, connects=(*earlier.connects, *list_attempts_to_recover(history, end)))
+
+
+def list_attempts_to_recover(history: History, since: float) -> list[Connect]:
+    """Return the further attempts of each client that was unable to connect at this time, up to its first success.
+
+    Without them, its wait would count as endless.
+    """
+    is_waiting: dict[str, bool] = {}
+    attempts = []
+    for attempt in sorted(history.connects, key=lambda connect: connect.at):
+        if attempt.at < since:
+            is_waiting[attempt.role] = not attempt.ok
+        elif is_waiting.get(attempt.role):
+            attempts.append(attempt)
+            is_waiting[attempt.role] = not attempt.ok
+    return attempts
 
 
 def _find_heal_time(stage: Stage) -> float:

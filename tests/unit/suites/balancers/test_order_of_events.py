@@ -5,7 +5,7 @@ import importlib
 import pytest
 
 from pytest_rmqha.base.timeline import EventKind
-from pytest_rmqha.workload.history import History, TrafficGap
+from pytest_rmqha.workload.history import Connect, History, TrafficGap
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.rewritten import file
 from tests.support.stages import make_stage
@@ -58,3 +58,13 @@ def test_holder_is_heard_before_its_rival(experiments, monkeypatch, setting, exp
 
     assert muted_while_waiting == expected
     assert [drops.rules for drops in world.filters.values()] == [None, None]
+
+
+def test_wait_to_connect_that_outlasts_a_fail_back_keeps_its_end(experiments):
+    results = [("prober", 1, False), ("idle", 2, True), ("prober", 11, False), ("idle", 11, False)]
+    results += [("prober", 12, True), ("prober", 13, False)]
+    history = History((), connects=tuple(Connect(role, at, 0.5, ok) for role, at, ok in results))
+
+    attempts = experiments("vip_moves").list_attempts_to_recover(history, 10)
+
+    assert [(attempt.role, attempt.at) for attempt in attempts] == [("prober", 11), ("prober", 12)]

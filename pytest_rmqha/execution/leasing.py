@@ -272,10 +272,7 @@ def _audit_logs(stack: ManagedStack, stage: Stage) -> None:
     messages = stack.unexpected_logs(stage.started, allowed)
     if not messages:
         return
-    error = InvariantNotUpheld(
-        "unexpected log messages (if the scenario causes them, allow them with the rmq_allows_log marker): "
-        f"{'; '.join(messages)}"
-    )
+    error = InvariantNotUpheld(f"unexpected log messages: {'; '.join(messages)}")
     error.check = LOGS
     if any(ENDED.search(message) for message in messages):
         try:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import NamedTuple
 
@@ -12,6 +12,7 @@ from pytest_rmqha.base.location import MAX_SHOWN
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.expectations.scenarios import describe_test
+from pytest_rmqha.model.leads import Lead
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.causes import Cause, CauseKind, Effect
@@ -39,11 +40,17 @@ class CauseText:
     seen: list[str]
     state: list[str]
     fix: str
+    leads: list[str] = field(default_factory=list)
 
     @property
     def rows(self) -> list[tuple[str, list[str]]]:
         """The key of each label that has texts, with those texts."""
-        rows = {"label_seen": self.seen, "label_state": self.state, "label_fix": [self.fix] if self.fix else []}
+        rows = {
+            "label_seen": self.seen,
+            "label_state": self.state,
+            "label_leads": self.leads,
+            "label_fix": [self.fix] if self.fix else [],
+        }
         return [(label, texts) for label, texts in rows.items() if texts]
 
 
@@ -57,7 +64,19 @@ def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
         seen=list(dict.fromkeys(_list_seen(words, manifest, cause))),
         state=list(cause.observed),
         fix=_find_fix(words, cause),
+        leads=[_describe_lead(words, manifest, lead) for lead in cause.leads],
     )
+
+
+def _describe_lead(words: Words, manifest: Manifest, lead: Lead) -> str:
+    position = _shorten_position(manifest, lead.position)
+    return words(f"lead_{lead.basis}", position=position, text=lead.text, reference=lead.reference)
+
+
+def _shorten_position(manifest: Manifest, position: str) -> str:
+    """Leave out the name of the user's folder."""
+    folder = f"{PurePath(manifest.own_folder).name}/" if manifest.own_folder else ""
+    return position.removeprefix(folder)
 
 
 def _find_title(words: Words, manifest: Manifest, cause: Cause) -> str:
@@ -87,17 +106,18 @@ def _find_fix(words: Words, cause: Cause) -> str:
     is_diagnosed_elsewhere = cause.problems[0].source == "earlier_run"
     if cause.fix or not cause.breaks_promise or is_diagnosed_elsewhere:
         return cause.fix
-    return words("fix_review" if cause.locations else "fix_read_logs")
+    if cause.locations:
+        return words("fix_review")
+    return words("fix_try_leads" if cause.leads else "fix_read_logs")
 
 
 def _quote_lines(words: Words, manifest: Manifest, cause: Cause) -> list[QuotedLine]:
     if cause.kind is CauseKind.REFUSAL:  # each message begins with its line
         return []
-    folder = f"{PurePath(manifest.own_folder).name}/" if manifest.own_folder else ""
     positions_by_line: dict[tuple[str, str], dict[str, None]] = {}
     for location in cause.locations:
         why = "" if cause.rule else location.why
-        positions_by_line.setdefault((location.text, why), {})[location.position.removeprefix(folder)] = None
+        positions_by_line.setdefault((location.text, why), {})[_shorten_position(manifest, location.position)] = None
 
     lines = []
     for (text, why), positions in positions_by_line.items():

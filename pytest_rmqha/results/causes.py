@@ -1,7 +1,8 @@
 """Groups the problems of a run by their cause: one thing to change, with its lines and its effects.
 
 A problem belongs to each cause that its diagnosis names, but a failed start has only one. An outage without a diagnosis
-joins the cause that explains the same fault. Any other such problem gets an item of its own, so none is dropped.
+joins the cause that explains the same fault. Other such problems share an item if they share their experiment or their
+first lead, and otherwise get one of their own, so none is dropped.
 
 Causes only order the reports: no verdict depends on them.
 """
@@ -12,10 +13,12 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum, auto
+from itertools import zip_longest
 from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.model.leads import MAX_LEADS, Lead
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import FAILED, WAIT_CHECKS, Manifest, RunProblem, ScenarioRecord
@@ -71,6 +74,8 @@ class Cause:
     effects: tuple[Effect, ...]
     observed: tuple[str, ...]
     """Unless a rule fully explains it: the state of the stack at the failure, and what the hosts reported."""
+    leads: tuple[Lead, ...] = ()
+    """If no remedy is known: the settings that are worth a look. Unlike ``locations``, they are not blamed."""
 
     @property
     def ids(self) -> list[str]:
@@ -116,7 +121,8 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
     problems_by_cause: dict[_Identity, list[RunProblem]] = {}
     locations_by_cause: dict[_Identity, list[Location]] = {}
     attributions = [(problem, _attribute(problem, records)) for problem in problems]
-    for problem, attribution in _join_consequences(attributions, records, manifest):
+    attributions = list(_join_consequences(attributions, records, manifest))
+    for problem, attribution in _join_by_first_lead(attributions, records):
         for identity, locations in attribution.items():
             problems_by_cause.setdefault(identity, []).append(problem)
             locations_by_cause.setdefault(identity, []).extend(locations)
@@ -134,6 +140,7 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
             problems=tuple(own_problems),
             effects=tuple(_list_effects(own_problems, records, manifest)),
             observed=_list_observations(unexplained, records),
+            leads=_merge_leads(own_problems, records) if _takes_leads(identity) else (),
         )
         causes.append(cause)
     return sorted(causes, key=_rank)
@@ -158,6 +165,40 @@ def _join_consequences(
             yield problem, {explanation: []}
         else:
             yield problem, attribution
+
+
+def _takes_leads(identity: _Identity) -> bool:
+    return identity.kind in (CauseKind.FAILURE, CauseKind.NO_START) and not identity.fix
+
+
+def _join_by_first_lead(
+    attributions: Sequence[tuple[RunProblem, _Attribution]], records: Mapping[str, ScenarioRecord]
+) -> Iterator[tuple[RunProblem, _Attribution]]:
+    """Join the unexplained failures of the experiments whose worst such failures have the same first lead."""
+    first_by_lead: dict[tuple[CauseKind, Lead], _Identity] = {}
+    joined: dict[_Identity, _Identity] = {}
+    for problem, attribution in attributions:
+        leads = _get_leads(problem, records)
+        for identity in attribution:
+            if leads and _takes_leads(identity) and identity not in joined:
+                joined[identity] = first_by_lead.setdefault((identity.kind, leads[0]), identity)
+
+    for problem, attribution in attributions:
+        yield problem, {joined.get(identity, identity): lines for identity, lines in attribution.items()}
+
+
+def _get_leads(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> tuple[Lead, ...]:
+    record = records.get(problem.nodeid)
+    return record.leads if record else ()
+
+
+def _merge_leads(problems: Sequence[RunProblem], records: Mapping[str, ScenarioRecord]) -> tuple[Lead, ...]:
+    """Return the first lead of each test, then the second of each, and so on."""
+    leads_of_tests = [_get_leads(problem, records) for problem in problems]
+    leads: list[Lead] = []
+    for same_rank in zip_longest(*leads_of_tests):
+        leads += [lead for lead in same_rank if lead]
+    return tuple(dict.fromkeys(leads))[:MAX_LEADS]
 
 
 def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> _Attribution:

@@ -19,6 +19,7 @@ from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema, model_validat
 from pytest_rmqha.base.location import Location, format_locations
 from pytest_rmqha.deployment.describe import Description
 from pytest_rmqha.model.known_failures import Baseline
+from pytest_rmqha.model.leads import Lead
 from pytest_rmqha.model.notes import Note
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.model.subjects import NO_SUBJECTS, Subjects
@@ -320,6 +321,8 @@ class ScenarioRecord:
     upgrade: UpgradeStepReport | None = None
     observed: tuple[str, ...] = ()
     """If the test has failed, what was abnormal during its faults, as sentences without a full stop."""
+    leads: tuple[Lead, ...] = ()
+    """If a promise has failed, the settings that are worth a look where no rule explains it, the likeliest first."""
 
     @property
     def problems(self) -> tuple[Check | Error, ...]:

@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from pytest_rmqha.base.timeline import EventKind, Timeline
+from pytest_rmqha.checkers.crashes import find_crash_reason
 from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
@@ -60,7 +61,7 @@ class MemberLogs:
         self.earlier[service] = self.earlier.get(service, "") + log
 
     def unexplained(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
-        """Return a message for each member that has logged unexpected lines.
+        """Return a message for each member that has logged unexpected lines, after the error of a broker that crashed.
 
         The brokers' logs are kept in ``audited``, for a following ``record_changes`` with the same ``since``.
         """
@@ -74,6 +75,8 @@ class MemberLogs:
         for service, log in logs.items():
             role = "balancer" if service in balancers else "broker"
             if lines := find_unexpected_lines(role, log, allowed):
+                if reason := find_crash_reason(log):
+                    messages.append(f"{service} crashed with “{reason}”")
                 messages.append(format_log_lines(service, lines))
         return tuple(messages)
 

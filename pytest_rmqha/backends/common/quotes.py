@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.checkers.crashes import find_crash_reason
 from pytest_rmqha.checkers.logs import ENDED, find_failed_boots
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.stack.balancers import Balancer
@@ -240,7 +241,10 @@ def quote_broker(log: str, healthy_log: str) -> Sequence[Quote]:
     log = _DECORATION.sub("", log)
     lines = _list_own_problems(log, _DECORATION.sub("", healthy_log))[:MAX_BROKER_LINES]
     failed_boots = find_failed_boots(log)
-    if failed_boots and not any(failed_boots[-1] in line for line in lines):
+    is_bare_exit = bool(failed_boots and ENDED.search(failed_boots[-1]))
+    if is_bare_exit and (reason := find_crash_reason(log)):
+        lines.insert(0, reason)  # first, because a long quote is cut off
+    elif failed_boots and not any(failed_boots[-1] in line for line in lines):
         lines.append(failed_boots[-1])
     return [Quote("RabbitMQ logged", " | ".join(lines))] if lines else []
 

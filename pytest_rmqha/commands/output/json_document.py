@@ -163,6 +163,7 @@ def _describe_cause(manifest: Manifest, cause: Cause) -> Document:
         "ids": cause.ids,
         "seen": text.seen,
         "state": text.state,
+        "leads": [asdict(lead) for lead in cause.leads],
         "fix": text.fix,
     }
 

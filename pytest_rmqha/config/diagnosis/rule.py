@@ -247,6 +247,7 @@ class Rule:
     # To report a line that is missing.
     required: str = ""  # a regular expression that some line must match
     setting: str = ""  # its name in the message "... is not set"
+    absence: str = ""  # replaces that message, if what is missing is not one setting
     default: str = ""  # the program's default, such as "heartbeat = 60", which the predicate tests instead
 
     # To report what the parsed files show.

@@ -235,7 +235,7 @@ def _match_missing_setting(rule: Rule, context: Context, files: Sequence[ConfigF
         context=context,
         file=files[0] if files else None,
         number=WHOLE_FILE,
-        text=f"{rule.setting} is not set",
+        text=rule.absence or f"{rule.setting} is not set",
         depends_on=_name_unread_settings(rule, context),
     )
 

@@ -48,6 +48,7 @@ from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.session.agreement import accept_deviations, compares_failures
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.runtest import inapplicable
+from pytest_rmqha.session.runtest.leads import collect_leads
 from pytest_rmqha.session.runtest.notes import CAMPAIGN, RUNBOOK, UPGRADE_STEP, collect_notes
 from pytest_rmqha.session.runtest.observations import OBSERVED
 from pytest_rmqha.session.stash import CHOSEN, DESELECTED, MEASURED, RECORDS, RUN, SETTINGS
@@ -76,13 +77,21 @@ class Phases:
     """Whether the test function ran within ``require_verdict``."""
     reported_verdict: Verdict | None = None
     """The verdict for which ``error`` was raised, if it says nothing else."""
+    error_symptoms: tuple[str, ...] = ()
 
     def keep_first_error(self, error: BaseException) -> None:
         if self.error is not None:
             return
         self.error = to_error(error)
+        if isinstance(error, DiagnosedError):
+            self.error_symptoms = tuple(error.symptoms)
         if isinstance(error, DiagnosedError) and error.verdicts and not error.known_defects:
             self.reported_verdict = error.verdicts[0]
+
+    def list_symptoms(self) -> list[tuple[str, ...]]:
+        """Return the symptoms of each failed check, and those of the error."""
+        of_checks = [verdict.symptoms for verdict in self.verdicts if verdict.outcome is Outcome.BROKEN]
+        return [*of_checks, self.error_symptoms]
 
     def describe_error(self) -> Error | None:
         """Return the error. A shared experiment may have raised it for a verdict that this test has not recorded."""
@@ -306,6 +315,8 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
     )
     if record.outcome == FAILED and OBSERVED in item.stash:
         record = replace(record, observed=item.stash[OBSERVED].abnormal_state)
+    if record.outcome == FAILED and record.kind == PROMISE:
+        record = replace(record, leads=collect_leads(item, record, phases.list_symptoms()))
     faults = item.config.stash[RUN].facts.get("outages", {}).get(record.measured.experiment, ())
     return mark_test(record, mark_faults(faults, [record]))
 

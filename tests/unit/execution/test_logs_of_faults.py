@@ -54,3 +54,10 @@ def test_combined_fault_allows_what_its_parts_do(combine):
 
     assert combine(frozen(cluster, first), app_stopped(cluster, second)).allowed_logs == ()
     assert combine(frozen(cluster, first), killed(cluster, second), killed(cluster, third)).allowed_logs == (BOOT_RACE,)
+
+
+def test_crash_is_reported_without_advice_for_authors():
+    with pytest.raises(InvariantNotUpheld) as raised:
+        restart_cluster(EXIT)
+
+    assert "rmq_allows_log" not in str(raised.value)

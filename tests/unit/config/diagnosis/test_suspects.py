@@ -69,11 +69,12 @@ CHECK = "vrrp_script chk {\n    interval 1\n}\n"
             "R05",
             "isolated broker",
             (
-                "haproxy.cfg: PUT or POST health check is not set "
+                "haproxy.cfg: the health check writes nothing, so it misses an isolated broker, "
+                "which keeps running under Khepri "
                 "(TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers"
             ),
         ),
-        ("H02b", "isolated broker", "haproxy.cfg: PUT or POST health check is not set"),
+        ("H02b", "isolated broker", "haproxy.cfg: the health check writes nothing"),
         ("H01", "marked down", "server rmq1 198.18.40.40:5672 (this server has no health check)"),
         (
             "H02",

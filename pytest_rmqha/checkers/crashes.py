@@ -13,14 +13,14 @@ _COLOUR = re.compile(r"\x1b\[[\d;]*m")
 _PREFIX = re.compile(r"^(?:\d{4}-\S+Z ?)?(?:\d{4}-\d\d-\d\d \S+ \[\w+\] +<[\d.]+> ?)?", re.MULTILINE)
 _BOOT = re.compile(r"Starting RabbitMQ \d")
 _REASONS = (
-    # BOOT FAILED
-    # ===========
     # Error during startup: {error,timeout_waiting_for_tables}
-    re.compile(r"^BOOT FAILED\s+=+\s+((?:.+\n?){1,4})", re.MULTILINE),
-    re.compile(r"^Exception during startup:\s+(.+)", re.MULTILINE),
     re.compile(r"(Error during startup: .+)"),
+    # error:{erpc,noconnection}, below the heading "Exception during startup:"
+    re.compile(r"^((?:exit|error|throw):[{a-z].+)", re.MULTILINE),
+    # The first lines of prose below "BOOT FAILED" and its rule. Both streams have them, so the heading can repeat.
+    re.compile(r"^=====+\n((?:(?!BOOT FAILED|=====).+\n){1,3})", re.MULTILINE),
     # Application rabbit exited with reason: shutdown. An application that is stopped on purpose gives "stopped".
-    re.compile(r"(Application \w+ exited with reason: (?!stopped).+)"),
+    re.compile(r"(Application rabbit exited with reason: (?!stopped).+)"),
     # Kernel pid terminated (application_controller) ("{application_terminated,rabbit,shutdown}")
     re.compile(r"((?:Runtime terminating during boot|init terminating in do_boot|Kernel pid terminated) \(.+)"),
     re.compile(r"(\w+_alloc: Cannot (?:re)?allocate .+)"),

@@ -11,7 +11,7 @@ import pytest
 from tests.plugin.conftest import Session
 from tests.support.inputs.small_deployments import DEPLOYED, write_files
 from tests.support.manifests import validate
-from tests.support.session_results import list_planned_ids
+from tests.support.session_results import list_planned_ids, read_single_manifest
 from tests.support.session_scenarios import UNORDERED_SCENARIOS
 
 MEASURED = """
@@ -119,3 +119,28 @@ def test_base_without_a_configuration_is_refused(session: Session, change: Chang
     result = session(MEASURED, change("haproxy.cfg", "defaults\n")[1])
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["ERROR: --rmq-config-base: got no --rmq-config or --rmq-deployment; expected both*"])
+
+
+UNEXPLAINED = """
+from pytest_rmqha.base.location import Diagnosis
+from pytest_rmqha.testing import check, judge
+
+@pytest.mark.rmq_scenario("V12")
+def test_frozen(): judge(check("clients_move", False, "clients stayed", Diagnosis(symptoms=("kept sessions",))))
+
+@pytest.mark.rmq_scenario("P16")
+def test_isolated(): judge(check("served", False, "clients waited", Diagnosis(symptoms=("isolated broker",))))
+"""
+
+
+@pytest.mark.slow
+def test_changed_line_is_the_first_lead_of_an_unexplained_failure(
+    session: Session, pytester: pytest.Pytester, change: Change
+) -> None:
+    result = session(UNEXPLAINED, *change("rabbitmq.conf", DEPLOYED["rabbitmq.conf"] + "delegate_count = 8\n"))
+
+    result.stdout.fnmatch_lines(["*Leads: rabbitmq.conf:*: delegate_count = 8 (new in this change)"])
+    assert result.stdout.str().count("Leads:") == 1
+    stored = read_single_manifest(pytester)
+    validate(stored)
+    assert not any(problem["locations"] for problem in stored["problems"])

@@ -1,7 +1,10 @@
 """A broker that has crashed is quoted with its own error."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.quotes import quote_broker
 from pytest_rmqha.checkers.crashes import find_crash_reason
 
@@ -23,12 +26,13 @@ def stamp(*lines):
             ["BOOT FAILED", "===========", "Timeout contacting", "peers.", "", TERMINATED, EXIT],
             "Timeout contacting peers.",
         ),
+        (["BOOT FAILED", "===========", "Exception during startup:", "", "error:badarg", EXIT], "error:badarg"),
         ([START, STOPPED, EXIT], ""),
         ([TERMINATED, EXIT, START, EXIT], ""),
         ([TERMINATED, START, EXIT], ""),
         ([START, TERMINATED], ""),
     ],
-    ids=["exit", "failed boot", "killed", "earlier crash", "earlier boot", "no exit"],
+    ids=["exit", "failed boot", "exception", "killed", "earlier crash", "earlier boot", "no exit"],
 )
 def test_reason_is_that_of_the_last_exit(lines, reason):
     assert find_crash_reason(stamp(*lines)) == reason
@@ -38,3 +42,13 @@ def test_diagnosis_quotes_the_reason_in_place_of_the_exit():
     (quote,) = quote_broker(stamp(START, TERMINATED, EXIT), "")
 
     assert quote.line == TERMINATED
+
+
+def test_audit_of_the_logs_begins_with_the_reason(monkeypatch):
+    topology = SimpleNamespace(brokers=[SimpleNamespace(service="mq1")], balancers=[])
+    monkeypatch.setattr(MemberLogs, "_read", lambda *_: {"mq1": stamp(START, TERMINATED, EXIT)})
+
+    reason, lines = MemberLogs(topology, engine=None, timeline=None).unexplained(0.0, allowed=())
+
+    assert reason == f"mq1 crashed with “{TERMINATED}”"
+    assert EXIT in lines

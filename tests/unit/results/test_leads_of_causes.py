@@ -68,7 +68,7 @@ def test_summary_calls_them_leads():
 def test_stored_leads_are_text_in_the_document(tmp_path, language, label):
     write(tmp_path, serialise(build_manifest(fail("V12", STICK))))
 
-    page.write(read_manifest(tmp_path, asked_by="the test"), tmp_path, language=language)
+    page.write(read_manifest(tmp_path, asked_by="the test"), tmp_path, lang=language)
 
     html = next(tmp_path.glob("*.html")).read_text()
     assert label in html

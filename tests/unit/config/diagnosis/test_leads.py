@@ -46,7 +46,7 @@ def quote(stack, *symptoms, **more):
 
 
 BUSY = (
-    add("\nglobal\n", "hard-stop-after 1h", "nbthread 2"),
+    add("maxconn 8000\n", "hard-stop-after 1h", "nbthread 2"),
     add("\ndefaults\n", "timeout queue 10s", "timeout client-fin 10s", "option srvtcpka"),
     add(BACKEND, "stick-table type ip size 1k", "stick on src"),
     add("backend management_brokers\n", "hash-type consistent"),

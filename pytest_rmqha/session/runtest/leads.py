@@ -8,8 +8,8 @@ from typing import NamedTuple
 import pytest
 
 from pytest_rmqha.backends.adapters.debug_log import warn_on_error
-from pytest_rmqha.config.diagnosis.leads.ranking import Failure, find_leads
-from pytest_rmqha.config.diagnosis.leads.settings import Setting, list_reference_settings, list_settings
+from pytest_rmqha.config.diagnosis.leads.ranking import FailureSigns, find_leads
+from pytest_rmqha.config.diagnosis.leads.settings import ComparedSetting, list_reference_settings, list_settings
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.model.leads import Lead
 from pytest_rmqha.results.model import ScenarioRecord
@@ -19,9 +19,9 @@ from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
 
 class _ComparedStacks(NamedTuple):
-    own: list[Setting]
-    reference: list[Setting]
-    deployed: list[Setting] | None
+    own: list[ComparedSetting]
+    reference: list[ComparedSetting]
+    deployed: list[ComparedSetting] | None
 
 
 _STACKS: pytest.StashKey[_ComparedStacks] = pytest.StashKey()
@@ -34,7 +34,7 @@ def collect_leads(item: pytest.Item, record: ScenarioRecord, symptoms: Sequence[
         return ()
     if not any(symptoms):
         symptoms = [_list_declared_symptoms(item)]
-    failure = Failure(symptoms, text="\n".join(problem.summary for problem in record.problems))
+    failure = FailureSigns(symptoms, text="\n".join(problem.summary for problem in record.problems))
     with warn_on_error("find the leads"):  # a hint must not cost the record of a failure
         stacks = _read_stacks(item.config, files)
         return find_leads(failure, stacks.own, stacks.reference, stacks.deployed)

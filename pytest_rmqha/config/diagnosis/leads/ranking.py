@@ -13,10 +13,9 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import truncate
-from pytest_rmqha.config.diagnosis.leads.settings import Scope, Setting
+from pytest_rmqha.config.diagnosis.leads.settings import ComparedSetting, Scope
 from pytest_rmqha.config.diagnosis.leads.topics import TOPICS, Topic
-from pytest_rmqha.config.diagnosis.leads.vocabulary import USUAL, Program
-from pytest_rmqha.config.source.findings import locate
+from pytest_rmqha.config.diagnosis.leads.vocabulary import USUAL, Component
 from pytest_rmqha.model.leads import MAX_LEADS, Lead, LeadBasis
 
 MAX_QUOTE = 120
@@ -44,7 +43,7 @@ _COMPARED_SCOPES: Mapping[Scope, tuple[Scope, ...]] = {
 
 
 @dataclass(frozen=True)
-class Failure:
+class FailureSigns:
     """The symptoms of each check that has failed, and all that the checks and the hosts have reported."""
 
     symptoms_of_checks: Sequence[Sequence[str]]
@@ -52,17 +51,17 @@ class Failure:
 
 
 class _Difference(NamedTuple):
-    setting: Setting
+    setting: ComparedSetting
     """The stack's own setting or, if it lacks one, that of the other stack."""
     basis: LeadBasis
-    counterpart: Setting | None = None
+    counterpart: ComparedSetting | None = None
 
 
 def find_leads(
-    failure: Failure,
-    settings: Sequence[Setting],
-    reference: Sequence[Setting],
-    deployed: Sequence[Setting] | None = None,
+    failure: FailureSigns,
+    settings: Sequence[ComparedSetting],
+    reference: Sequence[ComparedSetting],
+    deployed: Sequence[ComparedSetting] | None = None,
 ) -> tuple[Lead, ...]:
     """Return the likeliest differences from the reference, after what has changed since the ``deployed`` files."""
     topics = _weigh_topics(failure)
@@ -81,7 +80,7 @@ def find_leads(
     return tuple(_to_lead(difference, settings) for difference in distinct[:MAX_LEADS])
 
 
-def _weigh_topics(failure: Failure) -> dict[Topic, float]:
+def _weigh_topics(failure: FailureSigns) -> dict[Topic, float]:
     """Give each kind of check one vote, which its symptoms share. Without any symptom, all topics are equal."""
     votes: dict[Topic, float] = {}
     for symptoms in dict.fromkeys(map(tuple, failure.symptoms_of_checks)):
@@ -91,12 +90,12 @@ def _weigh_topics(failure: Failure) -> dict[Topic, float]:
     return votes or dict.fromkeys(TOPICS, 1.0)
 
 
-def _is_missed(setting: Setting, topics: Iterable[Topic]) -> bool:
+def _is_missed(setting: ComparedSetting, topics: Iterable[Topic]) -> bool:
     """Return whether it can matter that a stack lacks this setting. Most lack much of the reference, harmlessly."""
     return setting.scope is not Scope.OTHER_PROXY and any(topic.names(setting) for topic in topics)
 
 
-def _compare(settings: Sequence[Setting], others: Sequence[Setting]) -> Iterator[_Difference]:
+def _compare(settings: Sequence[ComparedSetting], others: Sequence[ComparedSetting]) -> Iterator[_Difference]:
     """Yield how the settings differ from the others. Nothing is missing from a program that the stack does not have."""
     others_by_key = _index(others)
     for setting in settings:
@@ -113,7 +112,7 @@ def _compare(settings: Sequence[Setting], others: Sequence[Setting]) -> Iterator
             yield _Difference(other, "missing")
 
 
-def _list_changes(settings: Sequence[Setting], deployed: Sequence[Setting]) -> Iterator[_Difference]:
+def _list_changes(settings: Sequence[ComparedSetting], deployed: Sequence[ComparedSetting]) -> Iterator[_Difference]:
     """Yield the settings that were added, changed or removed. A change to one host or one policy counts too."""
     old_counts = Counter(map(_identify_on_host, deployed))
     new_counts = Counter(map(_identify_on_host, settings))
@@ -132,23 +131,25 @@ def _list_changes(settings: Sequence[Setting], deployed: Sequence[Setting]) -> I
             yield _Difference(setting, "removed")
 
 
-def _identify_on_host(setting: Setting) -> tuple[str, Scope, str, str]:
+def _identify_on_host(setting: ComparedSetting) -> tuple[str, Scope, str, str]:
     return setting.host, setting.scope, setting.key, setting.value
 
 
-def _index(settings: Sequence[Setting]) -> dict[tuple[Program, str], list[Setting]]:
-    by_key: dict[tuple[Program, str], list[Setting]] = {}
+def _index(settings: Sequence[ComparedSetting]) -> dict[tuple[Component, str], list[ComparedSetting]]:
+    by_key: dict[tuple[Component, str], list[ComparedSetting]] = {}
     for setting in settings:
         by_key.setdefault((setting.program, setting.key), []).append(setting)
     return by_key
 
 
-def _find_counterparts(setting: Setting, by_key: Mapping[tuple[Program, str], Sequence[Setting]]) -> list[Setting]:
+def _find_counterparts(
+    setting: ComparedSetting, by_key: Mapping[tuple[Component, str], Sequence[ComparedSetting]]
+) -> list[ComparedSetting]:
     same_key = by_key.get((setting.program, setting.key), ())
     return [other for other in same_key if other.scope in _COMPARED_SCOPES[setting.scope]]
 
 
-def _score(difference: _Difference, topics: Mapping[Topic, float], failure: Failure) -> float:
+def _score(difference: _Difference, topics: Mapping[Topic, float], failure: FailureSigns) -> float:
     setting = difference.setting
     relevance = sum(votes * topic.weigh(setting) for topic, votes in topics.items())
     if len(setting.key) >= MIN_NAMED_KEY and setting.key in failure.text:
@@ -167,24 +168,24 @@ def _rate_rarity(difference: _Difference) -> float:
 
 def _omit_repetitions(differences: Sequence[_Difference]) -> list[_Difference]:
     """Keep the first of the hosts, servers or policies that have the same setting."""
-    first_by_key: dict[tuple[Program, str], _Difference] = {}
+    first_by_key: dict[tuple[Component, str], _Difference] = {}
     for difference in differences:
         first_by_key.setdefault((difference.setting.program, difference.setting.key), difference)
     return list(first_by_key.values())
 
 
-def _to_lead(difference: _Difference, settings: Sequence[Setting]) -> Lead:
+def _to_lead(difference: _Difference, settings: Sequence[ComparedSetting]) -> Lead:
     setting = difference.setting
     text = _quote(setting)
     if difference.basis in ("missing", "removed"):
         own_files = (own.file for own in settings if own.program is setting.program)
-        location = locate(next(own_files, setting.file), 0, text, why="", fix="")
-        return Lead(file=location.file, text=text, basis=difference.basis)
+        file, _ = next(own_files, setting.file).place(0)
+        return Lead(file=file.short_origin, text=text, basis=difference.basis)
 
-    location = locate(setting.file, setting.line, text, why="", fix="")
+    file, line = setting.file.place(setting.line)
     reference = _quote(difference.counterpart) if difference.counterpart else ""
-    return Lead(file=location.file, line=location.line, text=text, basis=difference.basis, reference=reference)
+    return Lead(file=file.short_origin, line=line or None, text=text, basis=difference.basis, reference=reference)
 
 
-def _quote(setting: Setting) -> str:
+def _quote(setting: ComparedSetting) -> str:
     return truncate(clean(" ".join(setting.text.split())), MAX_QUOTE)

@@ -9,10 +9,10 @@ from dataclasses import dataclass, replace
 from enum import StrEnum, auto
 from typing import NamedTuple
 
-from pytest_rmqha.config.diagnosis.leads.vocabulary import COMPARED_BY_PRESENCE, IRRELEVANT, Program
+from pytest_rmqha.config.diagnosis.leads.vocabulary import COMPARED_BY_PRESENCE, IRRELEVANT, Component
 from pytest_rmqha.config.haproxy import parser as haproxy
 from pytest_rmqha.config.keepalived import parser as keepalived
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, iter_policies
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.config.source.config_file import (
@@ -26,6 +26,7 @@ from pytest_rmqha.config.source.config_file import (
 from pytest_rmqha.config.source.shipped import compose_folder
 
 _ADDRESS = re.compile(r"\b\d+(?:\.\d+){3}\b")  # "198.18.0.11"
+_NUMBER_OR_SWITCH = re.compile(r"[\d.]+|true|false|infinity")  # "60", "0.4" or "true"
 _OPTION_NAME = re.compile(r"[a-z][a-z0-9-]*")  # "send-proxy-v2", but not "2s" or "/etc/ca.pem"
 _OPTION_WITH_WORD = re.compile(r"on-.*|observe|verify|track|resolve.*|init-addr|cookie|name|addr|alpn|.*sni|proto")
 """Matches an option of ``server`` or ``bind`` whose value looks like another option, as in ``observe layer4``."""
@@ -46,10 +47,10 @@ class Scope(StrEnum):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Setting:
+class ComparedSetting:
     """A setting with a normalised ``key`` and ``value``. ``text`` is its line, in which secrets are not masked."""
 
-    program: Program
+    program: Component
     scope: Scope = Scope.PROGRAM
     key: str
     value: str
@@ -60,16 +61,18 @@ class Setting:
     """Empty for a policy."""
 
 
-class _Directive(NamedTuple):
+class _ProxySetting(NamedTuple):
     key: str
     arguments: Sequence[str]
     text: str
 
 
-def list_settings(members: Mapping[str, Sequence[ConfigFile]], definitions: Iterable[ConfigFile]) -> list[Setting]:
+def list_settings(
+    members: Mapping[str, Sequence[ConfigFile]], definitions: Iterable[ConfigFile]
+) -> list[ComparedSetting]:
     """Return the settings of a stack that can matter to a failure. Each host has its own."""
     ports = amqp_ports(members.values())
-    settings: list[Setting] = []
+    settings: list[ComparedSetting] = []
     for host, files in members.items():
         of_host = [*_read_rabbitmq(files), *_read_haproxy(files, ports), *_read_keepalived(files)]
         settings += [replace(setting, host=host) for setting in of_host]
@@ -78,7 +81,7 @@ def list_settings(members: Mapping[str, Sequence[ConfigFile]], definitions: Iter
     return [setting for setting in settings if not IRRELEVANT[setting.program].fullmatch(setting.key)]
 
 
-def list_reference_settings(series: str) -> list[Setting]:
+def list_reference_settings(series: str) -> list[ComparedSetting]:
     """Return the settings of the reference, with the files of this folder of ``compose/lines``."""
     broker = [_read_reference_file(name, series) for name in ("rabbitmq.conf", "advanced.config")]
     balancer = [_read_reference_file(name, series) for name in ("haproxy.cfg", "lb1/keepalived.conf")]
@@ -94,28 +97,35 @@ def _read_reference_file(name: str, series: str) -> ConfigFile:
     return read_file(path, targets[path.name])
 
 
-def _read_rabbitmq(files: Sequence[ConfigFile]) -> Iterator[Setting]:
+def _read_rabbitmq(files: Sequence[ConfigFile]) -> Iterator[ComparedSetting]:
     for key, setting in read_settings(files).values.items():
-        yield Setting(
-            program=Program.RABBITMQ,
+        yield ComparedSetting(
+            program=Component.RABBITMQ,
             key=key,
             value=setting.value,
             file=setting.file,
             line=setting.line,
-            text=f"{key} = {setting.value}",
+            text=f"{key} = {_show_value(setting)}",
         )
 
 
-def _read_policies(file: ConfigFile) -> Iterator[Setting]:
+def _show_value(setting: BrokerSetting) -> str:
+    """Leave out the texts in Erlang terms and variables, among which a secret cannot be recognised."""
+    name = setting.file.name
+    is_in_conf_file = name.endswith(".conf") and not name.endswith("-env.conf")
+    return setting.value if is_in_conf_file or _NUMBER_OR_SWITCH.fullmatch(setting.value) else "..."
+
+
+def _read_policies(file: ConfigFile) -> Iterator[ComparedSetting]:
     for section, entry, policy in iter_policies(file):
         line = find_entry_line(file, section, entry)
         for key, value in policy["definition"].items():
             written = json.dumps(value, ensure_ascii=False)
             text = f'"{key}": {written} in the policy {policy.get("name")}'
-            yield Setting(program=Program.POLICIES, key=key, value=written, file=file, line=line, text=text)
+            yield ComparedSetting(program=Component.POLICIES, key=key, value=written, file=file, line=line, text=text)
 
 
-def _read_haproxy(files: Sequence[ConfigFile], ports: Sequence[int]) -> Iterator[Setting]:
+def _read_haproxy(files: Sequence[ConfigFile], ports: Sequence[int]) -> Iterator[ComparedSetting]:
     file = find_haproxy_config(files)
     if file is None:
         return
@@ -129,11 +139,11 @@ def _read_haproxy(files: Sequence[ConfigFile], ports: Sequence[int]) -> Iterator
         for line in section.lines[1:]:
             _, written = file.bare_lines[line.number - 1]
             for key, words, text in _split_directive(line.words, written):
-                yield Setting(
-                    program=Program.HAPROXY,
+                yield ComparedSetting(
+                    program=Component.HAPROXY,
                     scope=scope,
                     key=key,
-                    value=_normalise(Program.HAPROXY, key, map(_normalise_duration, words)),
+                    value=_normalise(Component.HAPROXY, key, map(_normalise_duration, words)),
                     file=file,
                     line=line.number,
                     text=text,
@@ -148,7 +158,7 @@ def _find_scope(section: haproxy.Section, amqp_sections: Sequence[haproxy.Sectio
     return Scope.OTHER_PROXY if section.kind in haproxy.PROXIES else Scope.PROGRAM
 
 
-def _split_directive(words: Sequence[str], written: str) -> Iterator[_Directive]:
+def _split_directive(words: Sequence[str], written: str) -> Iterator[_ProxySetting]:
     """Yield the settings in a line. Each option of a server or a bind is one."""
     if not words or words[0].startswith("."):  # ".if" and its kind
         return
@@ -157,13 +167,13 @@ def _split_directive(words: Sequence[str], written: str) -> Iterator[_Directive]
         kind = "bind" if keyword == "bind" else "server"
         for name, *arguments in _group_options(words[_FIRST_OPTION[keyword] :]):
             option = " ".join([name, *arguments])
-            yield _Directive(f"{kind} {name}", arguments, text=f"{keyword} ... {option}")
+            yield _ProxySetting(f"{kind} {name}", arguments, text=f"{keyword} ... {option}")
         return
 
     key_length = 2 if keyword == "no" else 1
     if haproxy.get_word(words, key_length - 1) in _KEYWORD_GROUPS:
         key_length += 1
-    yield _Directive(" ".join(words[:key_length]), words[key_length:], text=written)
+    yield _ProxySetting(" ".join(words[:key_length]), words[key_length:], text=written)
 
 
 def _group_options(words: Sequence[str]) -> list[list[str]]:
@@ -185,7 +195,7 @@ def _normalise_duration(word: str) -> str:
     return word if seconds is None else str(round(seconds, 6))
 
 
-def _read_keepalived(files: Sequence[ConfigFile]) -> Iterator[Setting]:
+def _read_keepalived(files: Sequence[ConfigFile]) -> Iterator[ComparedSetting]:
     lines = keepalived.read(files, get_member(files).host).lines
     for statement in keepalived.parse_statements(lines):
         innermost = statement.block[-1] if statement.block else ""
@@ -196,17 +206,17 @@ def _read_keepalived(files: Sequence[ConfigFile]) -> Iterator[Setting]:
         if innermost.startswith(("track_", "virtual_r")):  # its entries begin with a name or an address
             key = innermost
             text = f"{innermost} {{ {' '.join(statement.words)} }}"
-        yield Setting(
-            program=Program.KEEPALIVED,
+        yield ComparedSetting(
+            program=Component.KEEPALIVED,
             key=key,
-            value=_normalise(Program.KEEPALIVED, key, statement.words[1:]),
+            value=_normalise(Component.KEEPALIVED, key, statement.words[1:]),
             file=statement.line.file,
             line=statement.line.number,
             text=text,
         )
 
 
-def _normalise(program: Program, key: str, arguments: Iterable[str]) -> str:
+def _normalise(program: Component, key: str, arguments: Iterable[str]) -> str:
     """Return the part of a value that does not depend on a site's names and addresses."""
     if COMPARED_BY_PRESENCE[program].fullmatch(key):
         return ""

@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from pytest_rmqha.config.diagnosis.leads.settings import Scope, Setting
-from pytest_rmqha.config.diagnosis.leads.vocabulary import Program
+from pytest_rmqha.config.diagnosis.leads.settings import ComparedSetting, Scope
+from pytest_rmqha.config.diagnosis.leads.vocabulary import Component
 from pytest_rmqha.model.expectations.problems import Symptom
 
 ON_TOPIC = 3.0
@@ -19,16 +19,16 @@ OUT_OF_PATH = 0.2
 @dataclass(frozen=True, kw_only=True, eq=False)
 class Topic:
     symptoms: tuple[Symptom, ...]
-    programs: Mapping[Program, float]
+    programs: Mapping[Component, float]
     """The programs concerned. The weight of the main one is 1."""
     words: str
     """A regular expression for a part of a setting's key."""
     unrelated_scope: Scope | None = Scope.OTHER_PROXY
 
-    def names(self, setting: Setting) -> bool:
+    def names(self, setting: ComparedSetting) -> bool:
         return setting.program in self.programs and bool(re.search(self.words, setting.key))
 
-    def weigh(self, setting: Setting) -> float:
+    def weigh(self, setting: ComparedSetting) -> float:
         """Return 0 for a setting of a program that is not concerned."""
         weight = self.programs.get(setting.program, 0.0)
         if self.names(setting):
@@ -40,17 +40,17 @@ class Topic:
 
 FORMATION = Topic(
     symptoms=(Symptom.CLUSTER_FORMATION, Symptom.LISTENING, Symptom.LOST_DECLARATIONS),
-    programs={Program.RABBITMQ: 1},
+    programs={Component.RABBITMQ: 1},
     words=r"cluster_formation|mnesia|khepri|boot|start|retry|definitions|feature|listen",
 )
 PARTITIONS = Topic(
     symptoms=(Symptom.HEALED, Symptom.PARTITION, Symptom.WRONG_PAUSE, Symptom.SLOW_PAUSE, Symptom.SILENT_PEER),
-    programs={Program.RABBITMQ: 1},
+    programs={Component.RABBITMQ: 1},
     words=r"partition|tick|raft|detector|aten|dist|kernel|keepalive_interval",
 )
 RESOURCES = Topic(
     symptoms=(Symptom.MEMORY, Symptom.DISK),
-    programs={Program.RABBITMQ: 1},
+    programs={Component.RABBITMQ: 1},
     words=r"memory|disk",
 )
 QUEUES = Topic(
@@ -64,7 +64,7 @@ QUEUES = Topic(
         Symptom.DROPPED,
         Symptom.STALL,
     ),
-    programs={Program.RABBITMQ: 1, Program.POLICIES: 1},
+    programs={Component.RABBITMQ: 1, Component.POLICIES: 1},
     words=r"queue|quorum|raft|stream|mirror|^ha-|sync|consumer|ttl|expires|length|overflow|delivery|dead.letter",
 )
 HEALTH_CHECKS = Topic(
@@ -77,7 +77,7 @@ HEALTH_CHECKS = Topic(
         Symptom.WRONGLY_DOWN,
         Symptom.SECOND_CLUSTER,
     ),
-    programs={Program.HAPROXY: 1, Program.RABBITMQ: 0.2},
+    programs={Component.HAPROXY: 1, Component.RABBITMQ: 0.2},
     words=r"check|chk|inter$|rise|fall|observe|error|track|agent|port",
 )
 ROUTING = Topic(
@@ -90,34 +90,34 @@ ROUTING = Topic(
         Symptom.NOT_RETRIED,
         Symptom.ISOLATED_BROKER,
     ),
-    programs={Program.HAPROXY: 1, Program.RABBITMQ: 0.3},
+    programs={Component.HAPROXY: 1, Component.RABBITMQ: 0.3},
     words=r"balance|hash|stick|persist|redispatch|retr|backup|weight|use.server|marked|conn|limit|queue|slowstart",
 )
 IDLE_CONNECTIONS = Topic(
     symptoms=(Symptom.IDLE_CLIENT, Symptom.SILENT_CLIENT),
-    programs={Program.HAPROXY: 1, Program.RABBITMQ: 1},
+    programs={Component.HAPROXY: 1, Component.RABBITMQ: 1},
     words=r"timeout (client|server|tunnel)|heartbeat|keepalive|tcpka|tcp-ut|idle",
 )
 PROXY_PROCESS = Topic(
     symptoms=(Symptom.HAPROXY, Symptom.RELOAD, Symptom.DEAD_PLUGIN_PORT),
-    programs={Program.HAPROXY: 1},
+    programs={Component.HAPROXY: 1},
     words=r"stop|reload|grace|state|bind|check",
     unrelated_scope=None,
 )
 ACCESS = Topic(
     symptoms=(Symptom.OPEN_ENDPOINTS, Symptom.LOGINS),
-    programs={Program.HAPROXY: 1, Program.RABBITMQ: 1},
+    programs={Component.HAPROXY: 1, Component.RABBITMQ: 1},
     words=r"stats|auth|login|loopback|http-request",
     unrelated_scope=Scope.AMQP,
 )
 TAKEOVER = Topic(
     symptoms=(Symptom.TAKE_OVER, Symptom.DEAD_PROXY, Symptom.FROZEN_PROXY),
-    programs={Program.KEEPALIVED: 1, Program.HAPROXY: 0.2},
+    programs={Component.KEEPALIVED: 1, Component.HAPROXY: 0.2},
     words=r"garp|advert|track|script|weight|interval|fall|delay|down_timer|monitor",
 )
 ELECTION = Topic(
     symptoms=(Symptom.HELD_ONCE, Symptom.ONE_HOLDER, Symptom.RETURN),
-    programs={Program.KEEPALIVED: 1},
+    programs={Component.KEEPALIVED: 1},
     words=r"garp|advert|preempt|state|vmac|unicast|strict|prio",
 )
 TOPICS = (

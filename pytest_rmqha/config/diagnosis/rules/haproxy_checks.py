@@ -218,7 +218,7 @@ rule(
     title="HAProxy sends clients to an isolated broker",
     required=edits.WRITING_CHECK,
     setting="writing health check",
-    absence="the health check writes nothing, so it misses an isolated broker, which keeps running under Khepri",
+    absence="with Khepri an isolated broker keeps running, and no health check tries a write (PUT or POST) on it",
     symptoms=[Symptom.ISOLATED_BROKER],
     predicts=Prediction("P16", confirmed_on=("4.3",), when=certainty.misses_isolated_broker, limit=ISOLATED_BROKER),
     severity=Severity.OUTAGE,

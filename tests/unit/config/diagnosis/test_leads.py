@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.leads.ranking import Failure, find_leads
+from pytest_rmqha.config.diagnosis.leads.ranking import FailureSigns, find_leads
 from pytest_rmqha.config.diagnosis.leads.settings import list_reference_settings, list_settings
 from pytest_rmqha.config.diagnosis.leads.topics import TOPICS
 from pytest_rmqha.config.source.shipped import compose_folder
@@ -38,7 +38,7 @@ def read_stack(*replacements, policies=()):
 
 
 def rank(stack, *symptoms, text="", deployed=None):
-    return find_leads(Failure([symptoms], text), stack, list_reference_settings("4.3"), deployed)
+    return find_leads(FailureSigns([symptoms], text), stack, list_reference_settings("4.3"), deployed)
 
 
 def quote(stack, *symptoms, **more):
@@ -159,3 +159,15 @@ def test_login_in_a_lead_is_masked():
     (lead,) = quote(read_stack(add(BACKEND, check)), Symptom.MARKED_DOWN)
 
     assert "bW9uOmh1bnRlcjI" not in lead
+
+
+def test_text_in_erlang_terms_is_not_quoted():
+    stack = read_stack(("{rabbit, [", '{rabbit, [{bind_as, "hunter2"}, {delegate_count, 8}, '))
+
+    assert [lead.partition(" = ")[2] for lead in quote(stack)] == ["...", "8"]
+
+
+def test_section_that_the_clients_pass_through_comes_first():
+    stack = read_stack(add("frontend management\n", "rate-limit sessions 5"), add(BACKEND, "source 198.18.0.9"))
+
+    assert quote(stack, Symptom.CONNECTIONS_SERVED) == ["source 198.18.0.9", "rate-limit sessions 5"]

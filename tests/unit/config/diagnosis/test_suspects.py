@@ -69,12 +69,12 @@ CHECK = "vrrp_script chk {\n    interval 1\n}\n"
             "R05",
             "isolated broker",
             (
-                "haproxy.cfg: the health check writes nothing, so it misses an isolated broker, "
-                "which keeps running under Khepri "
+                "haproxy.cfg: with Khepri an isolated broker keeps running, "
+                "and no health check tries a write (PUT or POST) on it "
                 "(TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers"
             ),
         ),
-        ("H02b", "isolated broker", "haproxy.cfg: the health check writes nothing"),
+        ("H02b", "isolated broker", "haproxy.cfg: with Khepri an isolated broker keeps running"),
         ("H01", "marked down", "server rmq1 198.18.40.40:5672 (this server has no health check)"),
         (
             "H02",

@@ -95,8 +95,7 @@ def test_the_failing_example_is_reported_with_a_fix(rule: Rule, tmp_path: Path) 
 
     assert {(location.why, location.fix) for location in locations} == {(rule.message, rule.fix)}
     if rule.symptoms:  # the others give only warnings, which may concern a whole file
-        absence = rule.absence or " is not set"
-    assert all(location.line or location.text.endswith(absence) for location in locations)
+        assert all(location.line or location.text.endswith(rule.absence or " is not set") for location in locations)
 
 
 @each_rule

@@ -11,10 +11,14 @@ import base64
 import json
 
 from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.model.known_risks import MISSED_MIRRORS, START_MIRRORS
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.stack.cluster import Cluster
 
+END_OF_BOOT = seconds(30)
+"""A broker's management API answers a few seconds before its peers count it as running."""
+COUNT_BOOTED = "length(rabbit_nodes:list_running())."
 # Prints JSON in base64: the vhost and name of each running queue that has fewer mirrors than its policy calls for.
 QUERY = (
     "Lacking = [amqqueue:get_name(Q) || Q <- rabbit_amqqueue:list(), "
@@ -25,13 +29,21 @@ QUERY = (
 
 
 def start_missed_mirrors(cluster: Cluster) -> None:
-    """Start them, and record the queues that lacked any. Call it once all brokers have finished booting."""
-    output = cluster.any_answering().evaluate(QUERY)
+    """Start them, and record the queues that lacked any."""
+    node = cluster.any_answering()
+    await_match(
+        lambda: node.evaluate(COUNT_BOOTED).strip(),
+        lambda count: count == str(len(cluster.nodes)),
+        what="every broker to finish booting",
+        within=END_OF_BOOT,
+        every=1,
+    )
+    output = node.evaluate(QUERY)
     queues = json.loads(base64.b64decode(output.strip().strip('<">'), validate=True))
     if not queues:
         return
-    for node in cluster.nodes:
-        node.evaluate(START_MIRRORS)
+    for broker in cluster.nodes:
+        broker.evaluate(START_MIRRORS)
     for vhost, name in queues:
         subject = describe("queue", vhost, name)
         cluster.timeline.add(EventKind.NOTE, subject, "its missing mirrors were started", known_risk=MISSED_MIRRORS)

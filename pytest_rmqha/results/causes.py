@@ -210,7 +210,9 @@ def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> _A
         return {_Identity(kind, detail=problem.message): list(problem.locations)}
     if kind is CauseKind.UNDECIDED:
         fixes = dict.fromkeys(location.fix for location in problem.locations if location.fix)
-        reason = _find_first_error(problem, records.get(problem.nodeid))
+        record = records.get(problem.nodeid)
+        is_starved = record is not None and all(other.blames_machine for other in record.problems)
+        reason = _name_experiment(problem, records) if is_starved else _find_first_error(problem, record)
         return {_Identity(kind, fix=problem.fix or " ".join(fixes), detail=reason): list(problem.locations)}
 
     own_item = _Identity(kind, fix=problem.fix, detail="" if problem.fix else _name_experiment(problem, records))

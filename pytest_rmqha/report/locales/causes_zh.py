@@ -88,7 +88,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "haproxy.checks-another-port": ("HAProxy 未检查 AMQP 端口", "让健康检查使用节点的 AMQP 端口。"),
     "haproxy.read-only-check": (
         "HAProxy 将客户端转发到被隔离的节点",
-        "改用通过管理 API 执行写入的健康检查（见手册中的 'Detecting an isolated broker'）。",
+        "改用通过管理 API 执行写入的健康检查（见本项目的 docs/draining-an-isolated-node.md）。",
     ),
     "haproxy.undefined-backend": ("HAProxy 引用了未定义的后端", "修正名称，或提供定义该后端的配置段。"),
     "haproxy.broken-structure": ("haproxy.cfg 的结构有误", "为每个 .if 配一个 .endif，并删除合并冲突标记等多余的行。"),

@@ -180,6 +180,12 @@ def test_further_error_belongs_to_the_cause_that_its_lines_name():
     assert len(cause.problems) == 2
 
 
+def test_limits_that_one_experiment_missed_on_a_starved_machine_are_one_item():
+    checks = tuple(Check(name, "undecided", f"{name} was late", blames_machine=True) for name in ("confirm", "connect"))
+
+    assert len(list_causes(replace(SLOW, outcome="undecided", checks=checks, exception=None))) == 1
+
+
 def test_errors_that_follow_an_undecided_one_share_its_item():
     error = FaultNotInjected("the broker did not stop")
     add_further_error(error, "Also", NotHealed("it did not return"))

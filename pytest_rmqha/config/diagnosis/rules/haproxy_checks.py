@@ -223,7 +223,7 @@ rule(
     predicts=Prediction("P16", confirmed_on=("4.3",), when=certainty.misses_isolated_broker, limit=ISOLATED_BROKER),
     severity=Severity.OUTAGE,
     message="TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers",
-    fix="Use a check that writes through the management API (see 'Detecting an isolated broker' in the manual).",
+    fix="Use a check that writes through the management API, as the project's docs/draining-an-isolated-node.md shows.",
     edit=edits.check_by_writing,
     example=Example(
         before=haproxy_cfg("option httpchk GET /api/overview"),

@@ -11,7 +11,9 @@ LIMIT = 500_000_000
 
 def test_the_alarm_follows_the_limit_and_the_heal_restores_it():
     node, state = Mock(), {"disk_free_limit": LIMIT, "disk_free_alarm": False}
-    node.view.return_value = {node.name: state}
+    node.evaluate.side_effect = lambda query: str(
+        state["disk_free_alarm" if "alarm" in query else "disk_free_limit"]
+    ).lower()
     node.run.side_effect = lambda *command: state.update(disk_free_limit=int(command[-1]))
     fault = disk_alarm(Mock(nodes=[node]), node)
 

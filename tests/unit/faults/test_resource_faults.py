@@ -17,22 +17,23 @@ LIMIT = 1_000_000_000
 
 
 class Broker:
-    """A broker that applies its watermark at once. ``clears`` and ``obeys`` simulate failures."""
+    """A broker whose statistics never show its watermark or alarm. ``clears`` and ``obeys`` simulate failures."""
 
     def __init__(self) -> None:
         self.world = World()
         self.clears = self.obeys = True
         self.world.containers.says = self.says
-        self.shows(LIMIT, False)
-
-    def shows(self, limit: int, alarm: bool) -> None:
-        for api in self.world.apis:
-            api.seen["rabbit@host3"] |= {"mem_limit": limit, "mem_alarm": alarm}
+        self.limit = LIMIT
+        self.has_alarm = False
 
     def says(self, _service: str, command: tuple[str, ...]) -> Answer:
-        low = command[-1] == LOW_WATERMARK
-        if low or self.obeys:
-            self.shows(int(command[-1]), low or not self.clears)
+        if command[:2] == ("rabbitmqctl", "eval"):
+            asks_for_alarm = "{resource_limit, memory, 'rabbit@host3'}" in command[-1]
+            return Answer(out=str(self.has_alarm if asks_for_alarm else self.limit).lower())
+        is_low = command[-1] == LOW_WATERMARK
+        if command[0] == "rabbitmqctl" and (is_low or self.obeys):
+            self.limit = int(command[-1])
+            self.has_alarm = is_low or not self.clears
         return Answer()
 
     def fault(self) -> Fault:
@@ -49,7 +50,7 @@ def test_memory_alarm_is_seen_on_every_node_and_clears_with_the_old_limit(broker
     assert (fault.in_effect(), fault.is_gone()) == (False, True)
     with Chaos(broker.world.timeline).inject(fault):
         assert (fault.in_effect(), fault.is_gone(), fault.undone()) == (True, False, False)
-    assert broker.world.nodes[0].view()["rabbit@host3"]["mem_limit"] == LIMIT
+    assert broker.limit == LIMIT
 
 
 def test_an_alarm_that_does_not_clear_under_the_old_limit_is_the_stacks_failure(broker: Broker) -> None:
@@ -65,6 +66,5 @@ def test_an_alarm_that_does_not_clear_under_the_old_limit_is_the_stacks_failure(
 def test_limit_that_was_not_restored_is_a_harness_error(broker: Broker, has_limit: bool) -> None:
     broker.obeys = False
     with pytest.raises(NotHealed), Chaos(broker.world.timeline).inject(broker.fault()):
-        for api in broker.world.apis:
-            if not has_limit:
-                del api.seen["rabbit@host3"]["mem_limit"]
+        if not has_limit:
+            broker.limit = "undefined"

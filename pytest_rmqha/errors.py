@@ -183,6 +183,10 @@ class MissingImages(UserInputError):
     """The engine lacks images that the run needs. A pytest session answers this by pulling or building them."""
 
 
+class EngineUnavailable(UserInputError):
+    """Docker is not installed or not running, and the remedy names a target of this project's Makefile."""
+
+
 class ConsentRequired(UserInputError):
     """Servers were named without --confirm. The text is what a run would do: a ``summary``, and then its commands."""
 

@@ -7,13 +7,13 @@ demand.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from importlib import import_module
 from typing import Any
 
 import pytest
 
-from pytest_rmqha.session import activation, hookspecs
+from pytest_rmqha.session import activation, hookspecs, pytest_internals, unavailable
 from pytest_rmqha.settings.options import OPTIONS
 
 pytest_plugins = ("pytest_rmqha.session.fixtures",)
@@ -28,7 +28,9 @@ def __getattr__(name: str) -> Any:
 
 def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
     pluginmanager.add_hookspecs(hookspecs)
-    activation.skip_assertion_rewriting(pluginmanager)
+    # pytest rewrites the whole package of a plugin, which takes seconds in every session that finds no cached result.
+    # No verdict here comes from an assert statement.
+    pytest_internals.skip_assertion_rewriting(pluginmanager, "pytest_rmqha")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -46,7 +48,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> None:
     if activation.has_orders(config):
-        with activation.importing("pytest_rmqha.session.parallel.worker"):
+        with activation.importing(config, "pytest_rmqha.session.parallel.worker"):
             from pytest_rmqha.session.parallel import worker
 
         worker.register(config)
@@ -65,11 +67,11 @@ def pytest_configure(config: pytest.Config) -> None:
         from pytest_rmqha.session.markers import MARKERS, describe_marker
 
         lines = [describe_marker(name) for name in MARKERS]
-    for line in lines:
+    for line in [*lines, unavailable.MARKER_HELP]:
         config.addinivalue_line("markers", line)
     if is_requested:
         activation.activate(config)
-    elif config.getoption("help", False) and config.known_args_namespace.verbose <= 0:
+    elif _wants_short_help(config):
         from pytest_rmqha.session import short_help
 
         short_help.shorten(config)
@@ -77,32 +79,64 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(activation.Standby(config), "rmqha-standby")
 
 
+def _wants_short_help(config: pytest.Config) -> bool:
+    if not config.getoption("help", False):
+        return False
+    return config.known_args_namespace.verbose <= 0 and not activation.is_configured(config)
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Activate the plugin before a scenario is parametrised, which may depend on the settings."""
-    with contextlib.suppress(pytest.UsageError):  # raised again after collection, where it ends the session
-        activation.activate_for(metafunc.config, [metafunc.definition])
+    _activate_for_scenarios(metafunc.config, [metafunc.definition])
+
+
+def _activate_for_scenarios(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
+    if any(map(activation.has_scenario_marker, items)):
+        with contextlib.suppress(pytest.UsageError):  # raised again after collection, if a scenario is selected
+            activation.activate(config, is_late=True)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, None, None]:
     collected = list(items)
-    activation.activate_for(config, items)
+    _activate_for_scenarios(config, items)
+    activation.mark_plain_users(items)
     yield
-    if activation.activate_for(config, items):  # another plugin may have added a marker
+    is_needed = activation.is_needed_after_collection(config, items)  # another plugin may have added a marker
+    if is_needed:
+        activation.activate(config, is_late=True)
+    if activation.is_active(config):
         from pytest_rmqha.session.collection import collecting
 
+        if not is_needed and not activation.is_requested(config):
+            collecting.cancel_plan(config)
         collecting.refuse_deployment_paths(config, collected)
         collecting.settle(config, items)
         collecting.note_ordinary_tests(config, filter(activation.uses_plugin, items))
-    config.stash[activation.ITEMS] = items
+    activation.end_collection(config, items)
 
 
 def pytest_deselected(items: list[pytest.Item]) -> None:
-    if items and activation.activate_for(items[0].config, items):
+    if not items:
+        return
+    _activate_for_scenarios(items[0].config, items)
+    if activation.is_active(items[0].config):
         from pytest_rmqha.session.collection import collecting
 
         collecting.note_not_chosen(items)
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """pytest calls this after the markers and conftest.py files that may skip the test, and before its fixtures."""
+    if activation.is_plain_user(item):
+        activation.prepare_plain_test(item)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
+    if call.excinfo is not None and isinstance(call.excinfo.value, unavailable.StackUnavailable):
+        call.excinfo.value.advise_for(item)
 
 
 @pytest.hookimpl(trylast=True)

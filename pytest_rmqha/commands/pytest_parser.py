@@ -96,23 +96,17 @@ def read_options(words: Sequence[str], pytest_arguments: Sequence[str]) -> Pytes
     """Start pytest, and return its options, and those of the words that neither a plugin nor a conftest.py defines."""
     import pytest
 
+    from pytest_rmqha.session.pytest_internals import list_long_options
+
     class OptionProbe:
         @pytest.hookimpl(wrapper=True, tryfirst=True)
         def pytest_load_initial_conftests(self, parser: pytest.Parser, args: list[str]) -> Generator[None, None, None]:
             if _list_unknown_options(parser, args):
                 yield  # pytest loads the conftest.py files, which may add these options
-            raise _ParsingFinished(unknown=_list_unknown_options(parser, args), known=_list_long_options(parser))
+            raise _ParsingFinished(unknown=_list_unknown_options(parser, args), known=list_long_options(parser))
 
     parsed = _start_pytest([*pytest_arguments, "--assert=plain", *words], OptionProbe())
     return PytestOptions(known=parsed.known, unknown=parsed.unknown)
-
-
-def _list_long_options(parser: pytest.Parser) -> list[str]:
-    names = []
-    for group in (parser._anonymous, *parser._groups):  # pytest has no public list of its options
-        for option in group.options:
-            names += [name for name in option.names() if name.startswith("--")]
-    return names
 
 
 def _list_unknown_options(parser: pytest.Parser, arguments: Sequence[str]) -> list[str]:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shutil
 import sys
+import warnings
 from collections.abc import Generator, Sequence
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 
@@ -15,6 +18,7 @@ from pytest_rmqha.commands.output.spelling import format_message, shorten_option
 from pytest_rmqha.commands.words import recover_command
 from pytest_rmqha.errors import ConsentRequired, UserInputError
 from pytest_rmqha.results.exit_code import NO_VERDICT, WRONG_USE, get_exit_code, get_exit_code_without_run
+from pytest_rmqha.session import pytest_internals
 from pytest_rmqha.session.collection.uncollected import list_collection_errors
 from pytest_rmqha.session.stash import ACCEPTED, ENGINE, MANIFEST, RUN, SETTINGS, get_verbosity, is_dry_run
 
@@ -29,6 +33,7 @@ pytest_plugins = ("pytest_rmqha.commands.output.console",)
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     """Print the preview of a run on servers as output, and a refusal in the words of the command."""
+    _ignore_warnings_of_unrelated_plugins(config)
     if config.getoption("rmq_servers", None) or os.environ.get("RMQ_SERVERS"):
         _spare_previous_reports(config)
     try:
@@ -40,6 +45,24 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
             for message in error.args:
                 print(format_message(config.getoption("rmqha_command"), str(message)), file=sys.stderr)
         return WRONG_USE
+
+
+def _ignore_warnings_of_unrelated_plugins(config: pytest.Config) -> None:
+    """Ignore what an installed plugin warns of, unless it uses our hooks. The user's tests may need it, so it loads."""
+    packages = set()
+    related_packages = {"pytest_rmqha"}
+    for plugin, _ in config.pluginmanager.list_plugin_distinfo():
+        module = plugin.__name__ if isinstance(plugin, ModuleType) else plugin.__module__
+        package = module.partition(".")[0]
+        packages.add(package)
+        hooks = config.pluginmanager.get_hookcallers(plugin) or []
+        if any(hook.name.startswith("pytest_rmqha_") for hook in hooks):
+            related_packages.add(package)
+
+    for package in sorted(packages - related_packages):
+        modules = rf"{re.escape(package)}(\.|$)"  # "pytest_asyncio.plugin"
+        config.addinivalue_line("filterwarnings", f"ignore:::{modules}")
+        warnings.filterwarnings("ignore", module=modules)  # pytest 8 configures its plugins without its own filters
 
 
 def _spare_previous_reports(config: pytest.Config) -> None:
@@ -90,20 +113,13 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_configure(config: pytest.Config) -> None:
     config.stash[RUN].rerun = _format_rerun_command(config)
-    _shorten_printed_paths(config)
+    pytest_internals.print_paths_from_root(config)  # from the current directory, they would be ../site-packages/...
 
 
 def _format_rerun_command(config: pytest.Config) -> str:
     """Return the ``rmqha`` command that repeats the run."""
     program, user_words = recover_command([str(argument) for argument in config.invocation_params.args])
     return shorten_options(config.stash[SETTINGS].rerun_command(user_words, program))
-
-
-def _shorten_printed_paths(config: pytest.Config) -> None:
-    """Show tests relative to pytest's root. From the current directory, they would be ../../site-packages/..."""
-    config.cwd_relative_nodeid = lambda nodeid: nodeid  # type: ignore[method-assign]
-    if reporter := config.pluginmanager.get_plugin("terminalreporter"):
-        reporter.startpath = config.rootpath
 
 
 @pytest.hookimpl(wrapper=True)

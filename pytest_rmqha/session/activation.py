@@ -1,22 +1,25 @@
 """Loads the rest of the plugin as soon as a session uses it. Until then, nothing is imported, read or printed.
 
-A session uses the plugin if it has one of its options, ini keys, hooks, markers or fixtures, or names the shipped
-suites. Environment variables do not count, because other projects use the prefix ``RMQ_`` too.
+An option or the shipped suites activate the plugin at once, and a scenario does so when it is collected. A plain test
+does so only when it is set up, so one that is skipped or deselected costs nothing. Ini keys, hooks and variables only
+say how to test, and activate nothing. Other projects use the prefix ``RMQ_`` too.
 """
 
 from __future__ import annotations
 
 import contextlib
 import gc
+import os
 import sys
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pytest_rmqha.session import hookspecs
+from pytest_rmqha.session import hookspecs, pytest_internals
 from pytest_rmqha.session.parallel import ORDERS, STANDBY
+from pytest_rmqha.session.unavailable import MARKER, StackUnavailable
 from pytest_rmqha.settings.options import OPTIONS
 
 HOOKS = "pytest_rmqha.session.hooks"
@@ -36,11 +39,15 @@ MARKERS = (
     "rmq_on_servers",
     "rmq_vhost_like",
 )
+PLAIN_MARKERS = ("rmq_requires", "rmq_vhost_like")
+"""The markers that need no ``rmq_scenario``."""
 IS_AUTO: pytest.StashKey[bool] = pytest.StashKey()
 """Set by ``-n auto``."""
 ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 """Set once the tests have been collected."""
-_IS_USED: pytest.StashKey[bool] = pytest.StashKey()
+BY_RUNNING_TEST: pytest.StashKey[bool] = pytest.StashKey()
+"""Set if the plugin was activated after collection."""
+_ENVIRONMENT: pytest.StashKey[Mapping[str, str]] = pytest.StashKey()
 
 
 def has_orders(config: pytest.Config) -> bool:
@@ -48,19 +55,30 @@ def has_orders(config: pytest.Config) -> bool:
     return ORDERS in getattr(config, "workerinput", {})
 
 
+def is_own_session(config: pytest.Config) -> bool:
+    """Return whether the command line shows that this is a run of scenarios, and not a session of the user's tests."""
+    return config.pluginmanager.hasplugin(VERIFY_PLUGIN) or _names_shipped_suites(config)
+
+
 def is_requested(config: pytest.Config) -> bool:
-    """Return whether it is known before collection that the session uses the plugin."""
-    return (
-        has_orders(config)
-        or config.pluginmanager.hasplugin(VERIFY_PLUGIN)
-        or _has_setting(config)
-        or _implements_hook(config)
-        or _names_shipped_suites(config)
-    )
+    """Return whether the plugin must be active before collection."""
+    if has_orders(config) or is_own_session(config) or _has_option(config):
+        return True
+    has_named_workers = config.getoption("tx", None) and not config.getoption("numprocesses", None)
+    return bool(has_named_workers) and is_configured(config)  # the plugin starts remote workers itself
 
 
-def _has_setting(config: pytest.Config) -> bool:
-    return any(config.getoption(option.ini, None) is not None or config.getini(option.ini) for option in OPTIONS)
+def is_configured(config: pytest.Config) -> bool:
+    """Return whether the project has one of the plugin's ini keys or hooks."""
+    return any(config.getini(option.ini) for option in OPTIONS) or _implements_hook(config)
+
+
+def is_active(config: pytest.Config) -> bool:
+    return config.pluginmanager.hasplugin(HOOKS)
+
+
+def _has_option(config: pytest.Config) -> bool:
+    return any(config.getoption(option.ini, None) is not None for option in OPTIONS)
 
 
 def _implements_hook(config: pytest.Config) -> bool:
@@ -76,54 +94,108 @@ def _names_shipped_suites(config: pytest.Config) -> bool:
     return any(path.resolve().is_relative_to(suites) for path in paths)
 
 
-def activate_for(config: pytest.Config, items: Sequence[pytest.Item]) -> bool:
-    """Activate the plugin if one of these tests uses it. Return whether it is active."""
-    if _IS_USED in config.stash or any(map(uses_plugin, items)):
-        activate(config, is_late=True)
-    return _IS_USED in config.stash
+def has_scenario_marker(item: pytest.Item) -> bool:
+    """Return whether the test has a marker that only a scenario may have."""
+    return any(mark.name in MARKERS and mark.name not in PLAIN_MARKERS for mark in item.iter_markers())
 
 
 def uses_plugin(item: pytest.Item) -> bool:
     """Return whether the test has a marker or a fixture of this plugin. A project's own ``rmq_x`` is neither."""
-    if any(mark.name in MARKERS for mark in item.iter_markers()):
+    has_marker = any(mark.name in MARKERS for mark in item.iter_markers())
+    return has_marker or FIXTURES_MODULE in pytest_internals.list_fixture_modules(item)
+
+
+def is_plain_user(item: pytest.Item) -> bool:
+    """Return whether the test uses the plugin without being a scenario."""
+    return uses_plugin(item) and not has_scenario_marker(item)
+
+
+def mark_plain_users(items: Sequence[pytest.Item]) -> None:
+    for item in filter(is_plain_user, items):
+        item.add_marker(MARKER)
+
+
+def is_needed_after_collection(config: pytest.Config, selected: Sequence[pytest.Item]) -> bool:
+    """Return whether there is a scenario to run, or a plain test that may have to be planned instead of run."""
+    if any(map(has_scenario_marker, selected)):
         return True
-    fixture_info = getattr(item, "_fixtureinfo", None)
-    for name, definitions in getattr(fixture_info, "name2fixturedefs", {}).items():
-        if name.startswith("rmq_") and definitions[-1].func.__module__ == FIXTURES_MODULE:  # the last one is in effect
-            return True
-    return False
+    may_be_plan = os.environ.get("RMQ_PLAN") or config.getini("rmq_plan")
+    if not may_be_plan:
+        return False
+    return any(uses_plugin(item) and not pytest_internals.is_skipped_by_marker(item) for item in selected)
+
+
+def end_collection(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Keep what a later activation needs. By then, a test or its fixtures may have changed the environment."""
+    config.stash[ITEMS] = items
+    config.stash[_ENVIRONMENT] = dict(os.environ)
+
+
+def get_environment(config: pytest.Config) -> Mapping[str, str]:
+    return config.stash.get(_ENVIRONMENT, os.environ)
+
+
+def prepare_plain_test(item: pytest.Item) -> None:
+    """Apply the markers of a plain test, and let its other fixtures, which may skip it, precede those of the plugin.
+
+    pytest sets up wider scopes first, so it would start the stack before it calls a fixture of the test's own scope.
+    """
+    if isinstance(item, pytest.Function):
+        fixtures = vars(sys.modules[FIXTURES_MODULE])
+        ours = [name for name in item.fixturenames if name.startswith("rmq_") and name in fixtures]
+        others = [name for name in item.fixturenames if name not in ours]
+        item.fixturenames = others + ours
+
+    if any(mark.name.startswith("rmq_") for mark in item.iter_markers()):
+        activate(item.config, is_late=True)
+        from pytest_rmqha.session import plain_tests
+
+        plain_tests.apply_markers(item)
 
 
 def activate(config: pytest.Config, *, is_late: bool = False) -> None:
     """Read the settings and register the hooks, once.
 
-    ``is_late`` means that pytest has configured itself already, and a collected or running test needs the plugin.
+    ``is_late`` means that pytest has configured itself already, and a collected or running test needs the plugin. An
+    invalid setting ends the session, or only the test if that is running.
     """
-    manager = config.pluginmanager
-    if manager.hasplugin(HOOKS):
+    if is_active(config):
         return
-    config.stash[_IS_USED] = True
+    if ITEMS not in config.stash:
+        _load(config, is_late=is_late)
+        return
+
+    try:
+        _load(config, is_late=True)
+    except pytest.UsageError as error:
+        raise StackUnavailable(str(error)) from None
+    from pytest_rmqha.session import plain_tests
+
+    config.stash[BY_RUNNING_TEST] = True
+    plain_tests.begin(config, config.stash[ITEMS])
+
+
+def _load(config: pytest.Config, *, is_late: bool) -> None:
+    manager = config.pluginmanager
     manager.import_plugin(MASKING_PLUGIN)  # first, because an error in the settings may quote a secret
-    with importing(HOOKS):
+    with importing(config, HOOKS):
         from pytest_rmqha.session import beginning, hooks
-        from pytest_rmqha.session.collection import collecting
         from pytest_rmqha.session.parallel import worker
 
     beginning.begin(config, is_late=is_late)
     manager.register(hooks, HOOKS)
     if is_late and STANDBY in getattr(config, "workerinput", {}):
         worker.join(config)
-    if ITEMS in config.stash:  # a running test has requested a fixture
-        collecting.settle(config, config.stash[ITEMS])
 
 
 @contextlib.contextmanager
-def importing(module: str) -> Iterator[None]:
+def importing(config: pytest.Config, module: str) -> Iterator[None]:
     """Pause the garbage collector during the first import of a large module, and then exempt all that exists.
 
     Modules live as long as the process. Searching them for garbage, also at exit, is a large part of a short session.
+    In a session of the user's tests, the collector is left alone.
     """
-    if module in sys.modules or not gc.isenabled():
+    if module in sys.modules or not gc.isenabled() or not is_own_session(config):
         yield
         return
     gc.disable()
@@ -132,16 +204,6 @@ def importing(module: str) -> Iterator[None]:
     finally:
         gc.freeze()
         gc.enable()
-
-
-def skip_assertion_rewriting(manager: pytest.PytestPluginManager) -> None:
-    """Let Python import this package from its ordinary bytecode. Test files are still rewritten.
-
-    pytest rewrites the whole package of a plugin, which takes seconds in every session that finds no cached result.
-    It has no public way to decline, and no verdict here comes from an ``assert`` statement.
-    """
-    marked: set[str] = getattr(manager.rewrite_hook, "_must_rewrite", set())
-    marked.difference_update([name for name in marked if name.partition(".")[0] == "pytest_rmqha"])
 
 
 def choose_workers(config: pytest.Config) -> int | None:
@@ -185,10 +247,7 @@ class Standby:
 
     def _queue_request(self, _message: object) -> None:
         """Pass a worker's request from execnet's thread to the main one, as an event of pytest-xdist."""
-        xdist: Any = self._config.pluginmanager.getplugin("dsession")
-        # For an event named X in its queue, pytest-xdist calls its own method worker_X.
-        xdist.worker_rmqha_request = self._take_over
-        xdist.queue.put(("rmqha_request", {}))
+        pytest_internals.call_in_xdist_loop(self._config, self._take_over)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
@@ -198,7 +257,7 @@ class Standby:
             return (yield)
 
     def _take_over(self) -> None:
-        if self._config.pluginmanager.hasplugin(HOOKS):
+        if is_active(self._config):
             return
         from pytest_rmqha.session.parallel import controller
 

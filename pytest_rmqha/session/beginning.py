@@ -1,9 +1,8 @@
-"""Begins a session: reads and checks its settings, names its run, and takes charge of signals and the terminal."""
+"""Begins a session: reads and checks its settings, and names its run. Only a run of scenarios takes charge of it."""
 
 from __future__ import annotations
 
 import itertools
-import os
 import secrets
 import time
 from datetime import UTC, datetime
@@ -14,13 +13,16 @@ from pytest_rmqha.backends.choice import is_disposable
 from pytest_rmqha.base.waiting import scale_budgets
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.runs.records import Run
+from pytest_rmqha.session.activation import get_environment, is_own_session
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.collection import resumed_run
 from pytest_rmqha.session.new_failures import take_over_maxfail
 from pytest_rmqha.session.output import live, server_reports
 from pytest_rmqha.session.parallel import controller
+from pytest_rmqha.session.signals import keep_signals
 from pytest_rmqha.session.stash import (
     DESELECTED,
+    IN_CHARGE,
     NOT_CHOSEN,
     RECORDS,
     RUN,
@@ -44,7 +46,8 @@ def read_settings(config: pytest.Config) -> Settings:
         return str(config.getini(option.ini)) or None
 
     beside_ini = config.inipath.parent if config.inipath else config.rootpath
-    return resolve(from_command_line, os.environ, from_ini, here=config.invocation_params.dir, beside_ini=beside_ini)
+    environment = get_environment(config)
+    return resolve(from_command_line, environment, from_ini, here=config.invocation_params.dir, beside_ini=beside_ini)
 
 
 def begin(config: pytest.Config, *, is_late: bool) -> None:
@@ -66,8 +69,10 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
     config.stash[DESELECTED] = []
     config.stash[NOT_CHOSEN] = {}
     config.stash[IS_LATE] = is_late
+    config.stash[CLEAN_STOP] = CleanStop()
 
-    _ignore_expected_warnings(config)
+    if is_own_session(config):
+        take_charge(config)
     take_over_maxfail(config)
     if not is_worker(config):
         _prepare_main_process(config, settings, is_late=is_late)
@@ -86,23 +91,22 @@ def is_worker(config: pytest.Config) -> bool:
     return hasattr(config, "workerinput")
 
 
-def _ignore_expected_warnings(config: pytest.Config) -> None:
-    # The replacement that pika 1.5 suggests does not exist in the older supported versions.
-    config.addinivalue_line("filterwarnings", "ignore:BlockingConnection is deprecated:DeprecationWarning")
-    # adapters/http does not verify the certificates of the stack's own members.
-    config.addinivalue_line(
-        "filterwarnings", "ignore:Unverified HTTPS request:urllib3.exceptions.InsecureRequestWarning"
-    )
+def take_charge(config: pytest.Config) -> None:
+    """Make the session a run of scenarios. A worker takes the signals only once it has announced its tests."""
+    config.stash[IN_CHARGE] = True
+    if not is_worker(config):
+        keep_signals(config)
 
 
 def _prepare_main_process(config: pytest.Config, settings: Settings, *, is_late: bool) -> None:
-    """Take charge of the workers, the signals and the terminal."""
+    """Prepare the workers, the deadline and the terminal."""
     if not is_late:
         controller.register(config)
 
-    config.stash[CLEAN_STOP] = CleanStop()
-    config.stash[CLEAN_STOP].install()
+    if config.getoption("tx", None):  # a controller runs no tests
+        keep_signals(config)
     if settings.deadline is not None and not is_dry_run(config):
+        keep_signals(config)
         config.stash[CLEAN_STOP].end_after(settings.deadline)
 
     capture = config.pluginmanager.get_plugin("capturemanager")

@@ -3,10 +3,14 @@
 While a stack is running, a signal is deferred to the next safe point (a poll of ``await_match``), for at most
 ``GRACE`` seconds. A KeyboardInterrupt raised just as a lock is acquired leaves it locked. That happened in one of four
 interrupts, with the lock of the Docker connection pool, and made the teardown hang.
+
+A forked child gets the previous handlers back, because it has no stack to remove.
 """
 
 from __future__ import annotations
 
+import functools
+import os
 import signal
 import sys
 import threading
@@ -47,21 +51,45 @@ class CleanStop:
         self.is_impatient = False  # the teardown should not wait for the workers
 
     def install(self) -> None:
+        """Handle both signals, unless they are ignored, as SIGINT is in a shell's background job."""
         if threading.current_thread() is not threading.main_thread():
             return
+        _watch_forks()
+        _installed.add(self)
         for number in SIGNALS:
-            if signal.getsignal(number) is not signal.SIG_IGN:  # shells ignore SIGINT in background jobs
+            handler = signal.getsignal(number)
+            if handler is not signal.SIG_IGN and handler != self._handle_signal:
                 self._previous_handlers[number] = signal.signal(number, self._handle_signal)
         waiting.set_interrupt_check(self.check)
+
+    def stand_by(self) -> None:
+        """Give the signals back for the duration of another's test, and raise a deferred interrupt.
+
+        Only a SIGTERM that would kill the process is still handled, because that would leave the stack behind.
+        """
+        self.defers = False
+        for number, previous in list(self._previous_handlers.items()):
+            if number != signal.SIGTERM or previous is not signal.SIG_DFL:
+                self._give_back(number)
+        self.check()
 
     def restore(self) -> None:
         if threading.current_thread() is not threading.main_thread():
             return
         self.forget_deadline()
-        for number, handler in self._previous_handlers.items():
-            signal.signal(number, handler if handler is not None else signal.SIG_DFL)
-        self._previous_handlers.clear()
+        self.give_back_signals()
+
+    def give_back_signals(self) -> None:
+        for number in list(self._previous_handlers):
+            self._give_back(number)
+        _installed.discard(self)
         waiting.set_interrupt_check(None)
+
+    def _give_back(self, number: int) -> None:
+        """Restore the previous handler, unless somebody has replaced ours since."""
+        previous = self._previous_handlers.pop(number)
+        if signal.getsignal(number) == self._handle_signal:
+            signal.signal(number, previous if previous is not None else signal.SIG_DFL)
 
     def end_after(self, minutes: float) -> None:
         """Interrupt the session after this time and set ``ended_by``. Call ``install`` first."""
@@ -139,6 +167,34 @@ class CleanStop:
             self._is_grace_over = True
             self.is_impatient = True
             _signal_main_thread()
+
+
+_installed: set[CleanStop] = set()
+_forking_thread = threading.local()
+
+
+@functools.cache
+def _watch_forks() -> None:
+    """Register the hooks once. Python cannot remove them, so they do nothing unless a handler is installed."""
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_reset_child)
+
+
+def _block_signals() -> None:
+    """Hold signals back during a fork. Python would drop one that reaches the child before ``_reset_child``."""
+    _forking_thread.mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS) if _installed else None
+
+
+def _unblock_signals() -> None:
+    mask = getattr(_forking_thread, "mask", None)
+    if mask is not None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _reset_child() -> None:
+    for stop in list(_installed):
+        stop.give_back_signals()
+    _unblock_signals()
 
 
 def _signal_main_thread() -> None:

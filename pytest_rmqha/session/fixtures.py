@@ -56,14 +56,12 @@ def rmq_settings(request: pytest.FixtureRequest) -> Settings:
 
 
 @pytest.fixture(scope="session")
-def rmq_topology(request: pytest.FixtureRequest, rmq_settings: Settings) -> Topology:
+def rmq_topology(request: pytest.FixtureRequest, rmq_settings: Settings) -> Topology:  # noqa: ARG001
     """The topology of the stack: its hosts, members and entry point."""
-    from pytest_rmqha.backends.choice import get_backend
-    from pytest_rmqha.session.stash import TOPOLOGY
+    from pytest_rmqha.session.plain_tests import get_topology
 
-    if TOPOLOGY in request.config.stash:
-        return request.config.stash[TOPOLOGY]
-    return get_backend(rmq_settings).read_topology(rmq_settings)
+    activate(request.config, is_late=True)
+    return get_topology(request.config)
 
 
 @pytest.fixture(scope="session")

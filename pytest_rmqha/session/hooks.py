@@ -19,12 +19,14 @@ from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nod
 from pytest_rmqha.results.model import FAILED, PASSED
 from pytest_rmqha.results.runs.records import ScenarioRecord
 from pytest_rmqha.session import ending
+from pytest_rmqha.session.activation import BY_RUNNING_TEST
 from pytest_rmqha.session.beginning import IS_LATE, is_worker
 from pytest_rmqha.session.beginning import read_settings as read_settings  # released as plugin.read_settings
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.collection.uncollected import narrowed
 from pytest_rmqha.session.output import allure_view, live, server_reports
 from pytest_rmqha.session.output.header import describe_tested_stack
+from pytest_rmqha.session.pytest_internals import XDIST_SESSION
 from pytest_rmqha.session.runtest import inapplicable, recorder
 from pytest_rmqha.session.runtest.recorder import (
     build_record,
@@ -61,8 +63,19 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
 @pytest.hookimpl(specname="pytest_report_collectionfinish")
 def pytest_report_late_header(config: pytest.Config) -> list[str]:
     """Print the header after collection if the plugin was activated too late for pytest's own."""
-    is_wanted = config.get_verbosity() >= 0 and not config.getoption("no_header", False)
-    return pytest_report_header(config) if config.stash[IS_LATE] and is_wanted else []
+    return pytest_report_header(config) if config.stash[IS_LATE] and _wants_header(config) else []
+
+
+@pytest.hookimpl(specname="pytest_terminal_summary")
+def pytest_report_header_at_end(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    """Print the header, which has the seed, at the end if a running test has activated the plugin."""
+    if BY_RUNNING_TEST in config.stash and _wants_header(config):
+        for line in [*pytest_report_header(config), *describe_tested_stack(config)]:
+            terminalreporter.write_line(line)
+
+
+def _wants_header(config: pytest.Config) -> bool:
+    return config.get_verbosity() >= 0 and not config.getoption("no_header", False)
 
 
 def pytest_report_collectionfinish(config: pytest.Config, items: list[pytest.Item]) -> list[str]:
@@ -113,7 +126,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 def _start_run(config: pytest.Config, chosen: list[pytest.Item]) -> None:
     """Show the status line and write the first manifest. In a parallel run, the controller does both later."""
     settings = config.stash[SETTINGS]
-    is_serial = not config.pluginmanager.hasplugin("dsession")
+    is_serial = not config.pluginmanager.hasplugin(XDIST_SESSION)
     if is_serial:
         live.begin(config, chosen, ending.load_estimates(config))
     config.stash[RUN].facts["narrowed"] = narrowed(config)

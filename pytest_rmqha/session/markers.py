@@ -23,6 +23,7 @@ from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.expectations.scenarios import EXPECTATIONS
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.scenarios.catalogue import TURNS, Scenario, Trait
+from pytest_rmqha.session.activation import PLAIN_MARKERS
 from pytest_rmqha.session.collection.capabilities import CAPABILITIES
 from pytest_rmqha.settings.settings import PROFILES
 
@@ -171,8 +172,6 @@ def rmq_vhost_like(name: str) -> str:
     return name
 
 
-FOR_PLAIN_TESTS = ("rmq_requires", "rmq_vhost_like")
-"""The markers that need no ``rmq_scenario``."""
 MARKERS: Mapping[str, Callable[..., Any]] = {
     function.__name__: function
     for function in (
@@ -262,7 +261,7 @@ def read(
         except UserInputError as error:
             errors.append(f"{item.nodeid}: marker {mark.name}: {error}")
 
-    present = [name for name, results in values.items() if results and name not in FOR_PLAIN_TESTS]
+    present = [name for name, results in values.items() if results and name not in PLAIN_MARKERS]
     if present and not values["rmq_scenario"] and not errors:
         where = f"{item.nodeid}: marker {present[0]}"
         remedy = "add rmq_scenario with the ids of the test"

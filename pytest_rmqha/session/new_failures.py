@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from pytest_rmqha.model.notes import format_count
@@ -13,6 +11,7 @@ from pytest_rmqha.results.known.problems import find_standings, is_covered
 from pytest_rmqha.results.model import FAILED, ScenarioRecord
 from pytest_rmqha.results.problems import collect_test_problems
 from pytest_rmqha.results.runs import manifest
+from pytest_rmqha.session import pytest_internals
 from pytest_rmqha.session.stash import DESELECTED, RECORDS, RUN, SETTINGS
 
 IS_NEW = "rmqha_is_new"
@@ -41,9 +40,7 @@ def take_over_maxfail(config: pytest.Config) -> None:
     if not maxfail or not config.stash[SETTINGS].fail_on_new:
         return
     config.option.maxfail = 0
-    xdist: Any = config.pluginmanager.getplugin("dsession")
-    if xdist is not None:  # it has read the option already
-        xdist.maxfail = 0
+    pytest_internals.disable_xdist_maxfail(config)
     config.pluginmanager.register(_NewFailureCounter(config, maxfail), "rmqha-maxfail")
 
 

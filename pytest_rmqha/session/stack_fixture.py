@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
+from typing import NoReturn
 
 import pytest
 
@@ -23,6 +24,7 @@ from pytest_rmqha.execution import lifecycle
 from pytest_rmqha.execution.overload import CpuMonitor
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.report import allure
+from pytest_rmqha.session import plain_tests, signals
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.collection import resumed_run
 from pytest_rmqha.session.images import fetch_images
@@ -30,7 +32,8 @@ from pytest_rmqha.session.output import allure_view, failure_evidence, live
 from pytest_rmqha.session.output.status import LoadRates
 from pytest_rmqha.session.runtest.notes import add_notes, follow_stack_notes, note_untested_power_cuts
 from pytest_rmqha.session.start_failure import explain_start_failure
-from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
+from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS, is_in_charge
+from pytest_rmqha.session.unavailable import StackUnavailable
 from pytest_rmqha.session.upgrade import require_upgraded_stack
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.readiness import read_script_results
@@ -45,22 +48,30 @@ CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
 def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topology: Topology) -> Iterator[ManagedStack]:
     """Start the stack, and tear it down at the end of the session. ``fixtures.rmq_stack`` delegates to this."""
     config = request.config
+    is_overridden = rmq_settings != config.stash[SETTINGS]
+    plain_tests.prepare_stack(config)  # an image that it fetches can state another release series
+    settings = rmq_settings if is_overridden else config.stash[SETTINGS]
+    with signals.guard_stack(config):
+        yield from _provide_stack(request, settings, rmq_topology)
+
+
+def _provide_stack(request: pytest.FixtureRequest, settings: Settings, topology: Topology) -> Iterator[ManagedStack]:
+    config = request.config
     run = config.stash[RUN]
     try:
-        files = config.stash.get(CONFIGURATION, None) or load_configuration(rmq_settings, rmq_topology)
-        stack = _make_stack(config, rmq_settings, files)
+        files = config.stash.get(CONFIGURATION, None) or load_configuration(settings, topology)
+        stack = _make_stack(config, settings, files)
     except UserInputError as error:
-        pytest.exit(str(error), returncode=pytest.ExitCode.USAGE_ERROR)
+        _refuse(config, error)
 
-    if CLEAN_STOP in config.stash:
-        config.stash[CLEAN_STOP].defers = True  # from now on, Ctrl-C waits for a safe point
+    signals.defer_to_safe_points(config)
     began = time.monotonic()
     bring_up_cpu = CpuMonitor(files.queue_count)
     allure.write_categories(config.getoption("allure_report_dir", None))
     journal = Journal(stack.timeline, run.folder)
 
     try:
-        _bring_up(config, stack, rmq_settings, began)
+        _bring_up(config, stack, settings, began)
         config.stash[CPU] = CpuMonitor(files.queue_count)
         config.stash[STACK] = stack
         if obstacle := stack.cluster.nodes[0].without_disk:
@@ -69,15 +80,15 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
     except UserInputError as error:
         _record_refusal(config, error)
         failure_evidence.save_for_start_up(stack, run.folder, error)
-        pytest.exit(str(error), returncode=pytest.ExitCode.USAGE_ERROR)
+        _refuse(config, error)
     except HarnessError as error:
         failure_evidence.save_for_start_up(stack, run.folder, error)
-        if isinstance(error, UnsupportedSetting):
+        if isinstance(error, UnsupportedSetting) and is_in_charge(config):
             # End the session as undecided. Setting shouldstop would report an interrupt instead.
             request.session.shouldfail = "no scenario can run with this setting"
         if isinstance(error, StackNotUp):
             _record_keepalived_checks(config, stack)
-            explain_start_failure(stack, rmq_settings, error, bring_up_cpu)
+            explain_start_failure(stack, settings, error, bring_up_cpu)
         raise
     except BaseException as error:
         is_starting = STACK not in config.stash
@@ -85,7 +96,14 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
             failure_evidence.save_for_start_up(stack, run.folder, error)
         raise
     finally:
-        _tear_down(request, stack, rmq_settings, journal)
+        _tear_down(request, stack, settings, journal)
+
+
+def _refuse(config: pytest.Config, error: UserInputError) -> NoReturn:
+    """End a run of scenarios, or else only the tests that need the stack."""
+    if is_in_charge(config):
+        pytest.exit(str(error), returncode=pytest.ExitCode.USAGE_ERROR)
+    raise StackUnavailable(plain_tests.describe_problem(error)) from None
 
 
 def _make_stack(config: pytest.Config, settings: Settings, files: Configuration) -> ManagedStack:
@@ -142,9 +160,9 @@ def _tear_down(request: pytest.FixtureRequest, stack: ManagedStack, settings: Se
     """Save the timeline, and remove or keep the stack."""
     config = request.config
     run = config.stash[RUN]
-    interrupts = config.stash.get(CLEAN_STOP, None)
-    if interrupts is not None:
-        interrupts.forget_deadline()
+    interrupts = config.stash[CLEAN_STOP]
+    interrupts.forget_deadline()
+    signals.defer_to_safe_points(config)
     journal.finalise(run.folder / "timeline.jsonl")
 
     failed = request.session.testsfailed > 0
@@ -157,9 +175,8 @@ def _tear_down(request: pytest.FixtureRequest, stack: ManagedStack, settings: Se
             run.facts |= stack.describe_stack()
             allure_view.describe_stack(config, is_final=True)
 
-    if interrupts is not None:
-        interrupts.defers = False
-        interrupts.check()  # raises an interrupt that was deferred during teardown
+    interrupts.defers = False
+    interrupts.check()  # raises an interrupt that was deferred during teardown
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -42,6 +42,12 @@ NOT_CHOSEN: pytest.StashKey[dict[str, Marks]] = pytest.StashKey()
 """The markers of the scenarios that -k, -m or --deselect removed, by node id."""
 COMMAND_VERBOSITY: pytest.StashKey[int] = pytest.StashKey()
 """The verbosity that the user asked for; set only if an ``rmqha`` command has silenced pytest."""
+IN_CHARGE: pytest.StashKey[bool] = pytest.StashKey()
+"""Set in a run of scenarios. Any other session is the user's, where a problem ends only the tests that it affects."""
+
+
+def is_in_charge(config: pytest.Config) -> bool:
+    return IN_CHARGE in config.stash
 
 
 def is_command_output(config: pytest.Config) -> bool:

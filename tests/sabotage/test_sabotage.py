@@ -23,7 +23,7 @@ PLANTED = {
     "test_a_ledger_that_records_nothing": ("NoProgress", r"progress"),
     "test_a_vip_held_twice": ("InvariantNotUpheld", r"one_holder_outside_transitions"),
     "test_a_checker_with_an_empty_history": ("NoVerdict", r"not measured: no message was published"),
-    "test_a_scenario_that_asserts_nothing": ("NoVerdict", r"asserts nothing"),
+    "test_a_scenario_that_asserts_nothing": ("NoVerdict", r"recorded no result"),
     "test_a_broker_that_crashes_and_restarts": (
         "InvariantNotUpheld",
         r"unexpected log messages.*rmq3's log.*the broker ended with 137 by itself",

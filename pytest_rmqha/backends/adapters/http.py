@@ -10,12 +10,33 @@ from typing import Any
 from urllib.parse import quote, urlsplit
 
 import requests
+from requests.adapters import HTTPAdapter
+from urllib3.connection import HTTPSConnection
+from urllib3.connectionpool import HTTPConnectionPool, HTTPSConnectionPool
 
 from pytest_rmqha.backends.adapters.debug_log import log_request
 from pytest_rmqha.base import dialling
 from pytest_rmqha.client.tls import find_certificate
 
 NO_RESPONSE = "no response in time"
+
+
+class _TrustedConnection(HTTPSConnection):
+    """A connection of which urllib3 does not warn. A filter would also hide the warnings about the user's requests."""
+
+    def connect(self) -> None:
+        super().connect()
+        self.is_verified = True
+
+
+class _TrustedPool(HTTPSConnectionPool):
+    ConnectionCls = _TrustedConnection
+
+
+def _create_adapter() -> HTTPAdapter:
+    adapter = HTTPAdapter()
+    adapter.poolmanager.pool_classes_by_scheme = {"http": HTTPConnectionPool, "https": _TrustedPool}
+    return adapter
 
 
 def is_refusal(error: BaseException | None) -> bool:
@@ -56,6 +77,7 @@ def request(method: str, url: str, *, timeout: float | tuple[float, float], **op
     with requests.Session() as session:
         session.trust_env = False
         session.verify = False
+        session.mount("https://", _create_adapter())
         session.cert = find_certificate()
         headers = {"Host": parts.netloc}
         return session.request(method, local_url, timeout=timeout, headers=headers, allow_redirects=False, **options)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import threading
+import warnings
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from queue import Empty, Queue
@@ -46,6 +47,9 @@ class AmqpEndpoint:
             client_properties={"connection_name": name},
         )
         parameters.host, parameters.port = dialling.locate(self.host, self.port, CONNECT_TIMEOUT)
+        # The replacement that pika 1.5 suggests does not exist in the older supported versions. The filter matches
+        # this module alone, and is added each time, because pytest resets the filters for every test.
+        warnings.filterwarnings("ignore", "BlockingConnection is deprecated", DeprecationWarning, module=__name__)
         return pika.BlockingConnection(parameters)
 
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:

@@ -16,7 +16,7 @@ from pytest_rmqha.base.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.commands.output.plan import RunPlan, build_plan, describe_size, format_faults
 from pytest_rmqha.commands.output.spelling import VERIFY, spell_options
 from pytest_rmqha.results.model import SUCCESSFUL, name_outcome
-from pytest_rmqha.session import ending
+from pytest_rmqha.session import ending, pytest_internals
 from pytest_rmqha.session.agreement import wants_only_answer
 from pytest_rmqha.session.capacity import state_client_limit
 from pytest_rmqha.session.collection import resumed_run
@@ -116,7 +116,7 @@ class Console:
         reporter = self._config.pluginmanager.get_plugin("terminalreporter")
         if reporter is not None and isinstance(excinfo.value, pytest.exit.Exception):
             self._exit_reason = excinfo.value.msg
-            reporter._report_keyboardinterrupt = lambda: None  # pytest has no option for this
+            pytest_internals.hide_interrupt_report(reporter)
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_sessionfinish(self) -> Generator[None, None, None]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import importlib.util
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -19,7 +20,7 @@ from pytest_rmqha.results.runs.records import Deselected
 from pytest_rmqha.results.runs.resume import Resumed
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.session import ending, upgrade
-from pytest_rmqha.session.beginning import is_worker
+from pytest_rmqha.session.beginning import is_worker, take_charge
 from pytest_rmqha.session.collection import applicability, marker_errors, order, resumed_run, selection
 from pytest_rmqha.session.collection.capabilities import Lack
 from pytest_rmqha.session.collection.experiments import group_by_experiment
@@ -27,11 +28,24 @@ from pytest_rmqha.session.images import fetch_images
 from pytest_rmqha.session.inputs import SessionInputs, load_inputs
 from pytest_rmqha.session.markers import MARKS, Marks, read
 from pytest_rmqha.session.output import plan
-from pytest_rmqha.session.stash import ACCEPTED, DESELECTED, ENGINE, NOT_CHOSEN, ORDINARY, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.pytest_internals import is_skipped_by_marker
+from pytest_rmqha.session.stash import (
+    ACCEPTED,
+    DESELECTED,
+    ENGINE,
+    NOT_CHOSEN,
+    ORDINARY,
+    RUN,
+    SETTINGS,
+    is_dry_run,
+    is_in_charge,
+)
 from pytest_rmqha.settings import paths
 from pytest_rmqha.settings.settings import Settings
 
 Result = TypeVar("Result")
+_REQUESTED: pytest.StashKey[Settings] = pytest.StashKey()
+"""The settings before their release series was first resolved for plain tests."""
 
 
 @dataclass(frozen=True)
@@ -104,7 +118,9 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
             ordered = _apply_inputs(config, items, known_ids, choose)
             order.replace_scenarios(items, collected.scenarios, ordered)
             config.stash[ACCEPTED] = True
-        elif _uses_stack(items) or any(item.stash[MARKS].requires for item in items):
+        elif not is_in_charge(config) and not config.stash[SETTINGS].plan:
+            load_inputs_if_possible(config, items)
+        elif _need_inputs(items):
             # Only ordinary tests use the stack. There is nothing to order, but the stack must be able to start.
             # A worker cannot report a usage error now, so it leaves that to the fixture.
             deferred_errors = (UserInputError, HarnessError) if is_worker(config) else ()
@@ -112,6 +128,34 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
                 _apply_inputs(config, items, known_ids, partial(_prepare_ordinary_tests, config, collected, items))
     except (UserInputError, HarnessError) as error:
         raise pytest.UsageError(str(error)) from error
+
+
+def _need_inputs(items: Sequence[pytest.Item]) -> bool:
+    return uses_stack(items) or any(item.stash[MARKS].requires for item in items)
+
+
+def load_inputs_if_possible(config: pytest.Config, plain_tests: Sequence[pytest.Item]) -> None:
+    """Load the inputs if one of the tests needs them. That test reports a problem, unless it is skipped."""
+    if _need_inputs(plain_tests):
+        with contextlib.suppress(UserInputError, HarnessError):
+            load_inputs_for_plain_tests(config)
+
+
+def load_inputs_for_plain_tests(config: pytest.Config, *, checks_machine: bool = False) -> None:
+    """Load the inputs anew. With ``checks_machine``, also check the engine, and fetch the images that it lacks."""
+    require_supported_system()
+    config.stash[SETTINGS] = config.stash.setdefault(_REQUESTED, config.stash[SETTINGS])
+    known_ids = {**CATALOGUE, **get_user_scenarios(config)}
+    if checks_machine:
+        _apply_inputs(config, (), known_ids, partial(_validate_machine, config))
+    else:
+        load_inputs(config, (), known_ids)
+
+
+def require_supported_system() -> None:
+    """Raise UserInputError on Windows, which lacks the file locks and the signals that a stack needs."""
+    if importlib.util.find_spec("fcntl") is None:
+        raise UserInputError("operating system", "Windows", "Linux", "run pytest on Linux, for example in WSL 2")
 
 
 def _apply_inputs(
@@ -171,11 +215,14 @@ def _choose_scenarios(
         may_idle=is_worker(config),
     )
 
+    if chosen.selected:
+        take_charge(config)
     if settings.upgrade_first:
         upgrade.require_rehearsal(chosen.selected, chosen.reasons)
     marker_errors.refuse_conflicting_markers(chosen.selected)
     resumed_run.refuse_partial_selection(resumed, chosen.selected)
-    _prepare_ordinary_tests(config, collected, ordinary_tests, inputs, chosen.selected)
+    if is_in_charge(config):
+        _prepare_ordinary_tests(config, collected, ordinary_tests, inputs, chosen.selected)
 
     deselected = config.stash[DESELECTED]
     deselected[:] = _hand_on_failures([*_refine_reasons(deselected, collected, inputs), *chosen.reasons], resumed)
@@ -200,7 +247,8 @@ def _prepare_ordinary_tests(
         if marks.requires:
             capabilities = collected.user_capabilities
             reasons[item] = applicability.explain_unmet_requirements(marks, inputs.settings, inputs.files, capabilities)
-    _check_machine(config, inputs, [*scenarios, *(item for item in ordinary_tests if not reasons.get(item))])
+    running = [item for item in ordinary_tests if not reasons.get(item) and not is_skipped_by_marker(item)]
+    _check_machine(config, inputs, [*scenarios, *running])
 
     # The check comes first: it can fetch an image of another release series, after which this is called again.
     for item, reason in reasons.items():
@@ -215,10 +263,13 @@ def _refuse_unguarded_tests(
     if is_disposable(config.stash[SETTINGS]):
         return
     for item in items:
-        if _uses_stack([item]) and item not in scenarios:
-            expected = "scenarios only, which the safety rules cover"
-            remedy = "mark it with rmq_scenario and rmq_on_servers"
-            raise UserInputError("--rmq-servers", f"the test {item.nodeid}", expected, remedy)
+        if uses_stack([item]) and item not in scenarios:
+            raise describe_unguarded_test(f"the test {item.nodeid}")
+
+
+def describe_unguarded_test(test: str) -> UserInputError:
+    expected = "scenarios only, which the safety rules cover"
+    return UserInputError("--rmq-servers", test, expected, "mark it with rmq_scenario and rmq_on_servers")
 
 
 def _refine_reasons(
@@ -248,22 +299,32 @@ def _record_facts(
         facts["own_scenarios"] = {name: scenario.title for name, scenario in collected.user_scenarios.items()}
 
 
-def _uses_stack(items: Sequence[pytest.Item]) -> bool:
+def uses_stack(items: Sequence[pytest.Item]) -> bool:
     return any("rmq_stack" in getattr(item, "fixturenames", ()) for item in items)
 
 
 def _check_machine(config: pytest.Config, inputs: SessionInputs, items: Sequence[pytest.Item]) -> None:
     """Check that the back end can provide a stack, if one of the tests will ask for it."""
-    if is_dry_run(config) or not _uses_stack(items):
+    if is_dry_run(config) or not uses_stack(items):
         return
-    backend = get_backend(inputs.settings)
-    if description := backend.describe_machine():
-        config.stash[ENGINE] = description
     try:
-        backend.validate_machine(inputs.settings, inputs.topology)
+        _validate_machine(config, inputs)
     except ConsentRequired as proposal:
         proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), ending.load_estimates(config))
         raise
+
+
+def _validate_machine(config: pytest.Config, inputs: SessionInputs) -> None:
+    require_supported_system()
+    backend = get_backend(inputs.settings)
+    if description := backend.describe_machine():
+        config.stash[ENGINE] = description
+    backend.validate_machine(inputs.settings, inputs.topology)
+
+
+def cancel_plan(config: pytest.Config) -> None:
+    """Let the tests run despite ``RMQ_PLAN``, because none of the selected ones needs the plugin."""
+    config.stash[SETTINGS] = replace(config.stash[SETTINGS], plan=False)
 
 
 def note_ordinary_tests(config: pytest.Config, plugin_tests: Iterable[pytest.Item]) -> None:

@@ -15,6 +15,8 @@ from pytest_rmqha.session.markers import MARKS, read
 from pytest_rmqha.session.stash import read_optional_ini
 
 MAX_MARKER_ERRORS = 20
+ERRORS: pytest.StashKey[list[str]] = pytest.StashKey()
+"""The messages about the invalid markers of a plain test, if they are read only while the tests run."""
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
 INSTEAD_OF_SKIP = "use rmq_requires or rmq_profile, so that the report lists the reason"
 REFUSED_MARKS = {

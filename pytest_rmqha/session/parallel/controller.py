@@ -21,7 +21,7 @@ from pytest_rmqha.results.model import Gap, Manifest
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.merge_workers import compare_with_worker, merge_workers, move_evidence
 from pytest_rmqha.results.runs.records import Facts
-from pytest_rmqha.session import ending
+from pytest_rmqha.session import ending, pytest_internals
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.output import live
 from pytest_rmqha.session.output.status import WorkerProgress
@@ -131,11 +131,6 @@ class Controller:
         self._interrupted_peer: Peer | None = None
         self._scenario_nodeids: list[str] = []
 
-    @property
-    def _xdist(self) -> Any:
-        """The plugin of pytest-xdist that drives the workers."""
-        return self._config.pluginmanager.getplugin("dsession")
-
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionstart(self, session: pytest.Session) -> None:
         self._session = session
@@ -177,7 +172,7 @@ class Controller:
         if self._peers[node].initial_manifest and not self._has_collected:
             self._collect()
             if self._has_scenarios:
-                self._xdist.sched = self._make_scheduler(self._xdist.sched.nodes)
+                pytest_internals.replace_xdist_scheduler(self._config, self._make_scheduler)
 
     def _make_scheduler(self, nodes: Sequence[Any]) -> ShardScheduling:
         return ShardScheduling(
@@ -202,18 +197,12 @@ class Controller:
 
         if config.stash[CHOSEN]:
             self._has_scenarios = True
-            self._disable_xdist_restarts_and_output()
+            pytest_internals.disable_xdist_restarts(config)
+            pytest_internals.disable_xdist_output(config)  # it would count the tests of the first worker only
 
     def _stop_at_collection_errors(self) -> None:
         if self._session.testsfailed and not self._config.getoption("continue_on_collection_errors"):
             raise self._session.Interrupted("errors during collection")
-
-    def _disable_xdist_restarts_and_output(self) -> None:
-        """Keep pytest-xdist from replacing dead workers and from printing its status. It has no hooks for either."""
-        self._xdist._max_worker_restart = 0
-        self._xdist.terminal = None  # its status line would count the tests of the first worker only
-        if reporter := self._config.pluginmanager.getplugin("terminaldistreporter"):
-            self._config.pluginmanager.unregister(reporter)
 
     def pytest_collection_modifyitems(self) -> None:
         """Drop the shard that ``_collect`` has set, so that the controller selects the tests of all shards."""

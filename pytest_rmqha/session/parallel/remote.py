@@ -20,6 +20,7 @@ import pytest_rmqha
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.runs.identity import DISTRIBUTION, our_version
+from pytest_rmqha.session import pytest_internals
 from pytest_rmqha.session.clean_stop import SIGNALS
 from pytest_rmqha.settings.settings import OPTIONS
 
@@ -79,7 +80,7 @@ class Launcher:
         self._unconnected_specs: list[Any] = []
 
     def pytest_xdist_setupnodes(self, specs: Sequence[Any]) -> None:
-        self._config.pluginmanager.getplugin("dsession").nodemanager.roots = []  # nothing for rsync to copy
+        pytest_internals.disable_xdist_rsync(self._config)
         self._unconnected_specs = list(specs)
         self._block_signals_for_next_ssh()
 

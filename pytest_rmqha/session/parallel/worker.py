@@ -16,11 +16,12 @@ from pytest_rmqha.base.plain_text import to_plain
 from pytest_rmqha.results.runs import mirror
 from pytest_rmqha.results.runs.records import Run
 from pytest_rmqha.session import ending
-from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
+from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.output import live
 from pytest_rmqha.session.parallel import ORDERS, STANDBY
 from pytest_rmqha.session.parallel.messages import ALLURE, RESULTS, WorkerMessage, WorkerOrders
 from pytest_rmqha.session.runtest import recorder
+from pytest_rmqha.session.signals import keep_signals
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, RUN, SETTINGS
 from pytest_rmqha.settings.parsers import ShardSelection
 
@@ -112,8 +113,7 @@ class Worker:
     def _begin_run(self, chosen: list[pytest.Item]) -> None:
         """Handle signals, relay the status line, and stop when the controller says so or disappears."""
         config = self._config
-        config.stash[CLEAN_STOP] = CleanStop()
-        config.stash[CLEAN_STOP].install()
+        keep_signals(config)
         live.relay(config, chosen, ending.load_estimates(config), self._send_status)
         self._orders["channel"].setcallback(self._stop, endmarker="the controller has gone")
 

@@ -200,8 +200,8 @@ def require_verdict(item: pytest.Item) -> Iterator[None]:
             phases.outcomes += [ACCEPTED if verdict.is_accepted else OUTCOMES[verdict.outcome] for verdict in verdicts]
     if not phases.verdicts:
         raise NoVerdict(
-            "the scenario asserts nothing: it recorded no verdict. End it with verify(history, <checkers>) "
-            "or judge(<verdicts>)"
+            "the scenario recorded no result, and a plain assert records none. End it with "
+            "verify(history, <checkers>) or judge(<verdicts>)"
         )
 
 

@@ -17,6 +17,7 @@ from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.execution.repetition import is_harness_failure, is_undisturbed
 from pytest_rmqha.scenarios.catalogue import Trait
+from pytest_rmqha.session import pytest_internals
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.runtest.notes import add_notes, describe_repetition
 from pytest_rmqha.session.runtest.observations import OBSERVED, ORDINARY_VERDICTS
@@ -69,9 +70,7 @@ def _restart(item: pytest.Item, error: HarnessError) -> bool:
     if not isinstance(item, pytest.Function) or not _may_repeat(item, error):
         return False
 
-    # pytest has no public way to tear a test down and to set it up again.
-    setup_state = item.session._setupstate
-    setup_state.teardown_exact(item.parent)  # type: ignore[arg-type]
+    pytest_internals.tear_down_fixtures(item)
     if not _may_repeat(item, error):  # the lease of a test that was never called has ended only now
         return False
 
@@ -80,8 +79,7 @@ def _restart(item: pytest.Item, error: HarnessError) -> bool:
     item.config.stash[STACK].timeline.add(EventKind.NOTE, item.name, "repeated after an error of the harness")
     _forget_attempt(item)
     random.seed(item.config.stash[SETTINGS].seed_of(item.nodeid))
-    item._initrequest()
-    setup_state.setup(item)
+    pytest_internals.set_up_fixtures_again(item)
     return True
 
 

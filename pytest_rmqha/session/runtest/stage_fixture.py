@@ -37,6 +37,7 @@ from pytest_rmqha.scenarios.experiment import get_declaration
 from pytest_rmqha.scenarios.leased_stack import require_disposable
 from pytest_rmqha.scenarios.new_queues import await_new_queues
 from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.session import plain_tests, signals
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.capacity import explain_excess_connections
 from pytest_rmqha.session.collection.companions import find_companion_test
@@ -59,7 +60,8 @@ from pytest_rmqha.session.runtest.repetition import allows_repetition
 from pytest_rmqha.session.runtest.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, judge_safety_afterwards
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
-from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, MEASURED, RUN, SETTINGS
+from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, MEASURED, RUN, SETTINGS, is_in_charge
+from pytest_rmqha.session.unavailable import StackUnavailable
 from pytest_rmqha.workload.load import Load
 
 MAX_REBUILDS = 2
@@ -71,6 +73,8 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Stage:
     """Lease the stack to one test. ``fixtures.rmq_stage`` delegates to this."""
     item = request.node
     _require_disks(item, rmq_stack)
+    if not is_in_charge(item.config):
+        plain_tests.skip_unless_requirements_are_met(item)  # a fetched image may have changed the release series
     item.stash[WANTS_LEASE] = True
     leased = _lease_for(item.function, item.name, request, rmq_stack)
     stage = leased.__enter__()
@@ -239,6 +243,8 @@ def open_lease(
     """Lease the stack for an experiment of this test, with ``load`` running beside it."""
     config = item.config
     marks = item.stash[MARKS]
+    if not is_in_charge(config):
+        _prepare_plain_lease(config, stack)
     rollout: ChangeControl | None
     if "rollout" in marks.requires:
         rollout = _start_rollout(config, require_disposable(stack.disposable))
@@ -260,6 +266,17 @@ def open_lease(
         excess = explain_excess_connections(config, load.connections) if load else ""
         with carry_load(stage, load, excess):
             yield stage
+
+
+def _prepare_plain_lease(config: pytest.Config, stack: ManagedStack) -> None:
+    """Take the signals for this test. If the stack is beyond repair, end the test, where a run would end as a whole."""
+    signals.defer_to_safe_points(config)
+    if _is_beyond_repair(stack):
+        raise StackUnavailable(f"Rebuilding the RabbitMQ stack failed {MAX_REBUILDS} times: see the earlier errors")
+
+
+def _is_beyond_repair(stack: ManagedStack) -> bool:
+    return stack.disposable is not None and stack.disposable.failed_rebuilds >= MAX_REBUILDS
 
 
 @contextlib.contextmanager
@@ -318,7 +335,7 @@ def _start_rollout(config: pytest.Config, stack: Rebuildable) -> RolloutControl:
 
 def make_ready(stack: ManagedStack, marks: Marks) -> None:
     """Rebuild the cluster if it is dirty or the test requires a fresh one, and switch to the variant of the test."""
-    if stack.disposable is not None and stack.disposable.failed_rebuilds >= MAX_REBUILDS:
+    if _is_beyond_repair(stack):
         pytest.exit(
             f"rebuilding the stack failed {MAX_REBUILDS} times in a row; the remaining scenarios cannot run",
             returncode=pytest.ExitCode.TESTS_FAILED,

@@ -21,7 +21,8 @@ def rmq_stack():
 def test_unrelated(rmq_stack):
     loaded = {name.removeprefix("pytest_rmqha.") for name in sys.modules if name.startswith("pytest_rmqha.")}
     assert loaded - {"session.parallel"} == {"plugin", "base", "base.former_paths", "model", "model.releases", \
-"settings", "settings.options", "session", "session.activation", "session.fixtures", "session.hookspecs"}
+"settings", "settings.options", "session", "session.activation", "session.fixtures", "session.hookspecs", \
+"session.pytest_internals", "session.unavailable"}
     assert not {"docker", "pika", "pydantic", "requests", "yaml"} & set(sys.modules)
     assert not any("rmqha" in type(finder).__module__ for finder in [*sys.meta_path, *sys.path_hooks])
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL

@@ -18,7 +18,7 @@ from tests.support.waits import WAIT_TIMEOUT, wait_until
 @pytest.mark.parametrize(
     ("body", "message"),
     [
-        ("assert True", "    Seen: the scenario asserts nothing*"),
+        ("assert True", "    Seen: the scenario recorded no result*"),
         ('pytest.skip("not today")', "    Seen: the scenario ended as skipped (not today)*"),
         ('pytest.xfail("known")', "    Seen: the scenario ended as xfailed (known)*"),
     ],

@@ -20,7 +20,7 @@ from typing import Any
 import docker
 
 from pytest_rmqha.backends.containers.adapters import endpoint
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.errors import EngineUnavailable, UserInputError
 
 OLDEST_API = (1, 41)
 ENGINE = "Docker Engine 20.10 or later, which has API 1.41"
@@ -45,7 +45,7 @@ def require_engine() -> None:
 
 def require_client() -> None:
     if shutil.which("docker") is None:
-        raise UserInputError(
+        raise EngineUnavailable(
             "docker client",
             "none on PATH",
             "the program 'docker' with the compose v2 plug-in",
@@ -59,7 +59,7 @@ def require_compose() -> str:
     code, output = _run_docker("compose", "version", "--short")
     version = COMPOSE_VERSION.fullmatch(output)
     if code != 0 or version is None:
-        raise UserInputError(
+        raise EngineUnavailable(
             "compose plug-in",
             "a docker client without the 'compose' command",
             "compose v2 or later as a plug-in of the docker client",
@@ -87,7 +87,7 @@ def client(timeout: float) -> docker.DockerClient:
     api_version = tuple(int(part) for part in NUMBER.findall(str(info.get("ApiVersion", ""))))
     if not api_version:
         remedy = f"{START_REMEDY}: {endpoint.HOSTS}"
-        raise UserInputError(
+        raise EngineUnavailable(
             "docker engine", f"a response without an API version from {engine_address()}", ENGINE, remedy
         )
     if api_version < OLDEST_API:
@@ -124,11 +124,9 @@ def _require_open_socket() -> None:
             f"run as root, or join the group that owns the socket{_format_group(path)} and log in again",
         ) from None
     except FileNotFoundError:
-        raise UserInputError("docker engine", f"no socket {path}", ENGINE, _suggest_remedy()) from None
+        raise _describe_absence(f"no socket {path}") from None
     except OSError as error:
-        raise UserInputError(
-            "docker engine", f"no listener at {path} ({error.strerror or error})", ENGINE, _suggest_remedy()
-        ) from None
+        raise _describe_absence(f"no listener at {path} ({error.strerror or error})") from None
 
 
 def _read_version(timeout: float) -> dict[str, Any]:
@@ -145,9 +143,7 @@ def _read_version(timeout: float) -> dict[str, Any]:
         if any(isinstance(cause, ssl.SSLCertVerificationError) for cause in _walk_causes(error)):
             got = f"a certificate from {engine_address()} that is not trusted ({_format_cause(error)})"
             raise UserInputError("docker engine", got, "one for that name, from the given CA", TLS_REMEDY) from None
-        raise UserInputError(
-            "docker engine", f"no response from {engine_address()} ({_format_cause(error)})", ENGINE, _suggest_remedy()
-        ) from None
+        raise _describe_absence(f"no response from {engine_address()} ({_format_cause(error)})") from None
     return info if isinstance(info, dict) else {}
 
 
@@ -176,6 +172,12 @@ def _require_same_engine(engine: docker.DockerClient) -> None:
             f"the engine that the Docker SDK uses, {engine_address()}",
             "set DOCKER_HOST to the intended engine",
         )
+
+
+def _describe_absence(got: str) -> UserInputError:
+    remedy = _suggest_remedy()
+    error_type = EngineUnavailable if remedy == START_REMEDY else UserInputError
+    return error_type("docker engine", got, ENGINE, remedy)
 
 
 def _suggest_remedy() -> str:

@@ -16,9 +16,15 @@ SETUP_STEPS := venv "environment programs"
 # The expression of markers that selects the tests of each step. An empty one selects all.
 TEST_MARKERS ?=
 SELECTED_TESTS = -m "$(TEST_MARKERS)"
+OLDEST_PYTEST = $(shell sed -n 's/^ *"pytest>=\([0-9.]*\)".*/\1/p' pyproject.toml)
+OLDEST_FOLDER = $(CURDIR)/.cache/pytest-$(OLDEST_PYTEST)
+# Between them, they reach every function of session/pytest_internals.
+OLDEST_TESTS := $(addprefix tests/plugin/,installation/test_activation.py installation/test_guest.py runs/test_parallel.py \
+  selection/test_plain_tests.py verdicts/test_command_output.py verdicts/test_fail_on_new.py verdicts/test_repetition.py)
 
 .PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options rules scenarios public claims report images apps engine environment sshd shellcheck clean
 .PHONY: check docs fast browser venv programs test-all test-slow test-browser test-images test-contract test-servers test-sabotage
+.PHONY: test-oldest
 
 help:
 	@awk -F ':.*## ' 'sub(/^##@ /, "") { printf "\n%s:\n", $$0 } /^[a-z-]+:.*## / { printf "  %-13s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -84,6 +90,12 @@ test-slow:  ## run only what `make test` leaves out
 
 test-all:  ## run everything in `make test` and `make test-slow`
 	@TEST_MARKERS="" scripts/steps.sh $(SETUP_STEPS) "unit lint docs test-images test-browser" "test-contract test-servers" test-sabotage
+
+# pytest-rerunfailures needs a newer pytest, and none of these tests uses it.
+test-oldest: environment  ## run the tests that depend most on pytest with the oldest version that pyproject.toml allows
+	$(PY) -m pip install --quiet --disable-pip-version-check --no-deps --upgrade --target $(OLDEST_FOLDER) pytest==$(OLDEST_PYTEST)
+	PYTHONPATH=$(OLDEST_FOLDER) $(PY) -c 'import pytest; assert pytest.__version__ == "$(OLDEST_PYTEST)", pytest.__version__'
+	PYTHONPATH=$(OLDEST_FOLDER) $(PY) -m pytest -q -n auto --dist loadgroup -p no:rerunfailures $(OLDEST_TESTS)
 
 venv:
 	@scripts/bootstrap.sh --no-packages

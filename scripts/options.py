@@ -28,8 +28,8 @@ An empty option such as `--rmq-deployment=` is an error. `rmqha verify` also ref
 `RMQ_CONFIG` or `RMQ_SERVERS` if it would then test the reference stack.
 A run's header lists each value that was set, with its source.
 
-The plugin does nothing, and reads no `RMQ_` variable, unless the session uses one of its options, ini keys, hooks,
-markers or fixtures, or the shipped suites. `-p no:rmqha` turns it off altogether."""
+`RMQ_` variables and ini keys have no effect unless the session has one of the plugin's options, the shipped suites,
+or a test that runs with its markers or fixtures. `-p no:rmqha` turns it off altogether."""
 
 ABOUT_MARKERS = """## Markers
 

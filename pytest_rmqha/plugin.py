@@ -134,6 +134,14 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(tryfirst=True)
+def pytest_fixture_setup(fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest) -> None:
+    """Activate the plugin for any of its fixtures, also if the project overrides those that it depends on."""
+    if fixturedef.func.__module__ == activation.FIXTURES_MODULE:
+        with contextlib.suppress(unavailable.StackUnavailable):  # the fixture that reads the settings raises it again
+            activation.activate(request.config, is_late=True)
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
     if call.excinfo is not None and isinstance(call.excinfo.value, unavailable.StackUnavailable):
         call.excinfo.value.advise_for(item)

@@ -8,13 +8,15 @@ import pytest
 
 from tests.plugin.conftest import Session
 
+USES_PLUGIN = "def test_it(rmq_settings): pass"
+
 
 def test_header_always_prints_topology_and_seed(session: Session) -> None:
     session("", "--rmq-seed=7").stdout.fnmatch_lines(["rmqha: topology 3node (default), seed 7 (option)"])
 
 
 def test_a_seed_is_drawn_and_printed(session: Session) -> None:
-    session().stdout.re_match_lines([r"rmqha: topology 3node \(default\), seed \d+ \(default\)"])
+    session(USES_PLUGIN).stdout.re_match_lines([r"rmqha: topology 3node \(default\), seed \d+ \(default\)"])
 
 
 def test_an_option_wins_over_environment_and_ini(
@@ -35,7 +37,7 @@ def test_path_in_the_ini_file_is_relative_to_that_file(session: Session, pyteste
     pytester.makeini("[pytest]\nrmq_reports = evidence")
     inner = pytester.mkdir("inner")
     os.chdir(inner)
-    result = session("", "-c", "../tox.ini")
+    result = session(USES_PLUGIN, "-c", "../tox.ini")
     result.stdout.fnmatch_lines([f"rmqha: *reports {pytester.path / 'evidence'} (ini)"])
 
 
@@ -72,7 +74,7 @@ def test_a_bad_value_is_refused_with_what_is_allowed(session: Session, argument:
 
 def test_a_bad_environment_names_the_variable(session: Session, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RMQ_PLAN", "perhaps")
-    result = session()
+    result = session(USES_PLUGIN)
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["ERROR: environment RMQ_PLAN: got perhaps; expected 1 or 0*"])
 

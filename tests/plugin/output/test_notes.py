@@ -21,7 +21,7 @@ PLAIN_TEST = """
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
 from pytest_rmqha.session.runtest.notes import add_notes
 
-def test_plain(request):
+def test_plain(request, rmq_settings):
     add_notes(request.node, Note(KNOWN_RISK, "had to be killed", ("rmq3",)))
 """
 

@@ -172,7 +172,8 @@ def activate(config: pytest.Config, *, is_late: bool = False) -> None:
     from pytest_rmqha.session import plain_tests
 
     config.stash[BY_RUNNING_TEST] = True
-    plain_tests.begin(config, config.stash[ITEMS])
+    items = config.stash[ITEMS]
+    plain_tests.begin(config, items)
 
 
 def _load(config: pytest.Config, *, is_late: bool) -> None:

@@ -37,7 +37,7 @@ def test_path_in_the_ini_file_is_relative_to_that_file(session: Session, pyteste
     pytester.makeini("[pytest]\nrmq_reports = evidence")
     inner = pytester.mkdir("inner")
     os.chdir(inner)
-    result = session(USES_PLUGIN, "-c", "../tox.ini")
+    result = session(USES_PLUGIN, "-c", "../tox.ini", "..")
     result.stdout.fnmatch_lines([f"rmqha: *reports {pytester.path / 'evidence'} (ini)"])
 
 

@@ -33,7 +33,6 @@ pytest_plugins = ("pytest_rmqha.commands.output.console",)
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     """Print the preview of a run on servers as output, and a refusal in the words of the command."""
-    _ignore_warnings_of_unrelated_plugins(config)
     if config.getoption("rmq_servers", None) or os.environ.get("RMQ_SERVERS"):
         _spare_previous_reports(config)
     try:
@@ -47,7 +46,8 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
         return WRONG_USE
 
 
-def _ignore_warnings_of_unrelated_plugins(config: pytest.Config) -> None:
+@pytest.hookimpl(specname="pytest_configure", tryfirst=True)
+def pytest_ignore_warnings_of_unrelated_plugins(config: pytest.Config) -> None:
     """Ignore what an installed plugin warns of, unless it uses our hooks. The user's tests may need it, so it loads."""
     packages = set()
     related_packages = {"pytest_rmqha"}
@@ -62,7 +62,7 @@ def _ignore_warnings_of_unrelated_plugins(config: pytest.Config) -> None:
     for package in sorted(packages - related_packages):
         modules = rf"{re.escape(package)}(\.|$)"  # "pytest_asyncio.plugin"
         config.addinivalue_line("filterwarnings", f"ignore:::{modules}")
-        warnings.filterwarnings("ignore", module=modules)  # pytest 8 configures its plugins without its own filters
+        warnings.filterwarnings("ignore", module=modules)  # for the plugins that pytest configures next
 
 
 def _spare_previous_reports(config: pytest.Config) -> None:

@@ -80,7 +80,8 @@ def test_run_ends_with_the_verdict_and_the_report(rmqha, tmp_path, workers):
     assert lines[-1].startswith("SAFE: "), result.text
     assert (tmp_path / lines[-1].rpartition("Report: ")[2]).is_file()
     assert sum(line.startswith("R9 passed: ") for line in lines) == 1
-    assert list_words_of_pytest(result.text) == []
+    unavoidable = ["generated xml"] if pytest.version_tuple < (9,) else []  # pytest 8 prints that even with -qq
+    assert list_words_of_pytest(result.text) in ([], unavoidable)
 
 
 @pytest.mark.slow

@@ -297,6 +297,43 @@ def test_other_tests_keep_their_own_handlers(pytester, fake_stack):
     in_session().assert_outcomes(passed=5)
 
 
+def test_lease_takes_the_signals_again(pytester, fake_stack):
+    pytester.makepyfile(
+        test_lease="""
+        import signal, pytest
+        from pytest_rmqha.session.clean_stop import CLEAN_STOP
+
+        def test_lease(request, monkeypatch):
+            def check_signals(*_):
+                stop = request.config.stash[CLEAN_STOP]
+                assert stop.defers
+                assert signal.getsignal(signal.SIGTERM) == stop._handle_signal
+                pytest.skip("the fake stack has no stage")
+
+            monkeypatch.setattr("pytest_rmqha.session.runtest.stage_fixture.make_ready", check_signals)
+            request.getfixturevalue("rmq_stage")
+        """
+    )
+
+    in_session().assert_outcomes(passed=4, skipped=1)
+
+
+def test_stack_beyond_repair_ends_only_the_tests_that_need_it(pytester, fake_stack):
+    pytester.makepyfile(
+        test_broker="""
+        def test_stack(rmq_stack):
+            rmq_stack.disposable.failed_rebuilds = 2
+
+        def test_order(rmq_stage): pass
+        """
+    )
+
+    result = in_session()
+
+    result.assert_outcomes(passed=4, errors=1)
+    result.stdout.fnmatch_lines(["Rebuilding the RabbitMQ stack failed 2 times*"])
+
+
 def test_no_handler_is_installed_without_a_stack(pytester):
     pytester.makepyfile(test_handlers="import signal\ndef test(): assert not signal.getsignal(signal.SIGTERM)")
 

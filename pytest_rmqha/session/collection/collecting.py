@@ -114,6 +114,8 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
             marker_errors.refuse_repeats(config)
             if not collected.scenarios:
                 resumed_run.refuse_empty_selection(config)
+            if uses_stack(collected.scenarios) and not is_dry_run(config):
+                require_supported_system()  # first, because reading the inputs may advise installing Docker
             choose = partial(_choose_scenarios, config, collected, ordinary_tests)
             ordered = _apply_inputs(config, items, known_ids, choose)
             order.replace_scenarios(items, collected.scenarios, ordered)

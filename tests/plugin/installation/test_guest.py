@@ -13,6 +13,7 @@ import pytest
 from tests.plugin import without_engine
 from tests.plugin.conftest import HEAD, in_session, installed
 
+EXAMPLES = Path(__file__).parents[3] / "examples"
 OTHERS = """
 import pytest
 
@@ -234,7 +235,7 @@ def test_plain_test_never_gets_servers(pytester, monkeypatch):
         "from pytest_rmqha.session import plain_tests\nplain_tests.is_disposable = lambda settings: False"
     )
     pytester.makepyfile(test_broker="def test_order(rmq_stack): pass")
-    monkeypatch.setenv("RMQ_DEPLOYMENT", str(Path(__file__).parents[3] / "examples/five-hosts"))
+    monkeypatch.setenv("RMQ_DEPLOYMENT", str(EXAMPLES / "five-hosts"))
 
     assert "expected scenarios only" in find_sentence(in_session())
 
@@ -252,20 +253,25 @@ def test_on_windows_only_the_tests_that_need_the_stack_end_in_an_error(pytester)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("workers", SERIAL_AND_PARALLEL)
-@pytest.mark.parametrize("conftest", ["", WINDOWS], ids=["no engine", "Windows"])
-def test_run_of_scenarios_stops_early(pytester, conftest, workers):
+@pytest.mark.parametrize(
+    ("conftest", "cause"), [("", "none on PATH"), (WINDOWS, "Windows")], ids=["no engine", "Windows"]
+)
+def test_run_of_scenarios_stops_early(pytester, monkeypatch, conftest, cause, workers):
+    monkeypatch.setenv("PATH", str(pytester.path))
+    monkeypatch.setenv("RMQ_DEPLOYMENT", str(EXAMPLES / "five-hosts"))  # it is read without Docker
     pytester.makeconftest(conftest)
     pytester.makepyfile(test_scenario=SCENARIO)
 
     result = in_session(*workers)
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
+    result.stderr.fnmatch_lines([f"ERROR: *got {cause}*"])
     result.stdout.no_fnmatch_line("*passed*")
 
 
 def test_refused_files_end_only_the_tests_that_need_the_stack(fake_stack, monkeypatch):
     monkeypatch.setenv(without_engine.UP, "refused")
-    monkeypatch.setenv("RMQ_CONFIG", str(Path(__file__).parents[3] / "examples/own-files"))
+    monkeypatch.setenv("RMQ_CONFIG", str(EXAMPLES / "own-files"))
 
     in_session().assert_outcomes(passed=3, errors=1)
 

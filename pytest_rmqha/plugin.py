@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.session import activation, hookspecs, pytest_internals, unavailable
+from pytest_rmqha.session import activation, hookspecs, pytest_internals, unavailable, usage
 from pytest_rmqha.settings.options import OPTIONS
 
 pytest_plugins = ("pytest_rmqha.session.fixtures",)
@@ -62,7 +62,7 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
 
 def pytest_configure(config: pytest.Config) -> None:
     is_requested = activation.is_requested(config)
-    lines = list(activation.MARKERS)  # the names alone need no import
+    lines = list(usage.MARKERS)  # the names alone need no import
     if is_requested or config.getoption("markers", False):
         from pytest_rmqha.session.markers import MARKERS, describe_marker
 
@@ -92,7 +92,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 
 def _activate_for_scenarios(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
-    if any(map(activation.has_scenario_marker, items)):
+    if any(map(usage.has_scenario_marker, items)):
         with contextlib.suppress(pytest.UsageError):  # raised again after collection, if a scenario is selected
             activation.activate(config, is_late=True)
 
@@ -113,7 +113,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
             collecting.cancel_plan(config)
         collecting.refuse_deployment_paths(config, collected)
         collecting.settle(config, items)
-        collecting.note_ordinary_tests(config, filter(activation.uses_plugin, items))
+        collecting.note_ordinary_tests(config, filter(usage.uses_plugin, items))
     activation.end_collection(config, items)
 
 
@@ -129,14 +129,14 @@ def pytest_deselected(items: list[pytest.Item]) -> None:
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """pytest calls this after the markers and conftest.py files that may skip the test, and before its fixtures."""
-    if activation.is_plain_user(item):
+    if usage.is_plain_user(item):
         activation.prepare_plain_test(item)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_fixture_setup(fixturedef: pytest.FixtureDef[object], request: pytest.FixtureRequest) -> None:
     """Activate the plugin for any of its fixtures, also if the project overrides those that it depends on."""
-    if fixturedef.func.__module__ == activation.FIXTURES_MODULE:
+    if fixturedef.func.__module__ == usage.FIXTURES_MODULE:
         with contextlib.suppress(unavailable.StackUnavailable):  # the fixture that reads the settings raises it again
             activation.activate(request.config, is_late=True)
 

@@ -11,8 +11,7 @@ import contextlib
 import gc
 import os
 import sys
-from collections.abc import Generator, Iterator, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Generator, Iterator, Sequence
 from typing import Any
 
 import pytest
@@ -20,44 +19,28 @@ import pytest
 from pytest_rmqha.session import hookspecs, pytest_internals
 from pytest_rmqha.session.parallel import ORDERS, STANDBY
 from pytest_rmqha.session.unavailable import MARKER, StackUnavailable
+from pytest_rmqha.session.usage import (
+    BY_RUNNING_TEST,
+    FIXTURES_MODULE,
+    has_scenario_marker,
+    is_own_session,
+    is_plain_user,
+    keep_environment,
+    uses_plugin,
+)
 from pytest_rmqha.settings.options import OPTIONS
 
 HOOKS = "pytest_rmqha.session.hooks"
-FIXTURES_MODULE = "pytest_rmqha.session.fixtures"
 MASKING_PLUGIN = "pytest_rmqha.session.output.masked_reports"
-VERIFY_PLUGIN = "pytest_rmqha.commands.verification"
-MARKERS = (
-    "rmq_scenario",
-    "rmq_fresh_cluster",
-    "rmq_requires",
-    "rmq_slo",
-    "rmq_allows_log",
-    "rmq_variant",
-    "rmq_profile",
-    "rmq_safety_checks",
-    "rmq_ordinary_clients",
-    "rmq_on_servers",
-    "rmq_vhost_like",
-)
-PLAIN_MARKERS = ("rmq_requires", "rmq_vhost_like")
-"""The markers that need no ``rmq_scenario``."""
 IS_AUTO: pytest.StashKey[bool] = pytest.StashKey()
 """Set by ``-n auto``."""
 ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 """Set once the tests have been collected."""
-BY_RUNNING_TEST: pytest.StashKey[bool] = pytest.StashKey()
-"""Set if the plugin was activated after collection."""
-_ENVIRONMENT: pytest.StashKey[Mapping[str, str]] = pytest.StashKey()
 
 
 def has_orders(config: pytest.Config) -> bool:
     """Return whether the session is a worker to which this plugin's controller has assigned a shard."""
     return ORDERS in getattr(config, "workerinput", {})
-
-
-def is_own_session(config: pytest.Config) -> bool:
-    """Return whether the command line shows that this is a run of scenarios, and not a session of the user's tests."""
-    return config.pluginmanager.hasplugin(VERIFY_PLUGIN) or _names_shipped_suites(config)
 
 
 def is_requested(config: pytest.Config) -> bool:
@@ -86,30 +69,6 @@ def _implements_hook(config: pytest.Config) -> bool:
     return any(getattr(config.hook, name).get_hookimpls() for name in names)
 
 
-def _names_shipped_suites(config: pytest.Config) -> bool:
-    package = Path(__file__).resolve().parents[1]
-    is_wheel = (package / "data").is_dir()
-    suites = package / "data" / "suites" if is_wheel else package.parent / "suites"
-    paths = (config.invocation_params.dir / word.partition("::")[0] for word in config.args)
-    return any(path.resolve().is_relative_to(suites) for path in paths)
-
-
-def has_scenario_marker(item: pytest.Item) -> bool:
-    """Return whether the test has a marker that only a scenario may have."""
-    return any(mark.name in MARKERS and mark.name not in PLAIN_MARKERS for mark in item.iter_markers())
-
-
-def uses_plugin(item: pytest.Item) -> bool:
-    """Return whether the test has a marker or a fixture of this plugin. A project's own ``rmq_x`` is neither."""
-    has_marker = any(mark.name in MARKERS for mark in item.iter_markers())
-    return has_marker or FIXTURES_MODULE in pytest_internals.list_fixture_modules(item)
-
-
-def is_plain_user(item: pytest.Item) -> bool:
-    """Return whether the test uses the plugin without being a scenario."""
-    return uses_plugin(item) and not has_scenario_marker(item)
-
-
 def mark_plain_users(items: Sequence[pytest.Item]) -> None:
     for item in filter(is_plain_user, items):
         item.add_marker(MARKER)
@@ -126,13 +85,9 @@ def is_needed_after_collection(config: pytest.Config, selected: Sequence[pytest.
 
 
 def end_collection(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Keep what a later activation needs. By then, a test or its fixtures may have changed the environment."""
+    """Keep what a later activation needs."""
     config.stash[ITEMS] = items
-    config.stash[_ENVIRONMENT] = dict(os.environ)
-
-
-def get_environment(config: pytest.Config) -> Mapping[str, str]:
-    return config.stash.get(_ENVIRONMENT, os.environ)
+    keep_environment(config)
 
 
 def prepare_plain_test(item: pytest.Item) -> None:

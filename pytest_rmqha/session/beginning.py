@@ -13,7 +13,6 @@ from pytest_rmqha.backends.choice import is_disposable
 from pytest_rmqha.base.waiting import scale_budgets
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.runs.records import Run
-from pytest_rmqha.session.activation import get_environment, is_own_session
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.collection import resumed_run
 from pytest_rmqha.session.new_failures import take_over_maxfail
@@ -29,6 +28,7 @@ from pytest_rmqha.session.stash import (
     SETTINGS,
     is_dry_run,
 )
+from pytest_rmqha.session.usage import get_environment, is_own_session
 from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option, Settings, resolve
 
 IS_LATE: pytest.StashKey[bool] = pytest.StashKey()

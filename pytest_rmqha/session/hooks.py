@@ -19,7 +19,6 @@ from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nod
 from pytest_rmqha.results.model import FAILED, PASSED
 from pytest_rmqha.results.runs.records import ScenarioRecord
 from pytest_rmqha.session import ending
-from pytest_rmqha.session.activation import BY_RUNNING_TEST
 from pytest_rmqha.session.beginning import IS_LATE, is_worker
 from pytest_rmqha.session.beginning import read_settings as read_settings  # released as plugin.read_settings
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
@@ -38,6 +37,7 @@ from pytest_rmqha.session.runtest.recorder import (
     to_no_verdict,
 )
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, CONFIGURATION, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.usage import BY_RUNNING_TEST
 
 pytest_plugins = (
     "pytest_rmqha.session.stack_fixture",

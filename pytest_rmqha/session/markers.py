@@ -23,8 +23,8 @@ from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.expectations.scenarios import EXPECTATIONS
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.scenarios.catalogue import TURNS, Scenario, Trait
-from pytest_rmqha.session.activation import PLAIN_MARKERS
 from pytest_rmqha.session.collection.capabilities import CAPABILITIES
+from pytest_rmqha.session.usage import PLAIN_MARKERS
 from pytest_rmqha.settings.settings import PROFILES
 
 SEVERAL = "several"

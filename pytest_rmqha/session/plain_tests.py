@@ -14,13 +14,13 @@ import pytest
 from pytest_rmqha.backends.choice import is_disposable
 from pytest_rmqha.errors import EngineUnavailable, HarnessError, UserInputError
 from pytest_rmqha.model.topology import Topology
-from pytest_rmqha.session.activation import uses_plugin
 from pytest_rmqha.session.collection import applicability, collecting, marker_errors
 from pytest_rmqha.session.collection.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKS, Marks, read
 from pytest_rmqha.session.pytest_internals import skip_running_test
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS, TOPOLOGY, is_in_charge
 from pytest_rmqha.session.unavailable import StackUnavailable
+from pytest_rmqha.session.usage import uses_plugin
 
 ENGINE_REMEDY = "install and start Docker Engine with Compose v2, or set DOCKER_HOST to its address"
 

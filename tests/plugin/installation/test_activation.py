@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from pytest_rmqha.session import activation
+from pytest_rmqha.session import usage
 from pytest_rmqha.session.markers import MARKERS
 from tests.plugin.conftest import HEAD, in_session, installed
 
@@ -22,7 +22,7 @@ def test_unrelated(rmq_stack):
     loaded = {name.removeprefix("pytest_rmqha.") for name in sys.modules if name.startswith("pytest_rmqha.")}
     assert loaded - {"session.parallel"} == {"plugin", "base", "base.former_paths", "model", "model.releases", \
 "settings", "settings.options", "session", "session.activation", "session.fixtures", "session.hookspecs", \
-"session.pytest_internals", "session.unavailable"}
+"session.pytest_internals", "session.unavailable", "session.usage"}
     assert not {"docker", "pika", "pydantic", "requests", "yaml"} & set(sys.modules)
     assert not any("rmqha" in type(finder).__module__ for finder in [*sys.meta_path, *sys.path_hooks])
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
@@ -184,7 +184,7 @@ def test_override_of_a_fixture_outlasts_activation(pytester):
 
 
 def test_every_marker_activates_the_plugin():
-    assert set(activation.MARKERS) == set(MARKERS)
+    assert set(usage.MARKERS) == set(MARKERS)
 
 
 def test_names_of_the_hooks_module_are_importable_from_the_plugin():

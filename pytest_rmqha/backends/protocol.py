@@ -166,6 +166,8 @@ def get_upgrade(stage: Stage) -> UpgradeControl:
 class Rebuildable(Disposable, Protocol):
     """What the owner can do only to a disposable stack."""
 
+    rebuilds: int
+    """The number of rebuilds that have begun."""
     failed_rebuilds: int
     """The number of rebuilds that have failed in a row."""
     is_upgraded: bool

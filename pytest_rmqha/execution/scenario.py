@@ -58,6 +58,7 @@ def open_stage(
         chaos = partial(chaos, permit=upkeep.before_fault, repair=upkeep.repair, review=upkeep.after_fault)
     leased = lease(stack, name, chaos, allowed_logs)
     with watch_for_overload(leased, queues, is_loaded=is_loaded) as stage:
+        stage.clean_up.callback(stage.chaos.close)
         stage.application_file = settings.app
         stage.demonstrates = settings.is_reference
         misses_mirrors = settings.series.has_mirrors and MIRRORS_MISS_BOOTING_BROKERS.is_in(settings.series.name)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
 from functools import partial
 
@@ -27,6 +27,7 @@ from pytest_rmqha.errors import (
     StopPending,
     add_further_error,
 )
+from pytest_rmqha.faults.background import Background
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.expectations.problems import blaming
@@ -109,6 +110,7 @@ class Chaos:
         self._confirmed: list[Fault] = []
         self._refused: list[Fault] = []
         self._pending_stops: list[Fault] = []
+        self._background = Background()
 
     @property
     def has_begun(self) -> bool:
@@ -158,6 +160,38 @@ class Chaos:
             raise
         self._review(fault)
 
+    @contextlib.asynccontextmanager
+    async def inject_async(self, fault: Fault) -> AsyncIterator[Fault]:
+        """Do what ``inject`` does, in another thread, so that the event loop keeps running.
+
+        A cancellation waits for the injection or heal that is under way, and the fault is healed before it is raised.
+        """
+        if self._background.is_closed:
+            raise HarnessError(f"“{fault}” was not injected, because its test has ended. Await the task in that test")
+        injection = contextlib.ExitStack()
+        try:
+            with self._on_step("inject", fault.title):
+                await self._background.run(partial(injection.enter_context, self.inject(fault)))
+            yield fault
+        except BaseException as error:
+            await self._end_in_background(fault, partial(injection.__exit__, type(error), error, error.__traceback__))
+            raise
+        await self._end_in_background(fault, injection.close)
+
+    async def _end_in_background(self, fault: Fault, end: Callable[[], object]) -> None:
+        step = self._on_step if fault in self._active else _no_step
+        with step("heal", fault.title):
+            await self._background.run(end)
+
+    def close(self) -> None:
+        """Refuse ``inject_async`` from now on. A task can outlive its test, and must not strike the next one."""
+        self._background.close()
+
+    def _open_step(self, act: str, fault: Fault) -> AbstractContextManager[object]:
+        """Return the report step. ``inject_async`` opens its own, because Allure tracks the test by its thread."""
+        step = _no_step if self._background.is_current_thread else self._on_step
+        return step(act, fault.title)
+
     @contextlib.contextmanager
     def _keep_in_effect(self, fault: Fault) -> Iterator[None]:
         _notify(self.before_injection, fault)
@@ -204,7 +238,7 @@ class Chaos:
             raise HarnessError(f"“{fault}” is not active, so it cannot be healed. Use healing() within inject()")
         began = self._clock()
         try:
-            with self._on_step("heal", fault.title):
+            with self._open_step("heal", fault):
                 yield
                 self._record(EventKind.FAULT_HEALED, fault, at=began, took=self._clock() - began)
                 self._await_recovery(fault)
@@ -250,6 +284,7 @@ class Chaos:
 
         Every fault is tried before the first failure is raised; the other failures become notes on it.
         """
+        self._background.finish()  # an interrupt ends the event loop, but not an injection that is under way
         failures: list[NotHealed | InvariantNotUpheld] = []
         for fault in reversed(self.active):
             try:
@@ -267,7 +302,7 @@ class Chaos:
         """Inject the fault and wait until it is in effect. Any failure becomes FaultNotInjected."""
         began = self._clock()
         try:
-            with self._on_step("inject", fault.title):
+            with self._open_step("inject", fault):
                 self._inject_and_record(fault, began)
                 self._await_effect(fault)
         except Exception as error:

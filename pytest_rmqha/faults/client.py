@@ -71,7 +71,8 @@ def require_use(link: ClientLink, faults: Sequence[Fault]) -> None:
     """Raise FaultNotInjected if one of these faults has struck the link, and the client has never connected."""
     if not link.was_used and any(str(link) in fault.targets for fault in faults):
         raise FaultNotInjected(
-            f"a fault of {link} struck nothing, because nothing connected to rmq_amqp_url. Give that URL to your client"
+            f"a fault of {link} struck nothing, because nothing connected to {link.url_name}. "
+            "Give that URL to your client"
         )
 
 

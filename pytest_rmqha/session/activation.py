@@ -35,6 +35,7 @@ MARKERS = (
     "rmq_ordinary_clients",
     "rmq_on_servers",
     "rmq_vhost_like",
+    "rmq_default_queue_type",
 )
 IS_AUTO: pytest.StashKey[bool] = pytest.StashKey()
 """Set by ``-n auto``."""

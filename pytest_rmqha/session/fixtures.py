@@ -13,10 +13,13 @@ import pytest
 from pytest_rmqha.session.activation import activate
 
 if TYPE_CHECKING:
+    from contextlib import AbstractContextManager
     from pathlib import Path
 
     from pytest_rmqha.backends.protocol import ManagedStack
     from pytest_rmqha.base.timeline import Timeline
+    from pytest_rmqha.execution.client_access import Login
+    from pytest_rmqha.execution.shared_vhost import SharedVhost
     from pytest_rmqha.faults.chaos import Chaos
     from pytest_rmqha.model.budgets import Budgets
     from pytest_rmqha.model.expectations.series import Series
@@ -33,6 +36,7 @@ if TYPE_CHECKING:
 
 TEST_USER = "rmqha-test"
 _STAGE_WITH_URL: pytest.StashKey[Stage] = pytest.StashKey()
+_LOGIN: pytest.StashKey[tuple[Stage, Login]] = pytest.StashKey()
 
 
 def _get_settings(request: pytest.FixtureRequest) -> Settings:
@@ -164,34 +168,60 @@ def rmq_client_link(request: pytest.FixtureRequest, rmq_stage: Stage) -> ClientL
 @pytest.fixture
 def rmq_amqp_url(request: pytest.FixtureRequest, rmq_stage: Stage, rmq_stack: ManagedStack) -> str:
     """An AMQP URL for code in this process, with a vhost and a user of its own. It leads through the entry point."""
-    import secrets
-
-    from pytest_rmqha.base import dialling
-    from pytest_rmqha.base.masking.known import learn
-    from pytest_rmqha.session.markers import MARKS
-
-    api = rmq_stage.cluster.any_answering().api
-    vhost = rmq_stage.cluster.vhost
-    password = secrets.token_urlsafe(16) + "0"  # one of letters alone would not be masked in a traceback
-    learn([password])
-    api.put_user(TEST_USER, password)
-    rmq_stage.clean_up.callback(
-        lambda: rmq_stage.cluster.any_answering().api.ask("DELETE", f"users/{TEST_USER}", timeout=15)
-    )
-    api.put_permissions(vhost, TEST_USER)
-    if request.node.stash[MARKS].vhost_like is None:
-        rmq_stack.use_default_queue_type(vhost)
-
+    login = _create_login(request, rmq_stage, rmq_stack)
     route = None
     if "rmq_client_link" in request.fixturenames:
         route = request.getfixturevalue("rmq_client_link").route
     request.node.stash[_STAGE_WITH_URL] = rmq_stage
 
-    endpoint = rmq_stage.services.front
     addresses = rmq_stage.stack.front.split(",")
-    host, port = rmq_stage.clean_up.enter_context(dialling.forwarding(addresses, endpoint.port, route))
-    scheme = "amqps" if endpoint.tls else "amqp"
-    return f"{scheme}://{TEST_USER}:{password}@{host}:{port}/{vhost}"
+    return rmq_stage.clean_up.enter_context(login.open_url(addresses, rmq_stage.services.front, route))
+
+
+@pytest.fixture
+def rmq_broker_urls(request: pytest.FixtureRequest, rmq_stage: Stage, rmq_stack: ManagedStack) -> tuple[str, ...]:
+    """A URL for each of ``rmq_cluster.nodes``, with the vhost and user of ``rmq_amqp_url``. They pass no balancer."""
+    login = _create_login(request, rmq_stage, rmq_stack)
+    return rmq_stage.clean_up.enter_context(login.open_broker_urls(rmq_stage.cluster))
+
+
+def _create_login(request: pytest.FixtureRequest, stage: Stage, stack: ManagedStack) -> Login:
+    """Create the user of the test's URLs, once for each lease."""
+    from pytest_rmqha.execution.client_access import Login
+    from pytest_rmqha.session.markers import MARKS
+
+    earlier = request.node.stash.get(_LOGIN, None)
+    if earlier is not None and earlier[0] is stage:  # a test that is run again has a new stage
+        return earlier[1]
+
+    login = Login(TEST_USER, stage.cluster.vhost)
+    stage.clean_up.callback(lambda: login.delete(stage.cluster.any_answering().api))
+    login.create(stage.cluster.any_answering().api)
+    if not request.node.stash[MARKS].configures_vhost:
+        stack.use_default_queue_type(login.vhost)
+    request.node.stash[_LOGIN] = (stage, login)
+    return login
+
+
+@pytest.fixture(scope="session")
+def rmq_vhost_factory(
+    request: pytest.FixtureRequest, rmq_stack: ManagedStack
+) -> Callable[..., AbstractContextManager[SharedVhost]]:
+    """``with rmq_vhost_factory() as vhost`` opens a virtual host that lasts for the block, in a fixture of any scope.
+
+    It has a ``url``, ``broker_urls`` and a ``cluster``. ``default_queue_type`` and ``like`` act as the markers
+    ``rmq_default_queue_type`` and ``rmq_vhost_like`` do, and ``with_link`` gives it a ``link``.
+    """
+    from pytest_rmqha.execution.shared_vhost import VhostOptions
+    from pytest_rmqha.session.runtest.stage_fixture import open_shared_vhost
+
+    def open_vhost(
+        *, default_queue_type: str | None = None, like: str | None = None, with_link: bool = False
+    ) -> AbstractContextManager[SharedVhost]:
+        options = VhostOptions(default_queue_type, like, with_link)
+        return open_shared_vhost(request.config, rmq_stack, options)
+
+    return open_vhost
 
 
 @pytest.fixture
@@ -201,9 +231,11 @@ def rmq_app(request: pytest.FixtureRequest, rmq_stage: Stage) -> Callable[..., A
     from pytest_rmqha.session.markers import MARKS
 
     def start(file: str | Path | None = None) -> Application:
-        if request.node.stash[MARKS].vhost_like is not None:
+        marks = request.node.stash[MARKS]
+        if marks.configures_vhost:
+            marker = "rmq_vhost_like" if marks.vhost_like else "rmq_default_queue_type"
             expected = "the label rmqha.vhost, which selects the policies of an application"
-            raise UserInputError("rmq_app", "the marker rmq_vhost_like", expected, "use the label in its place")
+            raise UserInputError("rmq_app", f"the marker {marker}", expected, "use the label in its place")
         return rmq_stage.start_application(None if file is None else request.path.parent / file)
 
     return start

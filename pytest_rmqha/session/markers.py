@@ -19,6 +19,7 @@ import pytest
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError, suggest
+from pytest_rmqha.execution.client_access import require_queue_type
 from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.expectations.scenarios import EXPECTATIONS
 from pytest_rmqha.scenarios import catalogue
@@ -171,7 +172,15 @@ def rmq_vhost_like(name: str) -> str:
     return name
 
 
-FOR_PLAIN_TESTS = ("rmq_requires", "rmq_vhost_like")
+def rmq_default_queue_type(name: str) -> str:
+    """rmq_default_queue_type("quorum"): give this type to the queues in this test's virtual host that are declared
+    without one. It overrides the type from rmq_vhost_like.
+    """
+    require_queue_type(name)
+    return name
+
+
+FOR_PLAIN_TESTS = ("rmq_requires", "rmq_vhost_like", "rmq_default_queue_type")
 """The markers that need no ``rmq_scenario``."""
 MARKERS: Mapping[str, Callable[..., Any]] = {
     function.__name__: function
@@ -187,6 +196,7 @@ MARKERS: Mapping[str, Callable[..., Any]] = {
         rmq_ordinary_clients,
         rmq_on_servers,
         rmq_vhost_like,
+        rmq_default_queue_type,
     )
 }
 
@@ -212,6 +222,7 @@ class Marks:
     on_servers: str = ""
     ordinary_clients: bool = False
     vhost_like: str | None = None
+    default_queue_type: str | None = None
 
     @property
     def ids(self) -> tuple[str, ...]:
@@ -226,10 +237,14 @@ class Marks:
         return all(Trait.EVERY_SHARD in scenario.traits for scenario in self.scenarios)
 
     @property
+    def configures_vhost(self) -> bool:
+        return self.vhost_like is not None or self.default_queue_type is not None
+
+    @property
     def capabilities(self) -> frozenset[str]:
         """Return the required capabilities, with those that other markers imply."""
         replaces_stack = self.fresh_cluster or self.variant or "upgrade" in self.requires or "rollout" in self.requires
-        if replaces_stack or self.vhost_like or not self.on_servers:
+        if replaces_stack or self.configures_vhost or not self.on_servers:
             return frozenset({*self.requires, "disposable"})
         return frozenset(self.requires)
 
@@ -319,6 +334,7 @@ def _combine(values: Mapping[str, list[Any]], more: Mapping[str, Scenario], capa
         on_servers=innermost("rmq_on_servers", ""),
         ordinary_clients=bool(values["rmq_ordinary_clients"]),
         vhost_like=innermost("rmq_vhost_like", None),
+        default_queue_type=innermost("rmq_default_queue_type", None),
     )
 
 

@@ -24,6 +24,9 @@ class ClientLink(ProxiedPath):
     proxies: tuple[str, ...]
     server: LinkProxies = field(compare=False)
     has_tls: bool = False
+    title: str = "the client's link"
+    url_name: str = "rmq_amqp_url"
+    """What messages call the URL that leads through this link."""
     _was_used: threading.Event = field(default_factory=threading.Event, init=False)
     _passes_closes: threading.Event = field(default_factory=threading.Event, init=False)
 
@@ -34,7 +37,7 @@ class ClientLink(ProxiedPath):
         return "<ClientLink>"
 
     def __str__(self) -> str:
-        return "the client's link"
+        return self.title
 
     @property
     def route(self) -> ForwardingPath:

@@ -4,6 +4,7 @@ import base64
 import re
 import shutil
 import subprocess
+import sys
 import urllib.request
 from pathlib import Path
 from xml.etree import ElementTree
@@ -14,6 +15,9 @@ from tests.support.doc_blocks import list_python_blocks
 from tests.support.installed import ROOT, install_wheel, run_installed
 
 *RECIPES, LOOK_AROUND = list_python_blocks(ROOT / "docs" / "own-client.md")
+PIKA_RECIPES = [recipe for recipe in RECIPES if "import pika\n" in recipe]
+FRAMEWORK_RECIPES = [recipe for recipe in RECIPES if recipe not in PIKA_RECIPES]
+OWN_CLIENT = Path(__file__).parent / "own_client"
 UNMASKED_URL = re.compile(r"rmqha-test:[\w-]{4}")  # amqp://rmqha-test:Zq81xTw04@...
 
 
@@ -52,13 +56,22 @@ def stack(request, programs, tmp_path_factory):
     run_installed(programs / "rmqha", "down", stack.name, cwd=folder)
 
 
+@pytest.fixture(scope="module")
+def frameworks(tmp_path_factory):
+    """Return a folder with the packages that only the recipes need."""
+    folder = tmp_path_factory.mktemp("frameworks")
+    install = (sys.executable, "-m", "pip", "install", "-q", "--target", folder)
+    run_installed(*install, "-r", OWN_CLIENT / "requirements.txt", "-c", ROOT / "requirements.lock", cwd=folder)
+    return folder
+
+
 @pytest.fixture
 def project(tmp_path):
     return shutil.copytree(ROOT / "examples" / "own-client", tmp_path / "project")
 
 
 def test_recipes_run_as_pasted(stack, tmp_path):
-    for number, recipe in enumerate(RECIPES):
+    for number, recipe in enumerate(PIKA_RECIPES):
         (tmp_path / f"test_{number}.py").write_text(recipe)
 
     _, outcomes = stack.run_tests(tmp_path)
@@ -67,8 +80,33 @@ def test_recipes_run_as_pasted(stack, tmp_path):
     assert list(outcomes.values()) == ["passed"] * 5
 
 
+def test_recipes_for_frameworks_run_as_pasted(frameworks, stack, tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", str(frameworks))
+    for number, recipe in enumerate(FRAMEWORK_RECIPES):
+        (tmp_path / f"test_{number}.py").write_text(recipe)
+
+    output, outcomes = stack.run_tests(tmp_path)
+
+    assert outcomes == {
+        "test_robust_connection_outlives_its_broker": "passed",
+        "test_worker_outlives_the_leader[killed]": "passed",
+        "test_worker_outlives_the_leader[stopped]": "passed",
+    }, output
+
+
+def test_shared_vhost_outlasts_faults_and_a_rebuild(stack, tmp_path):
+    shutil.copy(OWN_CLIENT / "shared_vhost_cases.py", tmp_path / "test_cases.py")
+
+    output, outcomes = stack.run_tests(tmp_path)
+
+    default_type = outcomes.pop("test_queue_without_a_type_is_a_quorum_queue")
+    is_refused_by_old_series = stack.series == "3.10" and "which has ignored it" in output
+    assert default_type == ("error" if is_refused_by_old_series else "passed"), output
+    assert list(outcomes.values()) == ["passed"] * 4, output
+
+
 def test_further_cases_have_their_results_and_short_failures(stack, tmp_path):
-    shutil.copy(Path(__file__).parent / "own_client" / "cases.py", tmp_path / "test_cases.py")
+    shutil.copy(OWN_CLIENT / "cases.py", tmp_path / "test_cases.py")
 
     output, outcomes = stack.run_tests(tmp_path)
 

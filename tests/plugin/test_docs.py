@@ -59,10 +59,11 @@ def test_recipes_for_own_clients_are_whole_tests(pytester, request, monkeypatch)
     pytester.makeconftest(CONFTEST)
     recipes = list_python_blocks(DOCS / "own-client.md")
     pytester.makepyfile(**{f"test_{number}": recipe for number, recipe in enumerate(recipes)})
+    pytester.makepyfile(aio_pika="", celery="from unittest.mock import Mock as Celery")  # they are no dependencies
 
     result = in_session("--collect-only", "-q")
 
-    result.stdout.fnmatch_lines([f"{len(recipes)} tests collected*"])
+    result.stdout.fnmatch_lines([f"test_{number}.py::test_*" for number in sorted(range(len(recipes)), key=str)])
     assert result.ret == pytest.ExitCode.OK
 
 

@@ -95,6 +95,7 @@ class Parts(RunningStack):
     needs_rebuild: bool = False
     """Whether a scenario has left the stack unhealthy, so that it needs a rebuild."""
     is_upgraded: bool = field(default=False, init=False)
+    rebuilds: int = field(default=0, init=False)
     failed_rebuilds: int = 0
     upgrade_path: UpgradePath | None = None
     initial_flags: frozenset[str] | None = None
@@ -339,15 +340,15 @@ class Parts(RunningStack):
         redirect = NetworkRedirect(self.engine, source, target, via)
         return Detour(source=source, target=target, via=via, proxies=(name,), server=server, redirect=redirect)
 
-    def open_client_link(self) -> ClientLink:
-        """Create a proxy for each address of the entry point."""
+    def open_client_link(self, client: str = "pytest") -> ClientLink:
+        """Create a proxy for each address of the entry point. Links that exist together need different ``client``s."""
         server = self._require_proxies()
         endpoint = self.services.front
         routes = {}
         names = []
         for address in self.front.split(","):
             upstream = f"{address}:{endpoint.port}"
-            name = f"pytest>{upstream}"
+            name = f"{client}>{upstream}"
             host, port = self._reserve_proxy(name, (address, endpoint.port))
             server.create(name, listen=f"{host}:{port}", upstream=upstream)
             routes[address, endpoint.port] = (host, port)

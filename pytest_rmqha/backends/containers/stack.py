@@ -144,9 +144,9 @@ class Stack(Parts):
     def enter_variant(self, name: str | None) -> None:
         variants.enter(self, name)
 
-    def copy_policies(self, source: str, target: str) -> None:
+    def copy_policies(self, source: str, target: str, *, asked_by: str = definitions.MARKER) -> None:
         self.use_default_queue_type(target)  # it applies if the source has none
-        definitions.copy_policies(self.cluster.any_answering().api, source, target)
+        definitions.copy_policies(self.cluster.any_answering().api, source, target, asked_by=asked_by)
 
     def prepare_application(self, file: Path, vhost: str) -> RunningContainers:
         self.use_default_queue_type(vhost)
@@ -204,6 +204,7 @@ class Stack(Parts):
         """Replace the stack with a new one of ``release``, by default the tested one."""
         self.timeline.add(EventKind.NOTE, "stack", "taken down for a rebuild")
         self.needs_rebuild = True
+        self.rebuilds += 1
         self.failed_rebuilds += 1  # it counts as failed until the new stack is up
         self.down()
         self.engine.forget()

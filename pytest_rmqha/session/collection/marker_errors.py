@@ -69,12 +69,13 @@ def refuse_conflicting_markers(items: Sequence[pytest.Item]) -> None:
             marks = item.stash[MARKS]
             allowed_patterns = frozenset(log.pattern.pattern for log in marks.allowed_logs)
             allowed_patterns -= {BOOT_RACE.pattern.pattern}  # the shipped faults allow it with or without a marker
-            markers.add((marks.fresh_cluster, allowed_patterns, marks.vhost_like))
+            markers.add((marks.fresh_cluster, allowed_patterns, marks.vhost_like, marks.default_queue_type))
         if len(markers) > 1:
             error = UserInputError(
                 f"markers of tests that share the experiment {experiment.name}",
                 f"different ones on {', '.join(experiment.nodeids)}",
-                "the same rmq_fresh_cluster, rmq_allows_log and rmq_vhost_like on each, because it runs once",
+                "the same rmq_fresh_cluster, rmq_allows_log, rmq_vhost_like and rmq_default_queue_type on each, "
+                "because it runs once",
                 "put them on all of these tests",
             )
             raise pytest.UsageError(str(error))

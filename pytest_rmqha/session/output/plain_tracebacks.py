@@ -16,7 +16,8 @@ from pytest_rmqha.session.runtest.recorder import is_scenario
 
 PACKAGE = Path(__file__).resolve().parents[2]
 CONTEXT_MANAGERS = Path(contextlib.__file__).resolve()
-FRAMEWORK_FOLDERS = frozenset({"_pytest", "pluggy"})
+ASYNC_LIBRARIES = (CONTEXT_MANAGERS.parent / "asyncio", CONTEXT_MANAGERS.parent / "concurrent")
+FRAMEWORK_FOLDERS = frozenset({"_pytest", "pluggy", "pytest_asyncio"})
 OUR_ERRORS = (DiagnosedError, UserInputError)
 
 
@@ -67,4 +68,5 @@ def _end_at_users_line(traceback: TracebackType | None) -> None:
 def _is_users(code: CodeType) -> bool:
     path = Path(code.co_filename).resolve()
     is_framework = path == CONTEXT_MANAGERS or not FRAMEWORK_FOLDERS.isdisjoint(path.parts)
-    return not is_framework and not path.is_relative_to(PACKAGE)
+    is_library = any(path.is_relative_to(folder) for folder in (PACKAGE, *ASYNC_LIBRARIES))
+    return not is_framework and not is_library

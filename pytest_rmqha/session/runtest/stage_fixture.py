@@ -22,13 +22,17 @@ import pytest
 from pytest_rmqha.backends.protocol import ChangeControl, ManagedStack, Rebuildable, RolloutControl
 from pytest_rmqha.checkers.deferral import raise_at_once
 from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, UnsupportedSetting, UserInputError
+from pytest_rmqha.execution.client_access import set_default_queue_type
 from pytest_rmqha.execution.companion import CompanionRun
 from pytest_rmqha.execution.experiment_runner import Observations
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs
 from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits
 from pytest_rmqha.execution.scenario import open_stage, prepare_stack
+from pytest_rmqha.execution.shared_vhost import SharedVhost, VhostOptions
 from pytest_rmqha.execution.stated_load import carry_load
+from pytest_rmqha.faults.client import require_use
+from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.notes import NOT_TESTED, Note
 from pytest_rmqha.results.model import WITHHELD, Reason
 from pytest_rmqha.results.runs.records import Measured
@@ -64,6 +68,8 @@ from pytest_rmqha.workload.load import Load
 
 MAX_REBUILDS = 2
 NO_ORDINARY_CLIENTS = "clients without timers of their own, whose quorum queue needs three brokers"
+SHARED_VHOSTS: pytest.StashKey[list[SharedVhost]] = pytest.StashKey()
+"""The vhosts of ``rmq_vhost_factory`` that are open."""
 
 
 @pytest.fixture(name="_rmq_stage")
@@ -78,6 +84,53 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Stage:
     item.stash[LEASE] = leased
     request.addfinalizer(lambda: end_lease_if_uncalled(request, leased))
     return stage
+
+
+@contextlib.contextmanager
+def open_shared_vhost(config: pytest.Config, stack: ManagedStack, options: VhostOptions) -> Iterator[SharedVhost]:
+    """Open a vhost that outlasts the leases, on a stack that no earlier test has left dirty."""
+    _repair_stack(config, stack)
+    vhost = SharedVhost(stack, options)
+    with vhost.open():
+        _get_shared_vhosts(config).append(vhost)
+        try:
+            yield vhost
+        finally:
+            _get_shared_vhosts(config).remove(vhost)
+
+
+@pytest.hookimpl(specname="pytest_runtest_setup")
+def pytest_repair_shared_vhosts(item: pytest.Item) -> None:
+    """Give a test of a long-lived application a working stack, even if it takes no lease."""
+    uses_factory = "rmq_vhost_factory" in getattr(item, "fixturenames", ())
+    if uses_factory and STACK in item.config.stash and _get_shared_vhosts(item.config):
+        _repair_stack(item.config, item.config.stash[STACK])
+
+
+def _get_shared_vhosts(config: pytest.Config) -> list[SharedVhost]:
+    return config.stash.setdefault(SHARED_VHOSTS, [])
+
+
+def _repair_stack(config: pytest.Config, stack: ManagedStack) -> None:
+    if stack.needs_rebuild:
+        make_ready(stack, Marks())
+    _restore_shared_vhosts(config)
+
+
+def _restore_shared_vhosts(config: pytest.Config) -> None:
+    for vhost in _get_shared_vhosts(config):
+        vhost.restore()
+
+
+def _await_shared_queues(config: pytest.Config, stage: Stage, fault: Fault) -> None:
+    for vhost in _get_shared_vhosts(config):
+        await_new_queues(vhost.cluster, stage.chaos, fault)
+
+
+def _require_use_of_shared_links(config: pytest.Config, stage: Stage) -> None:
+    for vhost in _get_shared_vhosts(config):
+        if vhost.options.with_link:
+            require_use(vhost.link, stage.chaos.confirmed)
 
 
 def _require_disks(item: pytest.Item, stack: ManagedStack) -> None:
@@ -249,6 +302,7 @@ def open_lease(
     else:
         rollout = None
         make_ready(stack, marks)
+        _restore_shared_vhosts(config)
         reduce_queues(item, stack)
 
     with _open_stage_of(item, stack, name, is_loaded=load is not None) as stage:
@@ -273,8 +327,12 @@ def _open_stage_of(item: pytest.Item, stack: ManagedStack, name: str, *, is_load
         stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
         if marks.vhost_like is not None:
             require_disposable(stack.disposable).copy_policies(marks.vhost_like, stage.cluster.vhost)
+        if marks.default_queue_type is not None:
+            set_default_queue_type(stage.cluster, marks.default_queue_type)
         if not is_scenario(item):
             stage.chaos.before_injection.append(partial(await_new_queues, stage.cluster, stage.chaos))
+            stage.chaos.before_injection.append(partial(_await_shared_queues, config, stage))
+        stage.clean_up.callback(_require_use_of_shared_links, config, stage)
         yield stage
 
 

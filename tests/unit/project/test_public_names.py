@@ -43,7 +43,7 @@ STACK_ATTRIBUTES = (
 FIXTURES = (
     "rmq_amqp_url rmq_app rmq_balancers rmq_budget rmq_chaos rmq_cluster rmq_diagnose rmq_links rmq_note rmq_observe "
     "rmq_random rmq_series rmq_settings rmq_stack rmq_stage rmq_timeline rmq_topology rmq_vip rmq_workload "
-    "rmq_client_link"
+    "rmq_client_link rmq_broker_urls rmq_vhost_factory"
 )
 MARKER_PARAMETERS = {
     "rmq_scenario": "ids kind",
@@ -57,6 +57,7 @@ MARKER_PARAMETERS = {
     "rmq_ordinary_clients": "",
     "rmq_on_servers": "several_members",
     "rmq_vhost_like": "name",
+    "rmq_default_queue_type": "name",
 }
 CAPABILITY_NAMES = (
     "all_disc app balancers campaign disks disposable five_nodes haproxy khepri links majority mirroring_policy "

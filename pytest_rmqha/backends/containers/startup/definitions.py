@@ -20,6 +20,7 @@ from pytest_rmqha.model.protocols import BrokerApi
 BATCH_SIZES = {"queues": 50, "exchanges": 500, "bindings": 500, "parameters": 500}
 """The sections are imported in this order. Parameters are last because a shovel declares missing queues."""
 BATCH_WITHIN = seconds(120)
+MARKER = "marker rmq_vhost_like"
 OPERATOR_POLICY = "operator_policy"
 NEEDED_BY_QUEUES = (OPERATOR_POLICY, "vhost-limits")  # the parameters that must exist before any queue
 QUOTED_NAME = re.compile(r"'[^']*'")  # 'orders.timeout'
@@ -75,9 +76,9 @@ def copy_vhost(api: BrokerApi, source: str, target: str, timeline: Timeline) -> 
             api.ask("POST", "definitions", body, timeout=BATCH_WITHIN.seconds)
 
 
-def copy_policies(api: BrokerApi, source: str, target: str) -> None:
+def copy_policies(api: BrokerApi, source: str, target: str, *, asked_by: str = MARKER) -> None:
     """Give the vhost ``target`` the default queue type, the policies and the operator policies of ``source``."""
-    _copy_queue_type(api, source, target, asked_by="marker rmq_vhost_like")
+    _copy_queue_type(api, source, target, asked_by=asked_by)
     copies = _read_as(api, source, target, ("policies", "parameters"))
     copies["parameters"] = [entry for entry in copies["parameters"] if entry.get("component") == OPERATOR_POLICY]
     api.ask("POST", "definitions", copies, timeout=BATCH_WITHIN.seconds)

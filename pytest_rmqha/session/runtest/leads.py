@@ -14,7 +14,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.model.leads import Lead
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.scenarios.experiment import get_declaration, get_observed
-from pytest_rmqha.session.config_base import find_deployed
+from pytest_rmqha.session.deployed import get_deployed
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
 
@@ -52,7 +52,7 @@ def _list_declared_symptoms(item: pytest.Item) -> list[str]:
 
 def _read_stacks(config: pytest.Config, files: Configuration) -> _ComparedStacks:
     if _STACKS not in config.stash:
-        deployed = find_deployed(config)
+        deployed = get_deployed(config)
         config.stash[_STACKS] = _ComparedStacks(
             own=list_settings(files.members, files.definitions),
             reference=list_reference_settings(config.stash[SETTINGS].files_like),

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 TEST_USER = "rmqha-test"
 _STAGE_WITH_URL: pytest.StashKey[Stage] = pytest.StashKey()
-_LOGIN: pytest.StashKey[tuple[Stage, Login]] = pytest.StashKey()
+_LOGIN: pytest.StashKey[Login] = pytest.StashKey()
 
 
 def _get_settings(request: pytest.FixtureRequest) -> Settings:
@@ -190,16 +190,21 @@ def _create_login(request: pytest.FixtureRequest, stage: Stage, stack: ManagedSt
     from pytest_rmqha.execution.client_access import Login
     from pytest_rmqha.session.markers import MARKS
 
-    earlier = request.node.stash.get(_LOGIN, None)
-    if earlier is not None and earlier[0] is stage:  # a test that is run again has a new stage
-        return earlier[1]
+    stash: pytest.Stash = request.node.stash
+    if _LOGIN in stash:
+        return stash[_LOGIN]
 
     login = Login(TEST_USER, stage.cluster.vhost)
     stage.clean_up.callback(lambda: login.delete(stage.cluster.any_answering().api))
     login.create(stage.cluster.any_answering().api)
-    if not request.node.stash[MARKS].configures_vhost:
+    if not stash[MARKS].configures_vhost:
         stack.use_default_queue_type(login.vhost)
-    request.node.stash[_LOGIN] = (stage, login)
+
+    def forget_login() -> None:
+        del stash[_LOGIN]  # a test that is run again has a new lease
+
+    stash[_LOGIN] = login
+    request.addfinalizer(forget_login)
     return login
 
 

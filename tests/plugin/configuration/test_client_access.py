@@ -5,9 +5,9 @@ import pytest
 FAKE_STACK = """
 import asyncio
 import socket
-from dataclasses import replace
 from urllib.parse import urlsplit
 
+from pytest_rmqha.backends.containers import backend
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import UserInputError
@@ -15,6 +15,9 @@ from pytest_rmqha.faults import Fault
 from pytest_rmqha.session.runtest import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
+
+backend.describe_machine = lambda: "no engine"
+backend.validate_machine = lambda *_: None
 
 
 class Stack(FakeStack):
@@ -107,7 +110,7 @@ def test_leaves_the_stack_dirty(vhost, rmq_stack, rmq_stage, attempt):
     rmq_stack.during_rebuild = dial
     rmq_stage.request_rebuild()
 
-def test_without_a_lease(vhost, rmq_stack, rmq_vhost_factory):
+def test_without_a_lease(vhost, rmq_stack):
     assert rmq_stack.rebuilds == 2
     assert rmq_stack.dial(vhost.url) == [rmq_stack.front]
     assert rmq_stack.get_queue_type(vhost.url) == "quorum"

@@ -55,6 +55,7 @@ def test_failure_shows_each_fixture_in_a_short_line(session: Session) -> None:
     output = result.stdout.str()
     values = dict(ARGUMENT.findall(output))
     assert list(values) == FIXTURES
+    assert len(values.pop("rmq_broker_urls")) <= 3 * LONGEST_VALUE  # a URL for each broker
     assert {name for name, value in values.items() if len(value) > LONGEST_VALUE} == set()
     assert "<Stage orders>.started" in output
     assert PASSWORD not in output

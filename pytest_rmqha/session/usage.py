@@ -24,8 +24,9 @@ MARKERS = (
     "rmq_ordinary_clients",
     "rmq_on_servers",
     "rmq_vhost_like",
+    "rmq_default_queue_type",
 )
-PLAIN_MARKERS = ("rmq_requires", "rmq_vhost_like")
+PLAIN_MARKERS = ("rmq_requires", "rmq_vhost_like", "rmq_default_queue_type")
 """The markers that need no ``rmq_scenario``."""
 BY_RUNNING_TEST: pytest.StashKey[bool] = pytest.StashKey()
 """Set if the plugin was activated after collection."""

@@ -228,6 +228,8 @@ def _list_suggestions(outcome: SearchResult, gate: Manifest) -> list[str]:
         if cause.rule == UNSYNCED_STREAM:  # it is presented as a decision for the agreement
             continue
         sentences = [f"{text.title} ({', '.join(cause.ids)}). {text.fix}"]
+        if text.leads:
+            sentences.append(f"Leads: {'; '.join(text.leads)}.")
         if cause.positions:
             sentences.append(f"See {format_list(cause.positions, MAX_NAMES)}.")
         if cause.fix in obstacles:

@@ -1,6 +1,7 @@
 """A cause without a remedy shows its leads in every report, and failures with one first lead are one cause."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,6 +10,7 @@ from pytest_rmqha.model.leads import Lead
 from pytest_rmqha.report.causes import describe_cause
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.terminal import fix
 from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.model import Check, Manifest
 from pytest_rmqha.results.runs.manifest import read_manifest, serialise, write
@@ -44,6 +46,14 @@ def test_one_experiment_stays_one_cause_whatever_its_leads():
     (cause,) = collect_causes(build_manifest(fail("P3", STICK, play="cut"), fail("P16", PERSIST, play="cut")))
 
     assert set(cause.leads) == {PERSIST, STICK}
+
+
+def test_summary_of_a_fix_quotes_the_leads_that_it_advises_to_try():
+    outcome = Mock(decisions=(), dropped=(), settled_by_decisions=(), not_editable={}, without_edit=())
+
+    (suggestion,) = fix._list_suggestions(outcome, build_manifest(fail("V12", PERSIST)))
+
+    assert "Leads: haproxy.cfg:23: option persist" in suggestion
 
 
 def test_failures_without_leads_stay_apart():

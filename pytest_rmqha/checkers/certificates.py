@@ -5,46 +5,45 @@ from __future__ import annotations
 import base64
 import contextlib
 import re
+import warnings
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
-from typing import NamedTuple
+from datetime import datetime, timedelta
 
 WARNING_PERIOD = timedelta(days=30)
 # Matches one PEM block, and captures the base64 text between its BEGIN and END lines.
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----(.+?)-----END CERTIFICATE-----", re.DOTALL)
-_VERSION_TAG = 0xA0
-_UTC_TIME_TAG = 0x17
-_LONG_FORM = 0x80
-"""The bit of a DER length byte which says that its other bits count the bytes of the real length."""
-_GENERATED_NAME = b"\x05rmqha"
-"""The end of a generated certificate's subject: the length of its common name, and the name."""
+_GENERATED_NAME = "rmqha"
+"""The common name of the certificates that a run generates."""
 
 
 @dataclass(frozen=True)
 class Certificate:
-    """A certificate, with its subject and issuer in DER."""
+    """A certificate. It ``is_generated`` if the run made it in place of a missing file."""
 
     der: bytes
-    issuer: bytes
-    subject: bytes
     not_before: datetime
     not_after: datetime
+    is_self_issued: bool
+    is_generated: bool
 
     @staticmethod
     def from_der(der: bytes) -> Certificate:
-        """Decode the fields of RFC 5280, section 4.1. Raise ValueError if this is not a certificate."""
-        certificate = _read_first_element(der)
-        signed_part = _read_first_element(certificate.content)  # the signature follows it
-        # The version is optional. Without it, the other fields have fixed positions.
-        fields = [element.content for element in _split_elements(signed_part.content) if element.tag != _VERSION_TAG]
-        _serial, _algorithm, issuer, validity, subject = fields[:5]
-        not_before, not_after = (_parse_time(element) for element in _split_elements(validity))
-        return Certificate(der=der, issuer=issuer, subject=subject, not_before=not_before, not_after=not_after)
+        """Decode a certificate. Raise ValueError if this is none."""
+        from cryptography import x509  # a plan imports this module, but decodes no certificate
 
-    @property
-    def is_generated(self) -> bool:
-        """Whether the run generated it in place of a missing file."""
-        return self.subject.endswith(_GENERATED_NAME)
+        with warnings.catch_warnings(action="ignore"):  # about flaws that OpenSSL accepts, such as the serial number 0
+            try:
+                decoded = x509.load_der_x509_certificate(der)
+            except x509.InvalidVersion as error:
+                raise ValueError(str(error)) from error
+            common_names = decoded.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+            return Certificate(
+                der=der,
+                not_before=decoded.not_valid_before_utc,
+                not_after=decoded.not_valid_after_utc,
+                is_self_issued=decoded.issuer == decoded.subject,
+                is_generated=any(name.value == _GENERATED_NAME for name in common_names),
+            )
 
     def describe_invalidity(self, now: datetime) -> str:
         """Return why clients that verify it reject it at this time, or an empty string."""
@@ -59,55 +58,23 @@ class Certificate:
 
 
 def read_chain(pem: bytes) -> list[Certificate]:
-    """Return the first certificate of a PEM file and its intermediates. Clients use their own copy of a root."""
-    certificates = []
-    for block in _PEM.findall(pem):
-        with contextlib.suppress(ValueError):
-            certificates.append(Certificate.from_der(base64.b64decode(block)))
-    if not certificates:
+    """Return the first certificate of a PEM file and its intermediates. Clients use their own copy of a root.
+
+    The chain is empty if the first certificate cannot be read, so that no other one is checked in its place.
+    """
+    try:
+        first_block, *other_blocks = _PEM.findall(pem)
+        chain = [Certificate.from_der(base64.b64decode(first_block))]
+    except ValueError:
         return []
 
-    leaf, *issuers = certificates
-    intermediates = [certificate for certificate in issuers if certificate.issuer != certificate.subject]
-    return [leaf, *intermediates]
+    for block in other_blocks:
+        with contextlib.suppress(ValueError):
+            issuer = Certificate.from_der(base64.b64decode(block))
+            if not issuer.is_self_issued:
+                chain.append(issuer)
+    return chain
 
 
 def format_date(moment: datetime) -> str:
     return f"{moment:%Y-%m-%d %H:%M} UTC"
-
-
-class _Element(NamedTuple):
-    """A value in DER, the binary encoding of certificates. The content of a structure is a series of elements."""
-
-    tag: int
-    content: bytes
-
-
-def _read_first_element(der: bytes) -> _Element:
-    """Return the first element. Raise ValueError if there is none."""
-    first, *_ = _split_elements(der)
-    return first
-
-
-def _split_elements(der: bytes) -> list[_Element]:
-    """Return the consecutive elements. Each is encoded as a tag, a length, and that many bytes of content."""
-    elements = []
-    while der:
-        tag, length = der[:2]
-        rest = der[2:]
-        if length & _LONG_FORM:
-            length_size = length - _LONG_FORM
-            length = int.from_bytes(rest[:length_size])
-            rest = rest[length_size:]
-        elements.append(_Element(tag, rest[:length]))
-        der = rest[length:]
-    return elements
-
-
-def _parse_time(element: _Element) -> datetime:
-    """Parse a time such as ``20270331120000Z`` or ``270331120000Z``."""
-    text = element.content.decode()
-    if element.tag == _UTC_TIME_TAG:  # its two-digit years stand for 1950 to 2049
-        century = "20" if text < "50" else "19"
-        text = century + text
-    return datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 import subprocess
 import time
 from datetime import UTC, datetime, timedelta
@@ -56,6 +57,30 @@ def test_generated_certificate_is_recognised(certificate):
 def test_truncated_certificate_is_rejected(certificate, length):
     with pytest.raises(ValueError, match=r"."):
         Certificate.from_der(certificate.der[:length])
+
+
+def test_no_other_certificate_replaces_an_unreadable_first_one(certificate):
+    damaged = ssl.DER_cert_to_PEM_cert(certificate.der[:40]).encode()
+    sound = ssl.DER_cert_to_PEM_cert(certificate.der).encode()
+
+    assert read_chain(damaged + sound) == []
+    assert read_chain(sound + damaged) == [certificate]
+
+
+def test_unknown_version_is_rejected():
+    version_3 = b"\xa0\x03\x02\x01\x02"
+    generated = read_chain(generate_pem())[0]
+
+    with pytest.raises(ValueError, match="version"):
+        Certificate.from_der(generated.der.replace(version_3, version_3[:-1] + b"\x07", 1))
+
+
+@pytest.mark.filterwarnings("error")
+def test_serial_number_zero_is_read_without_a_warning(tmp_path):
+    command = "openssl req -x509 -newkey ed25519 -nodes -keyout key -subj /CN=bus.test -set_serial 0"
+    pem = subprocess.run(command.split(), cwd=tmp_path, capture_output=True, check=True).stdout
+
+    assert len(read_chain(pem)) == 1
 
 
 def test_generated_certificates_are_valid_on_a_clock_that_is_behind(tmp_path):

@@ -40,7 +40,7 @@ def test_stacks_with_defects_that_got_the_same_result() -> None:
         if not ordinary.list_disagreements(its_gates):
             agreeing.append(stack)
 
-    assert f"were NOT SAFE in {len(not_safe)} of {len(gates)}." in README
+    assert f"{len(stacks)} stacks with defects were NOT SAFE in {len(not_safe)} of {len(gates)}." in README
     assert f"Of those {len(stacks)} stacks, {len(agreeing)} failed the same promises in each gate" in README
 
 

@@ -52,6 +52,7 @@ nav:
       - contributing/containers.md
       - contributing/servers.md
       - contributing/methods.md
+      - contributing/helpers.md
       - contributing/queues.md
       - contributing/workload.md
       - contributing/timing.md

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from pytest_rmqha.config.agreement import form
 from pytest_rmqha.model.budgets import BUDGETS
-from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, list_metrics
 from pytest_rmqha.session.collection.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS, describe_marker
@@ -33,10 +32,10 @@ A run's header lists each value that was set, with its source.
 `RMQ_` variables and ini keys have no effect unless the session has one of the plugin's options, the shipped suites,
 or a test that runs with its markers or fixtures. `-p no:rmqha` turns it off altogether."""
 
-PLAIN_MARKER_NAMES = format_list([f"`{name}`" for name in PLAIN_MARKERS])
+PLAIN_MARKER_NAMES = ", ".join(f"`{name}`" for name in PLAIN_MARKERS)
 ABOUT_MARKERS = f"""## Markers
 
-{PLAIN_MARKER_NAMES} work on any test.
+These markers work on any test: {PLAIN_MARKER_NAMES}.
 The other markers are valid only together with `rmq_scenario`. A marker on a module or class applies to all its
 tests."""
 

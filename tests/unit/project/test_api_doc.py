@@ -1,4 +1,4 @@
-"""The names and signatures in docs/api.md match the code, and belong to the frozen public surface."""
+"""The names and signatures in the API's two pages match the code, and belong to the frozen public surface."""
 
 from __future__ import annotations
 
@@ -18,13 +18,14 @@ from pytest_rmqha.session import fixtures, hookspecs
 from tests.support.doc_blocks import DOCS
 
 PAGE = (DOCS / "api.md").read_text(encoding="utf-8")
+HELPERS_PAGE = (DOCS / "contributing" / "helpers.md").read_text(encoding="utf-8")
 SIGNATURES = Path(__file__).with_name("public_signatures.txt").read_text(encoding="utf-8").splitlines()
 
 
 def find_entries() -> Iterator[str]:
     """Yield the code in the first column of each table. A member, such as ``.inject``, follows its heading."""
     owner = ""
-    for line in PAGE.splitlines():
+    for line in (PAGE + HELPERS_PAGE).splitlines():
         if line.startswith("### `"):
             owner = line.split("`")[1]
         elif line.startswith("| `"):
@@ -113,6 +114,6 @@ def test_every_hook_is_documented_with_its_signature() -> None:
 
 
 def test_an_alias_is_the_same_object_as_its_preferred_name() -> None:
-    rows = re.findall(r"^\| `(.*?)` \| `(.*?)` \|$", PAGE.partition("## Aliases")[2], re.MULTILINE)
+    rows = re.findall(r"^\| `(.*?)` \| `(.*?)` \|$", HELPERS_PAGE.partition("## Aliases")[2], re.MULTILINE)
 
     assert rows and all(resolve(alias) is resolve(preferred) for alias, preferred in rows)

@@ -376,7 +376,7 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_observe, r
     "G4",
     title="each durable queue survives the loss of its home node",
     situation="queue's home node killed",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_on_servers
 @observes(kill_leaders_of_user_queues)
@@ -400,7 +400,7 @@ def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_
     "G12",
     title="confirmed messages are kept for as long as a failover may take",
     situation="consumers absent during a failover",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_on_servers
 @observes(kill_leaders_of_user_queues)
@@ -423,7 +423,7 @@ def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queu
     "G5",
     title="the remaining brokers can serve all clients when one is down",
     situation="one broker down",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_on_servers
 @observes(kill_leaders_of_user_queues)
@@ -481,7 +481,7 @@ def require_every_kind(kills: LeaderKills) -> None:
     title="each balancer can carry the load when it holds the VIP",
     situation="VIP moved to each balancer in turn",
     runs_with="balancers",
-    traits=["dead_balancer", "failed_haproxy"],
+    traits=["dead_balancer", "failed_haproxy", "drops_vip"],
 )
 @pytest.mark.rmq_requires("vip", "two_balancers")
 @observes(fail_over_each_balancer)
@@ -533,7 +533,7 @@ def check_takeover(
     title="a returning balancer causes no further outage",
     situation="balancer returning",
     runs_with="balancers",
-    traits=["dead_balancer", "failed_haproxy"],
+    traits=["dead_balancer", "failed_haproxy", "drops_vip"],
 )
 @pytest.mark.rmq_requires("vip", "two_balancers")
 @observes(fail_over_each_balancer)

@@ -58,6 +58,7 @@ pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("app")]
     title="the application recovers when the broker that it is connected to is killed",
     situation="application's broker killed",
     runs_with="clients",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=40, faults=[killed])
@@ -84,6 +85,7 @@ def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
     title="the application recovers when the leader of its queue is killed",
     situation="application's queue leader killed",
     runs_with="clients",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=30, faults=[killed])
@@ -106,6 +108,7 @@ def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage
     title="the application recovers when its broker is silently isolated",
     situation="application's broker silently isolated",
     runs_with="clients",
+    traits=["cuts_network"],
 )
 @pytest.mark.rmq_requires("majority", "links")
 @experiment(seconds=50, faults=[isolated])
@@ -128,6 +131,7 @@ def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rm
     title="the application recovers when the VIP holder is killed",
     situation="VIP holder killed under the application",
     runs_with="balancers",
+    traits=["drops_vip"],
 )
 @pytest.mark.rmq_requires("vip_amqp", "two_balancers")
 @experiment(seconds=20, faults=[balancer_host_killed])

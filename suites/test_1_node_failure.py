@@ -79,7 +79,7 @@ EARLIEST_DETECTION = 0.75  # a silent peer is detected after 0.75 to 1.25 times 
     title="a synchronised replica takes over from a killed queue leader",
     situation="queue leader killed",
     expects="leader_killed",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
@@ -129,7 +129,7 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_b
     "N17",
     title="a queue leader is replaced when its host becomes unreachable",
     situation="queue leader's host down",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
@@ -162,7 +162,7 @@ def choose_host_to_kill(stage: Stage) -> Node:
     title="clients of a killed broker reconnect, and queues led elsewhere are unaffected",
     situation="clients' broker killed",
     expects="leader_killed",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_requires("quorum")
 @pytest.mark.rmq_on_servers
@@ -220,7 +220,7 @@ def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
     "N3",
     title="killing a mirror or follower does not move the queue leader",
     situation="mirror or follower killed",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
@@ -278,6 +278,7 @@ def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_ob
     title="a message confirmed just before the leader is killed survives",
     situation="queue leader killed just after a confirm",
     expects="leader_killed",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
@@ -310,6 +311,7 @@ def check_redeliveries(redelivered: int, series: Series) -> Verdict:
     title="unacknowledged messages are redelivered after the leader is killed",
     situation="leader killed, messages unacknowledged",
     expects="leader_killed",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
@@ -337,6 +339,7 @@ def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, 
     "N18",
     title="the next consumer takes over when the single active consumer's broker is killed",
     situation="single active consumer's broker killed",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
@@ -553,6 +556,7 @@ def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(rmq_stage
     "N6",
     title="a consumer with x-cancel-on-ha-failover is cancelled and can resubscribe",
     situation="leader killed, x-cancel-on-ha-failover set",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("mirroring_policy")

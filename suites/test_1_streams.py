@@ -34,6 +34,7 @@ START = {"x-stream-offset": "first"}
     "N19",
     title="a stream survives its leader, and its consumers resume at their offset",
     situation="stream leader killed",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_requires("majority", "streams", "all_disc")
 @experiment(seconds=30, faults=[killed])

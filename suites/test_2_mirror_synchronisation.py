@@ -169,7 +169,7 @@ def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
     "S10",
     title="a queue with ha-mode: exactly 2 gets a new, unsynchronised mirror when its mirror is killed",
     situation="only mirror of a queue killed",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 @observes(kill_leader_node)
@@ -409,6 +409,7 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq
     "S14",
     title="acknowledged and purged messages do not reappear after a failover",
     situation="leader killed after acks and a purge",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")

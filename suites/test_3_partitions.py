@@ -159,7 +159,7 @@ def verify_clients(history: History, paused_after: float, diagnose: Diagnoser, *
     title="an isolated broker pauses and its clients continue on other brokers",
     situation="one broker isolated",
     expects="pause_minority",
-    traits=["dead_broker"],
+    traits=["dead_broker", "cuts_network"],
 )
 @pytest.mark.rmq_on_servers
 @experiment(seconds=14, faults=[isolated], under_load=True)
@@ -235,7 +235,7 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
     title="messages confirmed by an isolated broker survive, except on new channels to mirrored queues",
     situation="broker isolated, clients still publishing",
     expects="pause_minority",
-    traits=["dead_broker"],
+    traits=["dead_broker", "cuts_network"],
 )
 @pytest.mark.rmq_on_servers
 @observes(isolate_broker_silently)
@@ -390,7 +390,7 @@ def observe_pauses(cluster: Cluster, *, expects_pause: bool) -> frozenset[str]:
     title="clients are served again after a partial partition, without message loss",
     situation="link between two brokers cut",
     expects="partial_partition",
-    traits=["dead_broker"],
+    traits=["dead_broker", "cuts_network"],
 )
 @pytest.mark.rmq_on_servers(several_members=True)
 @experiment(seconds=15, faults=[pair_cut], symptoms=[Symptom.PARTITION], under_load=True)
@@ -421,6 +421,7 @@ def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(rmq_
     "P14",
     title="the cluster tolerates 200 ms of latency and recovers from a one-way partition",
     situation="broker links slow or one-way",
+    traits=["cuts_network"],
 )
 @pytest.mark.rmq_profile("nightly")
 @experiment(seconds=23, faults=[slowed], symptoms=[Symptom.PARTITION])
@@ -681,7 +682,7 @@ def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_dia
     "P16",
     title="clients are served while a broker behind the balancer is isolated",
     situation="broker isolated behind the balancer",
-    traits=["dead_broker"],
+    traits=["dead_broker", "cuts_network"],
 )
 @pytest.mark.rmq_on_servers
 @observes(isolate_metadata_leader_silently)
@@ -762,6 +763,7 @@ def drop_peer_connections(stage: Stage, victim: Node) -> Fault:
     "P17",
     title="the cluster recovers by itself after a broker's inter-node connections are closed",
     situation="inter-node connections closed",
+    traits=["cuts_network"],
 )
 @experiment(seconds=45, faults=[drop_peer_connections, isolated])
 def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rmq_budget, rmq_diagnose):
@@ -784,6 +786,7 @@ def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rm
     "P18",
     title="the consumer of an exclusive queue is served or notified after its broker was isolated",
     situation="broker of an exclusive queue isolated",
+    traits=["cuts_network"],
 )
 @observes(isolate_exclusive_queue)
 def test_consumer_of_exclusive_queue_is_served_or_told_after_isolation(rmq_observe, rmq_series, rmq_note):

@@ -114,6 +114,7 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
     "B4",
     title="brokers started in stop order serve no clients until the last one is up",
     situation="cluster restarted in stop order",
+    traits=["restarts_in_wrong_order"],
 )
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @experiment(seconds=145, faults=[stopped_whole], symptoms=[Symptom.CLUSTER_FORMATION])

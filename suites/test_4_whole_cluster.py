@@ -65,7 +65,7 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_o
     "B3",
     title="a cluster started in the wrong order waits for its last broker and keeps all data",
     situation="cluster restarted in the wrong order",
-    traits=["restarts_cluster"],
+    traits=["restarts_cluster", "restarts_in_wrong_order"],
 )
 @pytest.mark.rmq_on_servers(several_members=True)
 @experiment(seconds=55, faults=[stopped_whole], symptoms=[Symptom.CLUSTER_FORMATION])

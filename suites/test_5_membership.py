@@ -77,7 +77,7 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     "C9",
     title="definitions declared while a node is down reach every node",
     situation="definitions declared while a node is down",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_on_servers
 @observes(kill_leader_node)

@@ -147,6 +147,7 @@ def crash_and_judge(stage: Stage, service: str, program: str, limit: Budget) -> 
     title="the VIP moves to each balancer through its firewall",
     situation="keepalived stopped on each balancer",
     runs_with="end",
+    traits=["drops_vip"],
 )
 @pytest.mark.rmq_requires("vip", "two_balancers")
 @experiment(seconds=35, faults=[keepalived_stopped])

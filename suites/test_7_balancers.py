@@ -118,7 +118,10 @@ STABLE_FOR = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 ×
 
 
 @pytest.mark.rmq_scenario(
-    "V1", title="the VIP fails over when keepalived is stopped", situation="keepalived stopped on the VIP holder"
+    "V1",
+    title="the VIP fails over when keepalived is stopped",
+    situation="keepalived stopped on the VIP holder",
+    traits=["drops_vip"],
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
@@ -143,7 +146,7 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget
     "V2",
     title="the VIP fails over exactly once when its host is killed",
     situation="VIP holder's host killed",
-    traits=["dead_balancer"],
+    traits=["dead_balancer", "drops_vip"],
 )
 @REQUIRES_KEEPALIVED
 @experiment(seconds=8, faults=[balancer_host_killed], under_load=True)
@@ -207,7 +210,7 @@ def judge_clients(history: History, budget: Budgets, diagnose: Diagnoser, *, fur
     "V4",
     title="the VIP fails over when HAProxy is killed",
     situation="HAProxy killed on the VIP holder",
-    traits=["failed_haproxy"],
+    traits=["failed_haproxy", "drops_vip"],
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
@@ -335,7 +338,7 @@ def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
     "V11",
     title="HAProxy marks a killed broker down, and only that broker's sessions end",
     situation="broker killed behind the balancers",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
@@ -666,6 +669,7 @@ def test_vip_returns_to_one_holder_after_keepalived_restarts(rmq_observe, rmq_bu
     kind="promise",
     title="the VIP leaves a frozen HAProxy, provided that the check requires a response",
     situation="HAProxy frozen on the VIP holder",
+    traits=["drops_vip"],
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
@@ -718,6 +722,7 @@ def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(rmq_stage, rmq_diagn
     "V8",
     title="a returning balancer interrupts clients again only if it preempts",
     situation="failed balancer returning",
+    traits=["drops_vip"],
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("reference")

@@ -67,6 +67,7 @@ StatesByServer = Mapping[str, Sequence[str]]  # "backend/server" -> the states t
     "V18",
     title="new connections are spread across all brokers before and after a broker failure",
     situation="broker killed and restarted",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_requires("proxy_amqp")
 @observes(kill_broker_then_haproxy)
@@ -108,6 +109,7 @@ def test_connections_are_spread_before_and_after_a_broker_restart(request, rmq_o
     "V19",
     title="the management API accepts logins through the VIP across failovers",
     situation="VIP moved, management API in use",
+    traits=["drops_vip"],
 )
 @pytest.mark.rmq_requires("vip_management", "two_balancers")
 @observes(kill_broker_then_haproxy)
@@ -175,6 +177,7 @@ def check_cluster(logins: Mapping[str, Login], cluster_names: frozenset[str]) ->
     "V20",
     title="HAProxy's statistics page shows the actual state of each broker",
     situation="broker killed, statistics page watched",
+    traits=["kills_broker"],
 )
 @observes(kill_broker_then_haproxy)
 def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budget, rmq_diagnose):
@@ -209,6 +212,7 @@ def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budg
     "V21",
     title="the keepalived notify script records every transition in order",
     situation="VIP moved, notify script watched",
+    traits=["drops_vip"],
 )
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
 @observes(kill_broker_then_haproxy)
@@ -250,6 +254,7 @@ def check_notice_order(old: Sequence[Notice], new: Sequence[Notice]) -> Verdict:
     "V23",
     title="HAProxy logs every broker state change and every client session",
     situation="broker killed, HAProxy log watched",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
 @observes(kill_broker_then_haproxy)

@@ -62,7 +62,7 @@ CONSUMER_PREFIX = "c."  # the workload calls the consumer of ha.load "c.ha.load"
     "K1",
     title="a publish interrupted before its confirm has an unknown outcome until it is republished",
     situation="connection lost before a confirm",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_on_servers
 @observes(kill_leader_node)
@@ -111,7 +111,7 @@ def show_in_summary(verdict: Verdict) -> Verdict:
     "K12",
     title="a publisher with default settings recovers from a killed leader (on 3.x it may stall)",
     situation="leader killed, publisher using defaults",
-    traits=["dead_broker"],
+    traits=["dead_broker", "kills_broker"],
 )
 @pytest.mark.rmq_requires("no_stranded_publishers")
 @observes(kill_leader_node)
@@ -155,6 +155,7 @@ def test_default_publisher_outage_after_quorum_leader_kill_is_measured(rmq_obser
     "K13",
     title="after the VIP has moved, ordinary clients wait no longer than their heartbeat explains",
     situation="VIP moved under clients without timers",
+    traits=["drops_vip"],
 )
 @pytest.mark.rmq_requires("vip_amqp", "two_balancers")
 @observes(move_vip_and_await_heartbeats)
@@ -273,6 +274,7 @@ def check_no_stale_subscription(expiry: SubscriptionExpiry, *, expected: int) ->
     "K9",
     title="clients reconnect in time using a node list, a short-lived DNS name or the entry point",
     situation="clients' broker killed",
+    traits=["kills_broker"],
 )
 @observes(kill_broker_of_clients)
 def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rmq_budget, rmq_diagnose):

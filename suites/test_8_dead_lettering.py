@@ -53,6 +53,7 @@ DELAYED = (
     "K7",
     title="at-least-once dead-lettering loses no messages during a partition",
     situation="dead-lettering queue's leader isolated",
+    traits=["cuts_network"],
 )
 @pytest.mark.rmq_requires("majority", "links", "quorum", "safe_dead_lettering")
 @experiment(seconds=22, faults=[isolated])

@@ -145,7 +145,10 @@ def await_confirm(stage: Stage, workload: Workload, before: int) -> float:
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario(
-    "L6", title="1,000 clients reconnect in time after the VIP moves", situation="VIP holder killed under 1,000 clients"
+    "L6",
+    title="1,000 clients reconnect in time after the VIP moves",
+    situation="VIP holder killed under 1,000 clients",
+    traits=["drops_vip"],
 )
 @pytest.mark.rmq_requires("vip", "vip_amqp", "two_balancers")
 @experiment(seconds=30, faults=[balancer_host_killed])

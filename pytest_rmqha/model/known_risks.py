@@ -19,6 +19,18 @@ SILENTLY_DELETED_QUEUE = (
     "(rabbitmq-server 12949, fixed in 4.2.0). Such a consumer must check from time to time that its queue exists"
 )
 
+MIRRORED_RACE = (
+    "mirrored queues can lose confirmed messages in a partial partition, through a race in RabbitMQ 3.x (observed on "
+    "3.10.8). The gate runs P7 on quorum queues only; the nightly profile runs this race. "
+    "Quorum queues are not affected"
+)
+COLD_START_RACE = (
+    "mirrored queues can lose confirmed messages if brokers that were stopped in turn are started together, through a "
+    "race in Mnesia (observed on 3.10.8). Start the broker that was stopped last, and the others once it runs, as the "
+    "gate does (the manual's known behaviour has two exceptions). Quorum queues are not affected"
+)
+RACES_OF_MIRRORS = (MIRRORED_RACE, COLD_START_RACE)
+
 START_MIRRORS = "[rabbit_mirror_queue_misc:on_vhost_up(V) || V <- rabbit_vhost:list_names()]."
 MISSED_MIRRORS = (
     "mirrored queues stayed without some mirrors after the brokers had booted together, through a race in RabbitMQ "

@@ -42,6 +42,8 @@ MEDIA_TYPES = {
 STEPS = {"inject": "inject “{}” and confirm its effect", "heal": "heal “{}” and confirm that it is gone"}
 PASSED = (None, "passed")  # a successful fixture teardown has no status
 SHOWN_LABELS = frozenset({"epic", "feature", "story", "tag", "severity"})
+MARKER_PREFIX = "rmq_"
+"""Begins the names of the plugin's markers, which Allure turns into tags."""
 UNCOUNTED_SUITE = "Skipped: deselected or interrupted"
 """Has the tests that began but have no record, and that the summary therefore does not count."""
 UNSAFE_IN_FILE_NAME = re.compile(r"[^A-Za-z0-9_.-]+")
@@ -87,7 +89,7 @@ class ScenarioFilter:
     def report_result(self, result: Any) -> None:
         if result.uuid not in self.chapters:
             return
-        result.labels = [label for label in result.labels if label.name in SHOWN_LABELS]
+        result.labels = [label for label in result.labels if _is_shown(label)]
         if result.status in PASSED and not result.descriptionHtml:
             # Allure gives an interrupted test the status of its setup. pytest does not count such a test.
             result.status = "skipped"
@@ -266,6 +268,11 @@ def _find_result() -> Any:
         if logger:
             return logger.get_test(None)
     return None
+
+
+def _is_shown(label: Label) -> bool:
+    is_own_marker = label.name == "tag" and str(label.value).startswith(MARKER_PREFIX)
+    return label.name in SHOWN_LABELS and not is_own_marker
 
 
 def _has_content(fixture: Any) -> bool:

@@ -14,12 +14,12 @@ from typing import Any
 
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.report import allure
-from pytest_rmqha.report.at_risk import list_risk_rows
 from pytest_rmqha.report.document import Document, build_document
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.cover import Cover, CoverList, build_cover
 from pytest_rmqha.report.html.rendering import render
 from pytest_rmqha.report.ordinary import list_client_rows
+from pytest_rmqha.report.overview import describe_row
 from pytest_rmqha.report.terminal.final_line import name_result
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import RunVerdict
@@ -129,12 +129,15 @@ def _build_environment(doc: Document, cover: Cover) -> dict[str, str]:
     """Return the rows of the first page. Allure shows the first five at once, and the others after a click."""
     outage, loss, *longer_outages = cover.figures
     outages = [f"{figure.value} ({figure.label})" for figure in (outage, *longer_outages)]
-    details = [*list_risk_rows(doc.words, doc.manifest), *list_client_rows(doc.words, doc.manifest)]
+    lost = f"{loss.value} ({loss.detail})" if loss.detail else loss.value
+    details = list_client_rows(doc.words, doc.manifest)
     rows = {
         "verdict": name_result(doc.overall),
-        "tested stack": f"{content.describe_stack(doc)}; {content.describe_configuration(doc)}",
-        "messages lost": f"{loss.value} ({loss.detail})" if loss.detail else loss.value,
+        "messages lost": ". ".join([lost, *cover.warnings]),
         "longest outage": "; ".join(outages),
+        "faults": " | ".join(describe_row(doc.words, row) for row in cover.faults),
+        "next": cover.next_step,
+        "tested stack": f"{content.describe_stack(doc)}; {content.describe_configuration(doc)}",
         **{heading.lower(): text for heading, text in details},
         "tests": f"{doc.describe_counts()}. {FURTHER_RESULTS}",
         "run": f"{doc.manifest.run}, {content.describe_period(doc)}",

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.report.locales.translator import Words
-from pytest_rmqha.results.experiments import Impact, list_ids
+from pytest_rmqha.report.locales.translator import ENGLISH, Words
+from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.model import Manifest
 
 
@@ -13,13 +13,21 @@ def explain_at_risk(words: Words, manifest: Manifest) -> str:
     return words("at_risk_in_campaign" if has_campaign else "at_risk_once")
 
 
-def list_risk_rows(words: Words, manifest: Manifest) -> list[tuple[str, str]]:
-    """Return a heading and a text with the figure of each experiment, or nothing if none was counted."""
-    counts = []
+def list_risk_rows(words: Words, manifest: Manifest) -> list[tuple[str, str, str]]:
+    """Return the fault, the messages at risk and the loss of each experiment in which the former were counted."""
+    rows = []
     for experiment in Impact.of(manifest.scenarios).experiments:
-        if experiment.at_risk is not None:
-            counts.append(f"{list_ids(experiment.records)[0]}: {experiment.at_risk:,}")
-    if not counts:
-        return []
-    text = words("at_risk_counts", explanation=explain_at_risk(words, manifest), counts="; ".join(counts))
-    return [(words("at_risk"), text)]
+        if experiment.at_risk is None:
+            continue
+        fault = words("with_ids", text=_name_fault(words, experiment), ids=" ".join(list_ids(experiment.records)))
+        lost = words("not_measured") if experiment.lost is None else f"{experiment.lost:,}"
+        rows.append((fault, f"{experiment.at_risk:,}", lost))
+    return rows
+
+
+def _name_fault(words: Words, experiment: Experiment) -> str:
+    """Return the title of an experiment, translated if it is the situation of one of its scenarios."""
+    for name in list_ids(experiment.records):
+        if ENGLISH.situations.get(name) == experiment.title:
+            return words.situations.get(name, experiment.title)
+    return experiment.title

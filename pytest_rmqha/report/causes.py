@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import PurePath
 from typing import NamedTuple
 
@@ -66,6 +66,19 @@ def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
         fix=_find_fix(words, cause),
         leads=[_describe_lead(words, manifest, lead) for lead in cause.leads],
     )
+
+
+def describe_cause_briefly(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
+    """Return the text for a person, in which a refusal names its files without the user's folder."""
+    text = describe_cause(words, manifest, cause)
+    if cause.kind is not CauseKind.REFUSAL:
+        return text
+    return replace(text, seen=[omit_folder(manifest, message) for message in text.seen])
+
+
+def omit_folder(manifest: Manifest, message: str) -> str:
+    """Leave out the user's folder, if the message begins with a file in it."""
+    return message.removeprefix(f"{manifest.own_folder}/") if manifest.own_folder else message
 
 
 def _describe_lead(words: Words, manifest: Manifest, lead: Lead) -> str:

@@ -52,7 +52,10 @@ def list_note_lines(manifest: Manifest, *, is_short: bool = False) -> list[str]:
         lines = [f"{len(risks)} known risks (see -v, or the report)", *summarise_notes(others)]
     else:
         lines = summarise_notes(notes)
-    untested = list_untested_lines(ENGLISH, collect_untested(manifest), NAMES_IN_SUMMARY if is_short else MOST_NAMES)
+    items = collect_untested(manifest)
+    if is_short:  # the final lines count the tests that were not reached
+        items = [item for item in items if item.code != "not_reached"]
+    untested = list_untested_lines(ENGLISH, items, NAMES_IN_SUMMARY if is_short else MOST_NAMES)
     if is_short and len(untested) > 1 and overall_result(manifest).failed:
         return [*lines, f"not tested: {len(untested)} items (see -v, or the report)"]
     return lines + [f"not tested: {line}" for line in untested]
@@ -103,8 +106,10 @@ def describe_scope(words: Words, manifest: Manifest) -> list[str]:
 
 def describe_caveats(words: Words, manifest: Manifest) -> list[str]:
     """Return the sentences that qualify the result."""
-    sentences = describe_scope(words, manifest)
+    return [*describe_scope(words, manifest), *describe_caveat_counts(words, manifest)]
+
+
+def describe_caveat_counts(words: Words, manifest: Manifest) -> list[str]:
+    """Return the sentence that counts what was assumed or not tested, if there is any."""
     counts = [words.count(f"n_{kind}", number) for kind, number in count_caveats(manifest).items()]
-    if counts:
-        sentences.append(words("caveats", counts=words("comma").join(counts)))
-    return sentences
+    return [words("caveats", counts=words("comma").join(counts))] if counts else []

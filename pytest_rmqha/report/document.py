@@ -10,7 +10,7 @@ from pathlib import Path
 
 from pytest_rmqha.model.notes import Note, merge_notes
 from pytest_rmqha.procedures.upgrade.script.rendering import FILE_NAME as SCRIPT_NAME
-from pytest_rmqha.report.causes import CauseText, describe_cause
+from pytest_rmqha.report.causes import CauseText, describe_cause_briefly
 from pytest_rmqha.report.caveats import describe_audit
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.report.upgrade import UpgradeView, view_upgrade
@@ -106,6 +106,13 @@ class Document:
         return collect_untested(self.manifest)
 
     @property
+    def open_items(self) -> list[OpenItem]:
+        """What the run leaves open. A refusal explains the exit status, which is then left out."""
+        if not self.manifest.refused:
+            return list(self.overall.open)
+        return [item for item in self.overall.open if item.why is not OpenReason.ENDED_ABNORMALLY]
+
+    @property
     def has_power_cuts(self) -> bool:
         return all(item.code != "power_cuts" for item in self.untested)
 
@@ -186,12 +193,16 @@ class Document:
         return list(groups.values())
 
     def describe_causes(self) -> list[CauseText]:
-        return [describe_cause(self.words, self.manifest, cause) for cause in self.causes]
+        return [describe_cause_briefly(self.words, self.manifest, cause) for cause in self.causes]
 
-    def describe_open_item(self, item: OpenItem) -> str:
+    def describe_open_item(self, item: OpenItem, most_ids: int | None = None) -> str:
         if item.why is OpenReason.AUDIT:
             return self.describe_audit()
-        return self.words(f"open_{item.why}", ids=" ".join(item.ids) or self.words("none"), detail=item.detail)
+        shown = item.ids[:most_ids]
+        ids = " ".join(shown) or self.words("none")
+        if omitted := len(item.ids) - len(shown):
+            ids = self.words("and_more", shown=ids, n=omitted)
+        return self.words(f"open_{item.why}", ids=ids, detail=item.detail)
 
     def describe_audit(self) -> str:
         return describe_audit(self.words, self.manifest)

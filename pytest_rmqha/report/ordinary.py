@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.checkers.ordinary import explain_hang
 from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
 from pytest_rmqha.model.known_risks import HELD_MESSAGES, UNNOTICED_CONNECTION_LOSS
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
-from pytest_rmqha.model.waits import WaitLength, is_materially_longer
+from pytest_rmqha.model.waits import Precision, WaitLength, is_materially_longer
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.metrics.ordinary import measure_outage
@@ -18,6 +19,13 @@ from pytest_rmqha.results.worst_outages import Disruption, classify
 
 def format_wait(words: Words, wait: WaitLength) -> str:
     return words(f"wait_{wait.precision}", time=words.outage(wait.seconds))
+
+
+def format_rounded_wait(words: Words, wait: WaitLength) -> str:
+    """Format a wait for a report. A bound is no measurement, so it is rounded up to whole seconds."""
+    if wait.precision != Precision.AT_MOST:
+        return format_wait(words, wait)
+    return words("wait_rounded_up", time=words("seconds", n=math.ceil(wait.seconds)))
 
 
 def list_known_risks(record: OrdinaryRecord, tuned_outage: float) -> Iterator[Note]:
@@ -52,6 +60,14 @@ def list_client_rows(words: Words, manifest: Manifest) -> list[tuple[str, str]]:
     return [(heading, text) for heading, text in rows if text]
 
 
+def list_longer_waits(words: Words, manifest: Manifest) -> list[tuple[str, str]]:
+    """Return only the row about ordinary clients, and only if they waited longer than the outage says."""
+    experiments = Impact.of(manifest.scenarios).experiments
+    if find_worst_ordinary_outage(experiments) is None:
+        return []
+    return [(words("ordinary_clients"), _describe_outage(words, experiments))]
+
+
 def find_worst_ordinary_outage(experiments: Sequence[Experiment]) -> tuple[WaitLength, Experiment] | None:
     """Return the worst of the ordinary clients' outages that are materially longer than the tuned clients'."""
     candidates = []
@@ -65,7 +81,8 @@ def _describe_outage(words: Words, experiments: Sequence[Experiment]) -> str:
     if worst := find_worst_ordinary_outage(experiments):
         wait, experiment = worst
         tuned = words.outage(experiment.outage)
-        return words("ordinary_longer", wait=format_wait(words, wait), tuned=tuned, fault=_name(words, experiment))
+        length = format_rounded_wait(words, wait)
+        return words("ordinary_longer", wait=length, tuned=tuned, fault=_name(words, experiment))
     is_compared = any(experiment.ordinary_outage and experiment.outage is not None for experiment in experiments)
     return words("ordinary_alike") if is_compared else ""
 
@@ -78,7 +95,7 @@ def _describe_delay(words: Words, experiments: Sequence[Experiment]) -> str:
     if not candidates:
         return ""
     delay, experiment = max(candidates, key=lambda candidate: candidate[0].rank)
-    return words("oldest_message_delay", wait=format_wait(words, delay), fault=_name(words, experiment))
+    return words("oldest_message_delay", wait=format_rounded_wait(words, delay), fault=_name(words, experiment))
 
 
 def _name(words: Words, experiment: Experiment) -> str:

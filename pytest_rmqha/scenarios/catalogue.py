@@ -78,6 +78,14 @@ class Trait(StrEnum):
     """It greets the ports that lead to the brokers' plugins, so a run with it does not list them as not tested."""
     NO_FAULT = auto()
     """The summary lists it in the row for checks without a fault."""
+    KILLS_BROKER = auto()
+    """The first page counts its experiment in the row for a killed broker."""
+    CUTS_NETWORK = auto()
+    """The first page counts its experiment in the row for a cut network."""
+    RESTARTS_IN_WRONG_ORDER = auto()
+    """The first page counts its experiment in the row for a restart in the wrong order."""
+    DROPS_VIP = auto()
+    """The first page counts its experiment in the row for a dropped VIP."""
     DEAD_BROKER = auto()
     """Its clients wait until HAProxy notices a dead broker. Known failures allow for that time, and for the next."""
     FROZEN_BROKER = auto()

@@ -14,7 +14,7 @@ from itertools import cycle
 from typing import TypeVar
 
 from pytest_rmqha.base.timeline import UNANSWERED, Event, EventKind
-from pytest_rmqha.client.events import DISCONNECTS, ClientEventKind
+from pytest_rmqha.client.events import DISCONNECTS, TIMEOUTS, ClientEventKind
 from pytest_rmqha.report.charts import svg
 from pytest_rmqha.results.metrics.events import (
     carries_load,
@@ -44,6 +44,8 @@ MARK_SPACING = 9
 MAX_MARK_SHIFT = 2 * MARK_SPACING
 
 MAX_CLIENTS = 8
+NORMAL_CLOSE = "(200, 'Normal shutdown')"
+"""The reason that a publisher reports when it has closed its connection itself."""
 PHASE_FILLS = ("#dfe4ea", "#c3ccd6")
 CLIENT_MARKS: Mapping[str, tuple[Callable[[float, float, str, str], str], str]] = {
     ClientEventKind.DISCONNECTED: (svg.cross, svg.BAD),
@@ -309,14 +311,28 @@ def _draw_states(segments: Sequence[LaneSegment], axis: svg.Axis, style: _StateS
 
 
 def _build_client_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
-    """Yield a lane for each client that was disconnected or cancelled."""
+    """Yield a lane for each client that was disconnected or cancelled before it had finished."""
     recent = [event for event in events if event.at >= axis.start]
     clients = _group_events(recent, EventKind.CLIENT)
-    affected = sorted({event.subject for event in recent if is_client_event(event, *DISCONNECTS)})
+    affected = []
+    for role, client_events in clients.items():
+        if _has_finished(client_events):
+            client_events.pop()
+        if any(is_client_event(event, *DISCONNECTS) for event in client_events):
+            affected.append(role)
+
     for role in affected[:MAX_CLIENTS]:
         yield Lane(LaneGroup.CLIENTS, f"client {role}", partial(_draw_client, clients[role], axis))
     if others := affected[MAX_CLIENTS:]:
         yield Lane(LaneGroup.CLIENTS, f"and {len(others)} more", partial(_draw_other_clients, others, axis))
+
+
+def _has_finished(events: Sequence[Event]) -> bool:
+    """Return whether a client's last event is the close of a publisher that has sent all its messages."""
+    last = events[-1]
+    has_closed = last.data.get("reason") == NORMAL_CLOSE and last.data.get("unanswered") == 0
+    has_given_up = len(events) > 1 and is_client_event(events[-2], *TIMEOUTS)
+    return has_closed and not has_given_up
 
 
 def _draw_other_clients(roles: Sequence[str], axis: svg.Axis, top: float) -> list[str]:

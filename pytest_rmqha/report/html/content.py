@@ -179,13 +179,17 @@ def divide_suspects(problems: Sequence[RunProblem | Check | Error]) -> DividedSu
 def split_checks(record: ScenarioRecord) -> tuple[list[Check], list[Check]]:
     """Return the checks to show by their message, and those to show as a value with its limit.
 
-    A check that applies to every workload and has no value is omitted if it passed.
+    A check that applies to every workload and has no value is omitted if it passed. A second check of the same stall is
+    shown by its message, which says whose stall it is.
     """
     by_message = []
     by_value = []
     for check in record.checks:
         has_value_and_limit = check.value is not None and (check.limit or check.counts_lost)
-        if has_value_and_limit and check.outcome != UNDECIDED:
+        is_second_stall = check.name in STALL_CHECKS and any(other.name == check.name for other in by_value)
+        if is_second_stall:
+            by_message.append(check)
+        elif has_value_and_limit and check.outcome != UNDECIDED:
             by_value.append(check)
         elif check.outcome != PASSED or check.name not in UNIVERSAL_CHECKS:
             by_message.append(check)

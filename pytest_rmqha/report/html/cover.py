@@ -13,13 +13,13 @@ from dataclasses import dataclass, field
 
 from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY
 from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, Note
-from pytest_rmqha.report.at_risk import list_risk_rows
 from pytest_rmqha.report.causes import CauseText
 from pytest_rmqha.report.caveats import SENTENCES, count_caveats, describe_scope, list_assumptions, list_substitutions
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.load import describe_load, find_lowest_load
-from pytest_rmqha.report.ordinary import list_client_rows
+from pytest_rmqha.report.ordinary import list_longer_waits
+from pytest_rmqha.report.overview import FaultRow, advise, list_fault_rows, summarise_risk, warn_of_mirrors
 from pytest_rmqha.report.text_width import count_columns
 from pytest_rmqha.report.untested import describe_general_limits, describe_untested
 from pytest_rmqha.results.experiments import list_ids
@@ -27,8 +27,8 @@ from pytest_rmqha.results.model import ACCEPTED
 from pytest_rmqha.results.overall import OpenItem, OpenReason
 from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 
-LINES = 27
-"""The lines that Letter paper, which is shorter than A4, has left for the banner's sentences and the lists."""
+LINES = 26
+"""The lines that Letter paper, which is shorter than A4, has left for the sentences, the causes and the lists."""
 COLUMNS = 88
 """The characters in a line of a list, in a wide font."""
 CONTENTS_LINES = 10
@@ -38,10 +38,12 @@ MAX_ENTRIES = 6
 MAX_CAUSES = 12
 CAUSE_DETAIL_LINES = 4
 """In print, a cause's first suspect line and its worst effect get a line each, and its remedy gets two."""
-DIAGRAM_LINES = 8
-"""The lines that the causes gain, apart from their heading, by taking the place of the diagram."""
-CLIENT_ROW_LINES = 2
+CAUSES_HEADING_LINES = 2
+CLIENT_ROW_LINES = 3
 MAX_NAMES = 2
+MAX_IDS = 8
+SAID_BY_OPEN_ITEMS = frozenset({"not_reached", "not_selected"})
+"""The codes of the untested items that the open items state already."""
 
 
 @dataclass(frozen=True)
@@ -70,6 +72,8 @@ class CoverList:
     """The entries that are shown whatever the budget."""
     most_entries: int = MAX_ENTRIES
     lines: list[int] = field(default_factory=list)
+    full_texts: Sequence[str] = ()
+    """The entries in full, if ``texts`` only sums them up."""
 
     @property
     def shown(self) -> list[tuple[str, int]]:
@@ -93,7 +97,11 @@ class Cover:
     """On a crowded page, the link of each list stands beside it, which saves a line."""
 
     sentences: list[str]
+    warnings: list[str]
+    """What qualifies the verdict so much that it stands directly beneath it."""
+    next_step: str
     figures: list[Figure]
+    faults: list[FaultRow]
     causes: list[PrintedCause]
     facts: list[tuple[str, str]]
     lists: list[CoverList]
@@ -104,17 +112,17 @@ class Cover:
 def build_cover(doc: Document) -> Cover:
     sentences = list(_list_sentences(doc))
     lists = [candidate for candidate in _build_lists(doc) if candidate.texts]
-    client_rows = list_client_rows(doc.words, doc.manifest)
-    budget = LINES - sum(_count_lines(sentence) for sentence in sentences)
+    warnings = warn_of_mirrors(doc.words, doc.manifest, doc.overall)
+    next_step = advise(doc.words, doc.manifest, doc.overall)
+    client_rows = list_longer_waits(doc.words, doc.manifest)
+    budget = LINES - sum(_count_lines(sentence) for sentence in (*sentences, *warnings, next_step))
     budget -= CLIENT_ROW_LINES * len(client_rows)
-    risk_rows = list_risk_rows(doc.words, doc.manifest)
-    budget -= sum(_count_lines(text) for _, text in risk_rows)
 
     for cover_list in lists:
         cover_list.lines = [1] * min(len(cover_list.texts), cover_list.least_entries)
     causes = []
     if doc.causes:
-        budget += DIAGRAM_LINES
+        budget -= CAUSES_HEADING_LINES
         causes = _fit_causes(doc.describe_causes(), budget - _count_used_lines(lists, is_crowded=True))
         budget -= sum(1 + CAUSE_DETAIL_LINES if cause.has_details else 1 for cause in causes)
 
@@ -124,9 +132,12 @@ def build_cover(doc: Document) -> Cover:
         _share_lines(claimants, lists, budget, is_crowded=is_crowded)
     return Cover(
         sentences=sentences,
+        warnings=warnings,
+        next_step=next_step,
         figures=list(_list_figures(doc)),
+        faults=list_fault_rows(doc.words, doc.manifest, doc.overall),
         causes=causes,
-        facts=[*risk_rows, *client_rows, *_list_facts(doc)],
+        facts=[*client_rows, *_list_facts(doc)],
         lists=lists,
         is_crowded=is_crowded,
         has_room_for_contents=_count_used_lines(lists, is_crowded=is_crowded) + CONTENTS_LINES <= budget,
@@ -137,6 +148,10 @@ def _list_sentences(doc: Document) -> Iterator[str]:
     """Yield the sentences under the verdict."""
     manifest = doc.manifest
     words = doc.words
+    if manifest.refused and not manifest.scenarios:
+        yield words("summary_refused")
+        return
+
     upgrade = doc.upgrade
     if upgrade:
         yield " ".join(upgrade.conclude())
@@ -199,8 +214,9 @@ def _list_facts(doc: Document) -> Iterator[tuple[str, str]]:
     words = doc.words
     yield words("stack"), content.describe_stack(doc)
     yield words("configuration"), content.describe_configuration(doc)
-    yield words("load"), _describe_load(doc)
-    yield words("machine"), content.describe_machine(doc)
+    if doc.manifest.scenarios:
+        yield words("load"), _describe_load(doc)
+        yield words("machine"), content.describe_machine(doc)
     yield words("run"), f"{doc.manifest.run}, {content.describe_period(doc)}"
 
 
@@ -223,6 +239,8 @@ def _build_lists(doc: Document) -> Iterator[CoverList]:
     words = doc.words
     counts = count_caveats(manifest)
 
+    if manifest.refused and not manifest.scenarios and not manifest.cluster:  # the refusal is all there is to say
+        return
     if doc.upgrade:
         findings = _list_upgrade_findings(doc)
         is_blocked = doc.upgrade.result.is_blocked
@@ -234,9 +252,15 @@ def _build_lists(doc: Document) -> Iterator[CoverList]:
 
     # The risks that a copy hides come first. No failure points to them, so failures must not push them off the page.
     hidden_risks = [note for note in doc.list_notes(KNOWN_RISK) if note.text in HIDDEN_BY_COPY.values()]
-    risks = _format_notes(doc, KNOWN_RISK)
-    least_risks = max(1, len(hidden_risks))
-    yield CoverList(words("notes_known_risk"), "conditions", risks, count=len(risks), least_entries=least_risks)
+    risks = [summarise_risk(words, note) for note in doc.list_notes(KNOWN_RISK)]
+    yield CoverList(
+        label=words("notes_known_risk"),
+        section="conditions",
+        texts=risks,
+        count=len(risks),
+        least_entries=max(1, len(hidden_risks)),
+        full_texts=_format_notes(doc, KNOWN_RISK),
+    )
     lossy = _format_notes(doc, LOSS_BY_DESIGN)
     yield CoverList(words("cover_lossy"), "conditions", lossy, count=counts.get(LOSS_BY_DESIGN, 0))
 
@@ -270,12 +294,12 @@ def _fit_causes(causes: Sequence[CauseText], budget: float) -> list[PrintedCause
 def _list_open_items(doc: Document) -> list[str]:
     """Return one text for each reason, however many items have it."""
     items_by_reason: dict[OpenReason, list[OpenItem]] = {}
-    for item in doc.overall.open:
+    for item in doc.open_items:
         items_by_reason.setdefault(item.why, []).append(item)
 
     texts = []
     for first, *others in items_by_reason.values():
-        text = doc.describe_open_item(first)
+        text = doc.describe_open_item(first, MAX_IDS)
         texts.append(f"({len(others) + 1}×) {text}" if others else text)
     return texts
 
@@ -293,11 +317,12 @@ def _list_accepted(doc: Document) -> list[str]:
 
 
 def _list_not_tested(doc: Document) -> list[str]:
-    """Return the general limits in one text, and then each item that has no sentence under the verdict."""
+    """Return the general limits in one text, and then each item that the page does not state elsewhere."""
     items = doc.untested
     texts = [describe_general_limits(doc.words, items)]
     for item in items:
-        if not item.is_general and item.code not in SENTENCES:
+        is_stated = item.code in SENTENCES or item.code in SAID_BY_OPEN_ITEMS
+        if not item.is_general and not is_stated:
             texts.append(describe_untested(doc.words, item, MAX_NAMES))
     return texts
 

@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from pytest_rmqha.report import known_failures
+from pytest_rmqha.report.at_risk import explain_at_risk, list_risk_rows
 from pytest_rmqha.report.campaign import sum_coverage
 from pytest_rmqha.report.caveats import list_assumptions, list_substitutions
 from pytest_rmqha.report.charts.outage_chart import build_outage_chart
@@ -16,6 +17,7 @@ from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.contents import Contents
 from pytest_rmqha.report.html.cover import build_cover
 from pytest_rmqha.report.html.rendering import quote_path, render
+from pytest_rmqha.report.ordinary import list_client_rows
 from pytest_rmqha.report.untested import translate_untested
 from pytest_rmqha.report.upgrade import STEP_HEADS
 from pytest_rmqha.results.known.comparison import compare_run
@@ -40,6 +42,9 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
         substitutions=list_substitutions(manifest),
         translate_untested=partial(translate_untested, doc.words),
         chart=build_outage_chart(doc),
+        client_rows=list_client_rows(doc.words, manifest),
+        risk_rows=list_risk_rows(doc.words, manifest),
+        risk_explanation=explain_at_risk(doc.words, manifest),
         coverage=sum_coverage(manifest),
         content=content,
         known_failures=known_failures,

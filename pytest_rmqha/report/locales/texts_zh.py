@@ -51,6 +51,54 @@ TEXTS: Mapping[str, str] = {
     "accepted": "已接受",
     "undecided": "无法判定",
     "not_run": "未执行",
+    # The overview: the next step, the main faults and the known risks
+    "summary_refused": "文件在启动前即被拒绝，因此未进行任何测试。目前不能放行。",
+    "mirrors_can_lose": "镜像队列在门禁测试避开的故障中仍可能丢失消息。",
+    "next": "下一步：",
+    "next_safe": "请阅读假设和未测试的内容。如可接受，即可签署报告。",
+    "next_safe_with_mirrors": "请将镜像队列换成仲裁队列，或在接受已知风险后签署报告。",
+    "next_conditions": "请阅读已接受的未通过项和已知风险。如可接受，即可签署报告。",
+    "next_not_safe": "请从第一个原因开始修复未通过项，然后重新运行。",
+    "next_undecided": "请排除导致无法判定的原因，然后重新运行。",
+    "next_incomplete": "如需得出结论，请补测本次运行尚未覆盖的内容。",
+    "next_refused": "请改正被拒绝的配置行，然后重新运行。",
+    "fault": "故障",
+    "column_at_risk": "处于风险中的消息",
+    "column_lost": "丢失",
+    "faults_killed_broker": "节点被强制终止",
+    "faults_cut_network": "网络中断",
+    "faults_wrong_order": "按错误顺序重启",
+    "faults_dropped_vip": "虚拟 IP（VIP）失效",
+    "faults_other": "其他故障和检查",
+    "group_result_passed": "通过",
+    "group_result_accepted": "未通过但已接受",
+    "group_result_failed": "未通过",
+    "group_result_undecided": "无法判定",
+    "group_result_incomplete": "未完成",
+    "group_result_not_tested": "未测试",
+    "n_unverified": "{n} 条无法核实",
+    "not_counted": "未计数",
+    "outage_without_end": "未自行恢复",
+    "fault_row": "{fault}：{result}，风险中 {at_risk} 条，丢失 {lost} 条，中断 {outage}",
+    "fault_row_without_figures": "{fault}：{result}",
+    "faults_legend": (
+        "处于风险中：故障发生时节点已确认且仍持有的消息。中断：响应一旦超时就立即重连的客户端的最长等待时间。"
+    ),
+    "each_fault": "各故障中处于风险的消息",
+    "risk_mirrored_race": "节点间的一条链路中断时，镜像队列可能丢失消息。",
+    "risk_cold_start_race": "已停止的节点同时启动时，镜像队列可能丢失消息。",
+    "risk_missed_mirrors": "各节点同时启动后，镜像队列可能缺少镜像。",
+    "risk_unnoticed_loss": "未启用 TCP keepalive 的客户端很晚才发现均衡器故障。",
+    "risk_held_messages": "均衡器故障后，消息最多可能延迟三个心跳周期。",
+    "risk_deleted_queue": "网络中断可能导致独占队列被删除且没有任何通知。",
+    "risk_no_replication": "未指定类型所声明的队列只有一个副本。",
+    "risk_data_not_kept": "数据不在存储卷中，重建容器会丢失消息。",
+    "risk_changing_name": "未设置 hostname 的容器重建后会丢失消息。",
+    "risk_stale_leader": "故障切换后，发布者可能一直被拒绝，直到打开新通道。",
+    "risk_silent_leader": "网络中断期间，新的发布者可能长时间得不到确认。",
+    "risk_unannounced_leader": "故障切换后，新的发布者可能一直挂起，直到重新连接。",
+    "risk_not_sent_again": "网络中断后，发布者可能一直挂起，直到重新连接。",
+    "risk_no_deliveries": "集群重启后，消费者可能一直挂起，直到重新连接。",
     # Open items, by OpenReason
     "open": "尚待解决",
     "open_nothing": "没有检验任何承诺。",
@@ -77,17 +125,20 @@ TEXTS: Mapping[str, str] = {
     "none": "无",
     # Headline figures
     "ordinary_clients": "普通客户端",
-    "ordinary_longer": "自身不设定时器的客户端等待了 {wait}，经过调优的客户端为 {tuned}（{fault}）",
-    "ordinary_alike": "自身不设定时器的客户端，等待时间与经过调优的客户端相近",
+    "ordinary_longer": (
+        "使用默认设置的客户端等待了 {wait}，而非 {tuned}（{fault}）。"
+        "如需缩短，请启用 TCP keepalive 或缩短心跳，并为发布确认设置超时"
+    ),
+    "ordinary_alike": "使用默认设置的客户端，等待时间与立即重连的客户端相近",
     "at_risk": "处于风险中的消息",
     "at_risk_once": "故障所波及队列中已获发布确认、但尚未被消费者确认的消息。每个故障只执行一次",
     "at_risk_in_campaign": "故障所波及队列中已获发布确认、但尚未被消费者确认的消息",
-    "at_risk_counts": "{explanation}。{counts}",
     "at_risk_total": "故障共使 {n} 条消息处于风险中",
     "oldest_message": "最迟送达的消息",
     "oldest_message_delay": "单一故障后，其送达耗时 {wait}（{fault}）",
     "wait_measured": "{time}",
     "wait_at_most": "至多 {time}（推算上限）",
+    "wait_rounded_up": "至多 {time}",
     "wait_at_least": "至少 {time}",
     "messages_lost": "丢失的已确认消息",
     "messages_undecided": "{n} 条无法核实：{why}",
@@ -518,6 +569,15 @@ NOTES: Mapping[str, str] = {
     known_risks.SILENTLY_DELETED_QUEUE: (
         "节点被隔离期间，其上的独占队列被删除，而消费者始终未收到通知（rabbitmq-server 12949，已在 4.2.0 中修复）。"
         "此类消费者必须定期检查其队列是否存在"
+    ),
+    known_risks.MIRRORED_RACE: (
+        "由于 RabbitMQ 3.x 的竞态（在 3.10.8 上观察到），镜像队列在部分分区中可能丢失已确认的消息。"
+        "门禁测试只在仲裁队列上执行 P7；nightly 配置档会检验该竞态。仲裁队列不受影响"
+    ),
+    known_risks.COLD_START_RACE: (
+        "由于 Mnesia 的竞态（在 3.10.8 上观察到），依次停止的节点同时启动时，镜像队列可能丢失已确认的消息。"
+        "请像门禁测试那样，先启动最后停止的节点，待其运行后再启动其他节点（手册“已知行为”一章列有两个例外）。"
+        "仲裁队列不受影响"
     ),
     known_risks.MISSED_MIRRORS: (
         "由于 RabbitMQ 3.12 和 3.13 的竞态，各节点同时启动后镜像队列一直缺少部分镜像，本次运行不得不手动启动这些镜像。"

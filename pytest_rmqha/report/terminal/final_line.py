@@ -1,8 +1,9 @@
-"""Formats the final line of a run: its result, the most serious cause, where to look, and what was tested.
+"""States the result of a run: its verdict, the most serious cause, where to look, and what was tested.
 
     NOT SAFE: 1 promise failed (G1): 3 confirmed messages were lost (broker killed). See rabbitmq.conf:4. Tested: ...
 
-The functions that explain a result return lists of sentences, which ``format_final_lines`` joins.
+``format_final_lines`` has all of that in one line, for JSON and Markdown. A terminal ends with ``format_last_line``,
+which can be read at a glance, and has the rest above it. The functions that explain a result return lists of sentences.
 """
 
 from __future__ import annotations
@@ -17,15 +18,17 @@ from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.errors import GapInCopy
 from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.model.severity import Severity
-from pytest_rmqha.report.causes import describe_cause
-from pytest_rmqha.report.caveats import describe_audit, describe_caveats
+from pytest_rmqha.report.causes import describe_cause, omit_folder
+from pytest_rmqha.report.caveats import describe_audit, describe_caveat_counts, describe_caveats, describe_scope
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.ordinary import find_worst_ordinary_outage, format_wait
+from pytest_rmqha.report.ordinary import find_worst_ordinary_outage, format_rounded_wait, format_wait
+from pytest_rmqha.report.overview import warn_of_mirrors
 from pytest_rmqha.report.repeated_suspects import list_suspects
 from pytest_rmqha.report.upgrade import view_upgrade
 from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
+from pytest_rmqha.results.fault_groups import has_uncounted_loss
 from pytest_rmqha.results.model import ACCEPTED, FAILED, SKIPPED, SUCCESSFUL, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
 from pytest_rmqha.results.problems import collect_problems, collect_test_problems
@@ -34,6 +37,7 @@ from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
 
 MAX_IDS = 8
+NOT_FORBIDDEN = "which no promise forbids"
 MAX_REASON = 140
 """A longer failure message is shortened. The report has all of it."""
 
@@ -55,19 +59,82 @@ def format_final_lines(manifest: Manifest, result: OverallResult | None = None) 
     if result is None:
         result = overall_result(manifest)
 
-    lines = []
-    gaps = _describe_gaps(manifest, result)
-    if gaps and result.verdict in (RunVerdict.NOT_SAFE, RunVerdict.UNDECIDED):
-        lines.append(f"The run is also incomplete: {gaps}.")
-
     sentences = [
         f"{name_result(result)}:",
-        *_explain_with_upgrade(manifest, result),
+        *_add_upgrade(manifest, result, _explain_result(manifest, result)),
         *_describe_subject(manifest),
         *describe_caveats(ENGLISH, manifest),
     ]
-    lines.append(" ".join(sentences))
-    return lines
+    return [*list_remarks(manifest, result), " ".join(sentences)]
+
+
+def list_remarks(manifest: Manifest, result: OverallResult) -> list[str]:
+    """Return the line that says that a run which is NOT SAFE or UNDECIDED is also incomplete."""
+    gaps = _describe_gaps(manifest, result)
+    if gaps and result.verdict in (RunVerdict.NOT_SAFE, RunVerdict.UNDECIDED):
+        return [f"The run is also incomplete: {gaps}."]
+    return []
+
+
+def format_last_line(manifest: Manifest, result: OverallResult) -> str:
+    """Return the verdict with its reason, the loss and the longest outage, and what must not be read apart from it."""
+    sentences = [f"{name_result(result)}:"]
+    sentences += _add_upgrade(manifest, result, _explain_briefly(manifest, result))
+    sentences += warn_of_mirrors(ENGLISH, manifest, result)
+    if manifest.cluster:
+        sentences.append(describe_audit(ENGLISH, manifest))
+    sentences += describe_scope(ENGLISH, manifest)
+    return " ".join(sentences)
+
+
+def list_context(manifest: Manifest) -> list[str]:
+    """Return the lines that precede the last one in a terminal: what was tested, and the count of the caveats."""
+    if manifest.refused and not manifest.scenarios:
+        return []
+    subject = [ENGLISH("servers_tested", cluster=manifest.cluster)] if manifest.cluster else _describe_subject(manifest)
+    return [*subject, *describe_caveat_counts(ENGLISH, manifest)]
+
+
+def _explain_briefly(manifest: Manifest, result: OverallResult) -> list[str]:
+    """Return the sentences that follow the verdict in the last line."""
+    impact = Impact.of(manifest.scenarios)
+    outage = _describe_longest_outage(manifest)
+    if result.verdict is RunVerdict.SAFE:
+        if impact.lost is None and not impact.unverified:
+            return ["every promise passed.", *outage]
+        loss = _describe_tolerated_loss(impact, NOT_FORBIDDEN)
+        return [f"{loss[0].lower()}{loss[1:]}.", *outage]
+    if result.verdict is RunVerdict.CONDITIONS:
+        conditions, excuse = _name_conditions(manifest)
+        is_counted = impact.lost is not None or impact.unverified
+        losses = [f"{_describe_tolerated_loss(impact, excuse)}."] if is_counted else []
+        return [conditions, *losses, *outage]
+    if result.verdict is RunVerdict.INCOMPLETE and manifest.refused:
+        return _explain_refusal(omit_folder(manifest, manifest.refused[0]))
+
+    failed = [record for record in manifest.scenarios if record.kind == PROMISE and record.outcome == FAILED]
+    if not failed:
+        return _explain_result(manifest, result)
+    sentences = _describe_failure(manifest, failed, names_worst_cause=False)
+    is_doubtful = impact.unverified or has_uncounted_loss(impact) or result.open
+    if impact.lost == 0 and not is_doubtful:
+        sentences.append("No confirmed message was lost.")
+    return [*sentences, *outage]
+
+
+def _describe_longest_outage(manifest: Manifest) -> list[str]:
+    """Return the sentence about the longest outage of any kind, with the ordinary clients' wait if that is longer."""
+    outages = find_worst_outages(manifest)
+    worst = outages.longer or outages.single
+    if worst is None:
+        return []
+
+    length = ENGLISH.outage(worst.seconds, needed_repair=worst.experiment.needed_repair)
+    if ordinary := find_worst_ordinary_outage(Impact.of(manifest.scenarios).experiments):
+        wait, _ = ordinary
+        if wait.seconds > worst.seconds_to_recover:
+            length += f" (ordinary clients: {format_rounded_wait(ENGLISH, wait)})"
+    return [f"Longest outage: {length}."]
 
 
 def _describe_subject(manifest: Manifest) -> list[str]:
@@ -98,9 +165,8 @@ def _describe_assumed_series(manifest: Manifest) -> list[str]:
     return [f"RabbitMQ {version.value} was assumed; state your series with --rmq-version."]
 
 
-def _explain_with_upgrade(manifest: Manifest, result: OverallResult) -> list[str]:
+def _add_upgrade(manifest: Manifest, result: OverallResult, explanation: list[str]) -> list[str]:
     """Add the conclusion about an upgrade to the explanation. It comes first if the run was made for the upgrade."""
-    explanation = _explain_result(manifest, result)
     upgrade = view_upgrade(ENGLISH, manifest, result.verdict)
     if upgrade is None:
         return explanation
@@ -127,7 +193,8 @@ def _explain_result(manifest: Manifest, result: OverallResult) -> list[str]:
     if result.verdict is RunVerdict.SAFE:
         return ["every promise passed.", *_describe_impact(manifest)]
     if result.verdict is RunVerdict.CONDITIONS:
-        return _describe_conditions(manifest)
+        conditions, excuse = _name_conditions(manifest)
+        return [conditions, *_describe_impact(manifest, excuse)]
     if result.verdict is RunVerdict.INCOMPLETE:
         return _explain_incomplete(manifest, result)
 
@@ -143,10 +210,14 @@ def _explain_result(manifest: Manifest, result: OverallResult) -> list[str]:
 
 def _explain_incomplete(manifest: Manifest, result: OverallResult) -> list[str]:
     if manifest.refused:
-        first_error = manifest.refused[0].rstrip(". ")
-        return [f"the configuration was refused before the stack started: {first_error}."]
+        return _explain_refusal(manifest.refused[0])
     gaps = _describe_gaps(manifest, result) or "only demonstrations ran"
     return [f"nothing failed, but {gaps}.", *_suggest_resume(manifest, result)]
+
+
+def _explain_refusal(message: str) -> list[str]:
+    first_error = message.rstrip(". ")
+    return [f"the configuration was refused before the stack started: {first_error}."]
 
 
 def _explain_undecided(manifest: Manifest, result: OverallResult) -> list[str]:
@@ -258,7 +329,8 @@ def _format_ids(ids: Sequence[str]) -> str:
     return format_list(ids, MAX_IDS, " ")
 
 
-def _describe_conditions(manifest: Manifest) -> list[str]:
+def _name_conditions(manifest: Manifest) -> tuple[str, str]:
+    """Return the sentence about what was accepted, and the words that excuse a loss."""
     accepted = [record for record in manifest.scenarios if record.outcome == ACCEPTED]
     losing_ids = list_ids(record for record in accepted if _uses_recovery_point(record))
     deviating_ids = list_ids(record for record in accepted if _uses_deviation(record))
@@ -266,12 +338,12 @@ def _describe_conditions(manifest: Manifest) -> list[str]:
     failures = format_count(len(deviating_ids), "failure")
     deviations = f"{failures} accepted as a deviation ({_format_ids(deviating_ids)})"
     if not losing_ids:
-        return [f"{deviations}.", *_describe_impact(manifest)]
+        return f"{deviations}.", NOT_FORBIDDEN
 
     conditions = f"a power cut loses messages within the agreed recovery point ({_format_ids(losing_ids)})"
     if deviating_ids:
         conditions += f"; {deviations}"
-    return [f"{conditions}.", *_describe_impact(manifest, excuse="as agreed")]
+    return f"{conditions}.", "as agreed"
 
 
 def _uses_recovery_point(record: ScenarioRecord) -> bool:
@@ -285,7 +357,7 @@ def _uses_deviation(record: ScenarioRecord) -> bool:
     return any(check.accepted and not check.is_about_recovery_point for check in record.checks)
 
 
-def _describe_impact(manifest: Manifest, excuse: str = "which no promise forbids") -> list[str]:
+def _describe_impact(manifest: Manifest, excuse: str = NOT_FORBIDDEN) -> list[str]:
     """Describe the loss and the longest outages of a safe run, as far as they were measured."""
     impact = Impact.of(manifest.scenarios)
     sentences = []
@@ -333,7 +405,9 @@ def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:
     return text
 
 
-def _describe_failure(manifest: Manifest, failed: Sequence[ScenarioRecord]) -> list[str]:
+def _describe_failure(
+    manifest: Manifest, failed: Sequence[ScenarioRecord], *, names_worst_cause: bool = True
+) -> list[str]:
     """Describe the most serious failure and its first suspect line.
 
     A known RabbitMQ bug is not blamed on the configuration.
@@ -355,13 +429,21 @@ def _describe_failure(manifest: Manifest, failed: Sequence[ScenarioRecord]) -> l
         return ["the stack did not start with this configuration.", *_refer_to(problem.locations)]
     if len(causes) > 1 and len(ids) > 1:
         loss = f", and {_describe_loss(blamed, lossy_experiments)}" if lossy_experiments else ""
-        title = describe_cause(ENGLISH, manifest, causes[0]).title
-        sentences = [f"{len(ids)} promises failed{loss}.", f'The worst of {len(causes)} causes is "{title}".']
-        return sentences + _refer_to(causes[0].locations)
+        worst_cause = describe_worst_cause(manifest) if names_worst_cause else []
+        return [f"{len(ids)} promises failed{loss}.", *worst_cause]
 
     reason = _describe_loss(blamed, lossy_experiments) if lossy_experiments else problem.message
     same_test = [other for other in collect_problems(manifest) if other.nodeid == problem.nodeid]
     return [f"{summary}{_format_reason(reason)}.", *_refer_to(problem.locations or list_suspects(same_test))]
+
+
+def describe_worst_cause(manifest: Manifest) -> list[str]:
+    """Return the sentences that name the worst cause and its first suspect line, if there are several causes."""
+    causes = [cause for cause in collect_causes(manifest) if cause.breaks_promise]
+    if len(causes) <= 1:
+        return []
+    title = describe_cause(ENGLISH, manifest, causes[0]).title
+    return [f'The worst of {len(causes)} causes is "{title}".', *_refer_to(causes[0].locations)]
 
 
 def _get_known_defects(record: ScenarioRecord) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""Formats the summary of a run: the causes of its failures, the table of faults, the notes and the final line."""
+"""Formats the summary of a run: the causes of its failures, the table of faults, the notes and the result."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pytest_rmqha.model.waits import Precision
 from pytest_rmqha.report.answer import answer_run
 from pytest_rmqha.report.at_risk import explain_at_risk
 from pytest_rmqha.report.campaign import sum_coverage
-from pytest_rmqha.report.causes import describe_cause, name_scenario
+from pytest_rmqha.report.causes import describe_cause_briefly, name_scenario
 from pytest_rmqha.report.caveats import list_note_lines
 from pytest_rmqha.report.document import describe_counts
 from pytest_rmqha.report.known_draft import DRAFT, draft_run, is_partial
@@ -25,11 +25,18 @@ from pytest_rmqha.report.known_failures import format_items, state_run_result
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.ordinary import list_client_rows
+from pytest_rmqha.report.overview import advise, list_fault_rows
 from pytest_rmqha.report.queue_changes import describe_queue_changes
 from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
 from pytest_rmqha.report.terminal.answer import format_answer, format_queue_changes
 from pytest_rmqha.report.terminal.causes import format_cause
-from pytest_rmqha.report.terminal.final_line import format_final_lines
+from pytest_rmqha.report.terminal.final_line import (
+    describe_worst_cause,
+    format_final_lines,
+    format_last_line,
+    list_context,
+    list_remarks,
+)
 from pytest_rmqha.report.terminal.steps import format_rollout, format_upgrade
 from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
@@ -48,6 +55,7 @@ from pytest_rmqha.results.model import (
     name_outcome,
     worst,
 )
+from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.scenarios.catalogue import CHAPTERS, DEMONSTRATION, place
 
@@ -99,7 +107,8 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
     blocks += format_upgrade(manifest, width, verbose=verbose)
     blocks.append(_format_servers(manifest, width))
     blocks.append(_format_known_failures(manifest, document, width))
-    blocks.append(_format_ending(manifest, document, width))
+    blocks.append(_format_overview(manifest))
+    blocks.append(_format_ending(manifest, document, width, has_advice=True))
     return [clean(line) for line in join_blocks(blocks)]
 
 
@@ -119,7 +128,7 @@ def _format_short_summary(manifest: Manifest, document: Path | None, width: int)
     blocks.append(wrap_all(_list_missing(manifest), width))
     blocks.append(_format_draft(manifest, document, width))
     blocks.append(wrap(f"{answer.result} {SEE_MORE}", width))
-    blocks.append(_format_ending(manifest, document, width))
+    blocks.append(_format_ending(manifest, document, width, has_advice=False))
     return [clean(line) for line in join_blocks(blocks)]
 
 
@@ -158,14 +167,31 @@ def _format_draft(manifest: Manifest, document: Path | None, width: int) -> list
     return lines + wrap(ENGLISH("known_partial_draft"), width) if is_partial(manifest) else lines
 
 
-def _format_ending(manifest: Manifest, document: Path | None, width: int) -> list[str]:
-    lines = format_final_lines(manifest)
-    if not lines:
+def _format_overview(manifest: Manifest) -> list[str]:
+    """Return the table of the four main faults, unless the run has measured nothing."""
+    fault_rows = list_fault_rows(ENGLISH, manifest, overall_result(manifest))
+    if not any(row.has_figures for row in fault_rows):
         return []
-    *remarks, final_line = lines
+    rows = [["in short", "at risk", "lost", "longest outage", "result"]]
+    rows += [[row.fault, row.at_risk, row.lost, row.outage, row.verdict] for row in fault_rows]
+    return format_table(rows, right=range(1, 4))
+
+
+def _format_ending(manifest: Manifest, document: Path | None, width: int, *, has_advice: bool) -> list[str]:
+    if not format_final_lines(manifest):
+        return []
+    result = overall_result(manifest)
+    texts = list_context(manifest)
+    if worst_cause := describe_worst_cause(manifest):
+        texts.append(" ".join(worst_cause))
+    if has_advice:
+        texts.append(f"{ENGLISH('next')} {advise(ENGLISH, manifest, result)}")
+    texts += list_remarks(manifest, result)
+
+    last_line = format_last_line(manifest, result)
     if document:
-        final_line += f" Report: {document}"
-    return [*wrap_all(remarks, width), sanitise(final_line)]
+        last_line += f" Report: {document}"
+    return [*wrap_all(texts, width), sanitise(last_line)]
 
 
 def _format_faults(manifest: Manifest, experiments: Sequence[Experiment], width: int) -> list[str]:
@@ -263,7 +289,7 @@ def _format_campaign(manifest: Manifest, width: int) -> list[str]:
 def _format_causes(manifest: Manifest, width: int) -> list[list[str]]:
     blocks = []
     for number, cause in enumerate(collect_causes(manifest), 1):
-        blocks.append(format_cause(number, describe_cause(ENGLISH, manifest, cause), width))
+        blocks.append(format_cause(number, describe_cause_briefly(ENGLISH, manifest, cause), width))
     if blocks:
         blocks[0].insert(0, "causes, worst first:")
     return blocks
@@ -376,7 +402,8 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
     reasons = [experiment.why_undecided for experiment in experiments if experiment.undecided]
     notes += [f"unverified messages: {reason}" for reason in dict.fromkeys(reasons)]
     notes += _list_preflight(manifest.preflight, verbose)
-    if format_final_lines(manifest):  # otherwise there is no result to qualify
+    is_refused = bool(manifest.refused) and not manifest.scenarios
+    if format_final_lines(manifest) and (verbose or not is_refused):  # otherwise there is no result to qualify
         notes += list_note_lines(manifest, is_short=not verbose)
     folder = manifest.deployment.folder if manifest.deployment else manifest.setting("config")
     if folder:

@@ -24,7 +24,7 @@ from pytest_rmqha.model.expectations.support import (
     describe_assumed_series,
     describe_ended_support,
 )
-from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY
+from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY, RACES_OF_MIRRORS
 from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, REPEATED, Note, merge_notes
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
@@ -47,16 +47,6 @@ _FOLLOWED_NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
 RUNBOOK: pytest.StashKey[tuple[RunbookStep, ...]] = pytest.StashKey()
 UPGRADE_STEP: pytest.StashKey[UpgradeStepReport] = pytest.StashKey()
 CAMPAIGN: pytest.StashKey[CampaignResult] = pytest.StashKey()
-MIRRORED_RACE = (
-    "mirrored queues can lose confirmed messages in a partial partition, through a race in RabbitMQ 3.x (observed on "
-    "3.10.8). The gate runs P7 on quorum queues only; the nightly profile runs this race. "
-    "Quorum queues are not affected"
-)
-COLD_START_RACE = (
-    "mirrored queues can lose confirmed messages if brokers that were stopped in turn are started together, through a "
-    "race in Mnesia (observed on 3.10.8). Start the broker that was stopped last, and the others once it runs, as the "
-    "gate does (the manual's known behaviour has two exceptions). Quorum queues are not affected"
-)
 
 
 def add_notes(item: pytest.Item, *notes: Note) -> None:
@@ -222,5 +212,5 @@ def known_risks(configuration: Configuration, series: Series) -> list[Note]:
         for _, _, policy in iter_policies(file):
             if is_mirroring_policy(policy):
                 name = describe("policy", str(policy.get("vhost")), str(policy.get("name")))
-                risks += [Note(KNOWN_RISK, race, (name,)) for race in (MIRRORED_RACE, COLD_START_RACE)]
+                risks += [Note(KNOWN_RISK, race, (name,)) for race in RACES_OF_MIRRORS]
     return risks

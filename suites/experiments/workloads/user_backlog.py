@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import wraps
 
 from experiments.baseline.queue_leader_killed import (
     await_synchronised,
@@ -34,6 +35,7 @@ from pytest_rmqha.testing import (
     NoVerdict,
     Stage,
     Symptom,
+    Verdict,
     attach_diagnosis,
     matches_in_time,
     publishing_stalls_for_at_most,
@@ -61,9 +63,17 @@ class UserTraffic:
 
     def verify_waits(self, limit: Budget, diagnose: Diagnoser, situation: str) -> None:
         """Fail if one of these queues kept its publisher waiting for longer than ``limit``."""
-        if self.history is not None:
-            symptoms = STALL_SYMPTOMS.get(situation, (Symptom.STALL,))
-            verify(self.history, attach_diagnosis(publishing_stalls_for_at_most(limit), diagnose, symptoms))
+        if self.history is None:
+            return
+        check_stalls = publishing_stalls_for_at_most(limit)
+
+        @wraps(check_stalls)
+        def check_user_queues(history: History) -> Verdict:
+            verdict = check_stalls(history)
+            return replace(verdict, reason=f"on the queues of your definitions, {verdict.reason}")
+
+        symptoms = STALL_SYMPTOMS.get(situation, (Symptom.STALL,))
+        verify(self.history, attach_diagnosis(check_user_queues, diagnose, symptoms))
 
 
 class UserBacklog:

@@ -1,0 +1,155 @@
+"""Sums up a run by the four faults that most readers ask about. A fifth group has all the rest, so nothing is hidden.
+
+The tests of one experiment share its messages, so an experiment belongs to one group as a whole.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+
+from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.results.experiments import NOT_STARTED, Experiment, Impact, group_experiments, list_ids
+from pytest_rmqha.results.model import ACCEPTED, FAILED, SUCCESSFUL, Manifest, ScenarioRecord
+from pytest_rmqha.results.overall import OpenReason, OverallResult
+from pytest_rmqha.results.problems import collect_test_problems
+from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids, place
+
+
+class FaultGroup(StrEnum):
+    """The locales have the wording under ``faults_VALUE``."""
+
+    KILLED_BROKER = "killed_broker"
+    CUT_NETWORK = "cut_network"
+    WRONG_ORDER = "wrong_order"
+    DROPPED_VIP = "dropped_vip"
+    OTHER = "other"
+
+
+class GroupResult(StrEnum):
+    """The locales have the wording under ``group_result_VALUE``."""
+
+    FAILED = "failed"
+    UNDECIDED = "undecided"
+    NOT_TESTED = "not_tested"
+    INCOMPLETE = "incomplete"
+    """Nothing has failed, but some of its tests are missing, or may be."""
+    ACCEPTED = "accepted"
+    PASSED = "passed"
+
+
+TRAITS = {
+    FaultGroup.KILLED_BROKER: Trait.KILLS_BROKER,
+    FaultGroup.CUT_NETWORK: Trait.CUTS_NETWORK,
+    FaultGroup.WRONG_ORDER: Trait.RESTARTS_IN_WRONG_ORDER,
+    FaultGroup.DROPPED_VIP: Trait.DROPS_VIP,
+}
+CONCERNS_EVERY_GROUP = frozenset(
+    {
+        OpenReason.NOT_REACHED,
+        OpenReason.MERGE_GAP,
+        OpenReason.COLLECTION_ERROR,
+        OpenReason.NARROWED,
+        OpenReason.ALTERED_EVIDENCE,
+    }
+)
+"""The open items that do not name every scenario which they concern."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class GroupSummary:
+    group: FaultGroup
+    result: GroupResult
+    ids: tuple[str, ...]
+    """The scenarios that have failed, are undecided or are accepted, if that is the result."""
+    impact: Impact
+
+    @property
+    def outage(self) -> float | None:
+        """The longest outage in seconds, or None if none was measured."""
+        outages = [experiment.outage for experiment in self.impact.experiments if experiment.outage is not None]
+        return max(outages, default=None)
+
+    @property
+    def needed_repair(self) -> bool:
+        return any(experiment.needed_repair for experiment in self.impact.experiments)
+
+
+def summarise_groups(manifest: Manifest, overall: OverallResult) -> list[GroupSummary]:
+    """Return a summary of each of the four faults, and one of the rest unless the run has nothing else."""
+    records_by_group: dict[FaultGroup, list[ScenarioRecord]] = {group: [] for group in FaultGroup}
+    for experiment in group_experiments(manifest.scenarios):
+        records_by_group[_find_group_of_experiment(experiment)].extend(experiment.records)
+
+    summaries = []
+    for group, records in records_by_group.items():
+        result, ids = _judge_group(group, records, manifest, overall)
+        if group is FaultGroup.OTHER and result is GroupResult.NOT_TESTED:
+            continue
+        sorted_ids = tuple(sorted(set(ids), key=place))
+        summaries.append(GroupSummary(group=group, result=result, ids=sorted_ids, impact=Impact.of(records)))
+    return summaries
+
+
+def has_uncounted_loss(impact: Impact) -> bool:
+    """Return whether a test has failed for a loss that the count of its experiment does not show."""
+    for experiment in impact.experiments:
+        if experiment.lost:
+            continue
+        for record in experiment.records:
+            problems = collect_test_problems(record) if record.outcome == FAILED else []
+            if any(problem.severity is Severity.LOSS for problem in problems):
+                return True
+    return False
+
+
+def _find_group(ids: Iterable[str]) -> FaultGroup:
+    names = set(ids)
+    for group, trait in TRAITS.items():
+        if names & find_ids(trait):
+            return group
+    return FaultGroup.OTHER
+
+
+def _find_group_of_experiment(experiment: Experiment) -> FaultGroup:
+    if experiment.situation == NOT_STARTED:  # no fault was injected
+        return FaultGroup.OTHER
+    return _find_group(list_ids(experiment.records))
+
+
+def _judge_group(
+    group: FaultGroup, records: Sequence[ScenarioRecord], manifest: Manifest, overall: OverallResult
+) -> tuple[GroupResult, list[str]]:
+    """Return the worst result in a group, with its scenarios. As in a run, a failed demonstration is undecided."""
+    promises = [record for record in records if record.kind == PROMISE]
+    failed_ids = list_ids(record for record in promises if record.outcome == FAILED)
+    for test in manifest.left_out:
+        if test.has_failed and test.kind == PROMISE and _find_group(test.ids) is group:
+            failed_ids += test.ids
+    if failed_ids:
+        return GroupResult.FAILED, failed_ids
+
+    if undecided_ids := list_ids(record for record in records if record.outcome not in SUCCESSFUL):
+        return GroupResult.UNDECIDED, undecided_ids
+    if not promises:
+        return GroupResult.NOT_TESTED, []
+    if _lacks_tests(group, manifest, overall):
+        return GroupResult.INCOMPLETE, []
+    if accepted_ids := list_ids(record for record in promises if record.outcome == ACCEPTED):
+        return GroupResult.ACCEPTED, accepted_ids
+    return GroupResult.PASSED, []
+
+
+def _lacks_tests(group: FaultGroup, manifest: Manifest, overall: OverallResult) -> bool:
+    """Return whether a test of the group may have no result of its own."""
+    missing_ids: list[str] = []
+    for item in overall.open:
+        if item.why in CONCERNS_EVERY_GROUP:
+            return True
+        if item.why is not OpenReason.UNDECIDED:  # an undecided test counts in the group of its experiment
+            missing_ids += item.ids
+    for record in manifest.scenarios:
+        if record.exception and record.exception.stack_not_up:
+            missing_ids += record.ids
+    return any(_find_group([name]) is group for name in missing_ids)

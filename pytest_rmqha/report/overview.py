@@ -14,7 +14,6 @@ from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import OverallResult, RunVerdict
 from pytest_rmqha.results.untested import collect_notes
 
-MAX_IDS = 3
 MAX_NAMES = 2
 NO_FIGURE = "-"
 END_OF_SENTENCE = re.compile(r"\. (?=[A-Z])|。")
@@ -40,13 +39,13 @@ RISK_KEYS = {
 
 @dataclass(frozen=True, kw_only=True)
 class FaultRow:
-    """The cells for one group of faults. ``verdict`` words the ``result``, and names its scenarios."""
+    """The cells for one group of faults."""
 
     fault: str
     at_risk: str
     lost: str
     outage: str
-    verdict: str
+    result_text: str
     result: GroupResult
 
     @property
@@ -59,15 +58,12 @@ def list_fault_rows(words: Words, manifest: Manifest, overall: OverallResult) ->
 
 
 def _build_row(words: Words, summary: GroupSummary) -> FaultRow:
-    verdict = words(f"group_result_{summary.result}")
-    if summary.ids:
-        verdict = words("with_ids", text=verdict, ids=words.format_list(summary.ids, MAX_IDS))
     return FaultRow(
         fault=words(f"faults_{summary.group}"),
         at_risk=_format_count(summary.impact.at_risk),
         lost=_format_lost(words, summary.impact),
         outage=_format_outage(words, summary),
-        verdict=verdict,
+        result_text=words(f"group_result_{summary.result}"),
         result=summary.result,
     )
 
@@ -95,7 +91,7 @@ def _format_outage(words: Words, summary: GroupSummary) -> str:
 def describe_row(words: Words, row: FaultRow) -> str:
     """Return a row as one phrase, for a report that has no room for a table."""
     key = "fault_row" if row.has_figures else "fault_row_without_figures"
-    return words(key, fault=row.fault, result=row.verdict, lost=row.lost, at_risk=row.at_risk, outage=row.outage)
+    return words(key, fault=row.fault, result=row.result_text, lost=row.lost, at_risk=row.at_risk, outage=row.outage)
 
 
 def warn_of_mirrors(words: Words, manifest: Manifest, overall: OverallResult) -> list[str]:

@@ -14,7 +14,7 @@ from pytest_rmqha.results.experiments import NOT_STARTED, Experiment, Impact, gr
 from pytest_rmqha.results.model import ACCEPTED, FAILED, SUCCESSFUL, Manifest, ScenarioRecord
 from pytest_rmqha.results.overall import OpenReason, OverallResult
 from pytest_rmqha.results.problems import collect_test_problems
-from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids, place
+from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids
 
 
 class FaultGroup(StrEnum):
@@ -61,8 +61,6 @@ CONCERNS_EVERY_GROUP = frozenset(
 class GroupSummary:
     group: FaultGroup
     result: GroupResult
-    ids: tuple[str, ...]
-    """The scenarios that have failed, are undecided or are accepted, if that is the result."""
     impact: Impact
 
     @property
@@ -84,11 +82,10 @@ def summarise_groups(manifest: Manifest, overall: OverallResult) -> list[GroupSu
 
     summaries = []
     for group, records in records_by_group.items():
-        result, ids = _judge_group(group, records, manifest, overall)
+        result = _judge_group(group, records, manifest, overall)
         if group is FaultGroup.OTHER and result is GroupResult.NOT_TESTED:
             continue
-        sorted_ids = tuple(sorted(set(ids), key=place))
-        summaries.append(GroupSummary(group=group, result=result, ids=sorted_ids, impact=Impact.of(records)))
+        summaries.append(GroupSummary(group=group, result=result, impact=Impact.of(records)))
     return summaries
 
 
@@ -120,25 +117,23 @@ def _find_group_of_experiment(experiment: Experiment) -> FaultGroup:
 
 def _judge_group(
     group: FaultGroup, records: Sequence[ScenarioRecord], manifest: Manifest, overall: OverallResult
-) -> tuple[GroupResult, list[str]]:
-    """Return the worst result in a group, with its scenarios. As in a run, a failed demonstration is undecided."""
+) -> GroupResult:
+    """Return the worst result in a group. As in a whole run, a failed demonstration leaves it undecided."""
     promises = [record for record in records if record.kind == PROMISE]
-    failed_ids = list_ids(record for record in promises if record.outcome == FAILED)
-    for test in manifest.left_out:
-        if test.has_failed and test.kind == PROMISE and _find_group(test.ids) is group:
-            failed_ids += test.ids
-    if failed_ids:
-        return GroupResult.FAILED, failed_ids
-
-    if undecided_ids := list_ids(record for record in records if record.outcome not in SUCCESSFUL):
-        return GroupResult.UNDECIDED, undecided_ids
+    failed_earlier = [test for test in manifest.left_out if test.has_failed and test.kind == PROMISE]
+    if any(record.outcome == FAILED for record in promises):
+        return GroupResult.FAILED
+    if any(_find_group(test.ids) is group for test in failed_earlier):
+        return GroupResult.FAILED
+    if any(record.outcome not in SUCCESSFUL for record in records):
+        return GroupResult.UNDECIDED
     if not promises:
-        return GroupResult.NOT_TESTED, []
+        return GroupResult.NOT_TESTED
     if _lacks_tests(group, manifest, overall):
-        return GroupResult.INCOMPLETE, []
-    if accepted_ids := list_ids(record for record in promises if record.outcome == ACCEPTED):
-        return GroupResult.ACCEPTED, accepted_ids
-    return GroupResult.PASSED, []
+        return GroupResult.INCOMPLETE
+    if any(record.outcome == ACCEPTED for record in promises):
+        return GroupResult.ACCEPTED
+    return GroupResult.PASSED
 
 
 def _lacks_tests(group: FaultGroup, manifest: Manifest, overall: OverallResult) -> bool:

@@ -54,6 +54,7 @@ def test_other():
     holds()
 """
 LOST_MESSAGES = {"SAFE": "0", "NOT SAFE": "7", "INCOMPLETE": "0"}
+KILL_RESULTS = {"SAFE": "passed", "NOT SAFE": "FAILED", "INCOMPLETE": "passed"}
 VERDICTS = (
     pytest.param("SAFE", marks=pytest.mark.slow),
     pytest.param("NOT SAFE", marks=pytest.mark.slow),
@@ -106,15 +107,17 @@ def test_allure_shows_the_verdict(page: Page, build_reports: BuildReports, verdi
     page.goto(build_reports(verdict).allure.as_uri())
 
     expect(find_value(page, "verdict")).to_have_text(verdict)
-    expect(find_value(page, "tested_stack")).to_contain_text("topology 3node")
+    expect(find_value(page, "faults")).to_contain_text(f"Broker killed: {KILL_RESULTS[verdict]}")
+    expect(find_value(page, "next")).to_be_visible()
     expect(find_value(page, "messages_lost")).to_contain_text(LOST_MESSAGES[verdict])
     expect(find_value(page, "longest_outage")).to_contain_text("from a single failure")
     expect(page.locator(".widget", has_text="Suites").get_by_text("1 Node failure")).to_be_visible()
-    expect(page.get_by_text("Allure also counts the verdict")).to_be_visible()
     passed_share = page.locator(".chart__caption").text_content()
     assert (passed_share == "100%") == (verdict == "SAFE")
 
-    page.locator(".widget", has_text="tested_stack").get_by_text("Show all").click()
+    page.locator(".widget", has_text="messages_lost").get_by_text("Show all").click()
+    expect(find_value(page, "tested_stack")).to_contain_text("topology 3node")
+    expect(page.get_by_text("Allure also counts the verdict")).to_be_visible()
     expect(page.get_by_text(RISK)).to_be_visible()
     expect(page.get_by_text("real servers and their network")).to_be_visible()
 
@@ -156,7 +159,7 @@ def test_allure_waits_for_its_data(page: Page, build_reports: BuildReports, tmp_
 
     page.goto(slow_report.as_uri())
 
-    expect(page.get_by_text("tested_stack")).to_be_visible()
+    expect(page.get_by_text("messages_lost")).to_be_visible()
 
 
 @pytest.mark.parametrize("verdict", VERDICTS)
@@ -164,6 +167,8 @@ def test_document_shows_the_verdict(page: Page, build_reports: BuildReports, ver
     page.goto(build_reports(verdict).document.as_uri())
 
     expect(page.locator(".banner .state")).to_have_text(verdict)
+    expect(page.locator(".faults tr", has_text="Broker killed")).to_contain_text(KILL_RESULTS[verdict])
+    expect(page.locator(".faults tr", has_text="Network cut")).to_contain_text("not tested")
     expect(page.locator(".cover").get_by_text(RISK)).to_be_visible()
 
 

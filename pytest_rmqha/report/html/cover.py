@@ -27,7 +27,7 @@ from pytest_rmqha.results.model import ACCEPTED
 from pytest_rmqha.results.overall import OpenItem, OpenReason
 from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 
-LINES = 26
+LINES = 28
 """The lines that Letter paper, which is shorter than A4, has left for the sentences, the causes and the lists."""
 COLUMNS = 88
 """The characters in a line of a list, in a wide font."""

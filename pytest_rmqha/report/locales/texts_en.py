@@ -86,7 +86,7 @@ TEXTS: Mapping[str, str] = {
     "fault_row": "{fault}: {result}, lost {lost} of {at_risk} at risk, outage {outage}",
     "fault_row_without_figures": "{fault}: {result}",
     "faults_legend": (
-        "At risk: messages that the brokers had confirmed, and still held when the fault struck. "
+        "At risk: confirmed messages in the queues when the fault struck. Later ones can be lost too. "
         "Outage: the longest wait of a client that reconnects as soon as a reply is overdue."
     ),
     "each_fault": "Messages at risk in each fault",

@@ -82,7 +82,7 @@ TEXTS: Mapping[str, str] = {
     "fault_row": "{fault}：{result}，风险中 {at_risk} 条，丢失 {lost} 条，中断 {outage}",
     "fault_row_without_figures": "{fault}：{result}",
     "faults_legend": (
-        "处于风险中：故障发生时节点已确认且仍持有的消息。中断：响应一旦超时就立即重连的客户端的最长等待时间。"
+        "处于风险中：故障发生时队列中的已确认消息；其后发送的消息也可能丢失。中断：响应一旦超时就立即重连的客户端的最长等待时间。"
     ),
     "each_fault": "各故障中处于风险的消息",
     "risk_mirrored_race": "节点间的一条链路中断时，镜像队列可能丢失消息。",

@@ -25,7 +25,7 @@ from pytest_rmqha.report.known_failures import format_items, state_run_result
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.ordinary import list_client_rows
-from pytest_rmqha.report.overview import advise, list_fault_rows
+from pytest_rmqha.report.overview import NO_FIGURE, advise, list_fault_rows
 from pytest_rmqha.report.queue_changes import describe_queue_changes
 from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
 from pytest_rmqha.report.terminal.answer import format_answer, format_queue_changes
@@ -172,9 +172,18 @@ def _format_overview(manifest: Manifest) -> list[str]:
     fault_rows = list_fault_rows(ENGLISH, manifest, overall_result(manifest))
     if not any(row.has_figures for row in fault_rows):
         return []
-    rows = [["in short", "at risk", "lost", "longest outage", "result"]]
-    rows += [[row.fault, row.at_risk, row.lost, row.outage, row.verdict] for row in fault_rows]
-    return format_table(rows, right=range(1, 4))
+
+    columns = {
+        "in short": [row.fault for row in fault_rows],
+        "at risk": [row.at_risk for row in fault_rows],
+        "lost": [row.lost for row in fault_rows],
+        "outage": [row.outage for row in fault_rows],
+        "result": [row.result_text for row in fault_rows],
+    }
+    if set(columns["at risk"]) == {NO_FIGURE}:
+        del columns["at risk"]
+    rows = [list(cells) for cells in zip(*columns.values(), strict=True)]
+    return format_table([list(columns), *rows], right=range(1, len(columns) - 1))
 
 
 def _format_ending(manifest: Manifest, document: Path | None, width: int, *, has_advice: bool) -> list[str]:

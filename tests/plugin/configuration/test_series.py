@@ -126,10 +126,10 @@ def test_default_series_of_a_users_files_is_named_first_and_last(session, pytest
 
     output = session(SCENARIO, *options).stdout
 
-    (final_line,) = (line for line in output.lines if "Tested: " in line)
+    _, _, ending = output.str().partition("Tested: ")
     assert ("ASSUMED: your brokers run RabbitMQ 3.10" in output.str()) == is_assumed
     assert ("assumption: your brokers run RabbitMQ 3.10" in output.str()) == is_assumed
-    assert ("RabbitMQ 3.10 was assumed" in final_line) == is_assumed
+    assert ("RabbitMQ 3.10 was assumed" in ending) == is_assumed
 
 
 def test_default_series_is_named_before_its_images_are_built(tmp_path, monkeypatch):

@@ -135,6 +135,6 @@ def test_summary_first_page_and_allure_give_both_waits_and_call_them_bounds(run,
     first_page, _, _ = (folder / "verdict.html").read_text().partition("</section>")
     allure = json.loads((tmp_path / "allure" / RESULT_FILE).read_text())["descriptionHtml"]
     for report in (summary, first_page, allure):
-        assert "they waited up to a bound of 14.0 s, and tuned clients 1.0 s" in report
-        assert "its delivery took up to a bound of 65.0 s" in report
+        assert "with default settings waited at most 14 s instead of 1.0 s" in report
+        assert "its delivery took at most 65 s" in report
     assert "1.0 s  <= 14.0 s  passed" in summary

@@ -86,7 +86,7 @@ def test_accepted_recovery_point_is_a_condition_of_its_own_and_no_outage(run):
     assert result.ret == pytest.ExitCode.OK
     final = (
         "SAFE, with conditions: a power cut loses messages within the agreed recovery point (G20). "
-        "40 confirmed messages were lost, as agreed. Longest outage from several failures at once: 12.0 s *"
+        "40 confirmed messages were lost, as agreed. Longest outage: 12.0 s. *"
     )
     result.stdout.fnmatch_lines(
         ["* 40 (allowed)  12.0 s  accepted", f"accepted recovery point: G20: {ACCEPTED}", final]

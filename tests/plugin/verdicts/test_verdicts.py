@@ -138,10 +138,8 @@ def test_summary_totals_the_measurements(session: Session, pytester: pytest.Pyte
             "3 tests: 2 promise tests, 1 demonstration; 3 passed",
             "to repeat: pytest *--rmq-seed=5*",
             (
-                "SAFE: every promise passed. No confirmed message was lost. "
-                "Longest outage from a single failure: 4.2 s (queue leader killed). "
-                "Tested: the reference stack (3node). "
-                "The report lists what was assumed or not tested: 2 known risks. Report: reports/*/verdict.html"
+                "SAFE: no confirmed message was lost. Longest outage: 4.2 s. "
+                "Mirrored queues can still lose messages in faults that the gate avoids. Report: reports/*/verdict.html"
             ),
         ]
     )

@@ -23,9 +23,7 @@ def test_tests_that_share_a_fault_count_its_messages_once():
     assert re.search(r"\(N1 N5\) +5460 +0 ", summary)
     assert re.search(r"\(V1\) +- +0 ", summary)
     assert "Each fault ran once" in summary
-    ((heading, text),) = list_risk_rows(ENGLISH, run)
-    assert heading == "At risk"
-    assert text.endswith("Each fault ran once. N1: 5,460")
+    assert list_risk_rows(ENGLISH, run) == [("queue leader killed (N1 N5)", "5,460", "0")]
 
 
 def test_stored_run_without_the_figure_claims_none():

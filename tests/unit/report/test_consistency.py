@@ -32,7 +32,7 @@ def test_the_outage_of_a_promise_counts_if_a_demonstration_shares_its_experiment
     records = promise, DEMONSTRATED, make_record("N2", play="stop", outage=0.5)
 
     assert render(tmp_path, *records)[0] == ["12.0 s", "0"]
-    assert "No confirmed message was lost. Longest outage from a single failure: 12.0 s" in summarise(*records)[-1]
+    assert "no confirmed message was lost. Longest outage: 12.0 s" in summarise(*records)[-1]
 
 
 def test_the_loss_of_a_promise_counts_if_a_demonstration_shares_its_experiment(tmp_path: Path) -> None:

@@ -17,6 +17,7 @@ from pytest_rmqha.report.charts.stack_diagram import build_stack_diagram
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.cover import LINES, build_cover
 from pytest_rmqha.report.locales.translator import ENGLISH, LANGUAGES
+from pytest_rmqha.report.overview import summarise_risk
 from pytest_rmqha.results.layout import build_layout, find_layout
 from pytest_rmqha.results.model import (
     AgreedDeviation,
@@ -66,7 +67,9 @@ def test_cover_has_everything_needed_for_sign_off(tmp_path: Path) -> None:
         "from a single failure 4.0 s",
         "confirmed messages lost 0",
         "from several failures at once 36.0 s",
-        "VIP 10.0.0.9 mq1 mq2",
+        "Broker killed - 0 4.0 s passed",
+        "Network cut - - - not tested",
+        "Next: ",
         "200 messages/s",
         "cores: 2, memory: 7.7 GiB",
         "Known risks (1) see section 1 a race",
@@ -78,6 +81,7 @@ def test_cover_has_everything_needed_for_sign_off(tmp_path: Path) -> None:
     cover = read_cover(tmp_path, manifest)
 
     assert [text for text in wanted if text not in cover] == []
+    assert "VIP 10.0.0.9 mq1 mq2" in ParsedPage(render(tmp_path, manifest)).text
 
 
 def test_cover_has_the_most_serious_problem_first_and_the_terms_of_a_deviation(tmp_path: Path) -> None:
@@ -220,4 +224,4 @@ def test_risks_that_a_copy_hides_stay_on_a_cover_full_of_failures(tmp_path: Path
 
     cover = read_cover(tmp_path, manifest, lang=lang)
 
-    assert [text for text in HIDDEN_BY_COPY.values() if LANGUAGES[lang].note(text) not in cover] == []
+    assert [note for note in notes if summarise_risk(LANGUAGES[lang], note) not in cover] == []

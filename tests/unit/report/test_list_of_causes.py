@@ -73,7 +73,7 @@ SUMMARIES = {
 }
 
 
-def test_terminal_begins_with_the_worst_cause_and_names_it_in_the_final_line():
+def test_terminal_begins_with_the_worst_cause_and_names_it_again_at_the_end():
     lines = format_summary(RUN, None)
 
     assert lines[:9] == [
@@ -87,7 +87,7 @@ def test_terminal_begins_with_the_worst_cause_and_names_it_in_the_final_line():
         "    lba/keepalived.conf:5, lbb/keepalived.conf:5   script <killall>",
         "    Seen: haproxy frozen on lba: no recovery until the fault was repaired (G7)",
     ]
-    assert 'The worst of 3 causes is "A network partition loses messages". See rabbitmq.conf:5.' in lines[-1]
+    assert 'The worst of 3 causes is "A network partition loses messages". See rabbitmq.conf:5.' in lines[-3]
 
 
 @pytest.mark.parametrize("summary", SUMMARIES)
@@ -127,7 +127,7 @@ def test_many_queues_are_one_short_cause():
     lines = summarise(make_failed_record("G4", replace(LOSS, locations=tuple(queues))))
 
     assert "    and 996 more lines (-v)" in lines
-    assert len(lines) < 25
+    assert len(lines) < 30
 
 
 def test_known_risks_are_only_counted_beside_failures():

@@ -195,6 +195,19 @@ def test_more_clients_than_fit_are_counted() -> None:
     assert lanes.all_lanes(events, AXIS)[-1].label == "and 3 more"
 
 
+def test_publisher_that_has_finished_is_not_drawn_as_disconnected() -> None:
+    close = {"reason": lanes.NORMAL_CLOSE, "unanswered": 0}
+    events = [
+        event(101, "client", "backlog", "connected"),
+        event(102, "client", "backlog", "disconnected", **close),
+        event(110, "client", "impatient", "confirm_timeout"),
+        event(111, "client", "impatient", "disconnected", **close),
+        event(120, "client", "struck", "disconnected", reason="reset", unanswered=0),
+    ]
+
+    assert [lane.label for lane in lanes.all_lanes(events, AXIS)] == ["client impatient", "client struck"]
+
+
 def test_rates_are_per_second_and_count_every_message_once() -> None:
     bins = compute_rates(HISTORY, "publish", AXIS)
 

@@ -46,11 +46,15 @@ def test_safe_run_is_summarised() -> None:
         "6 tests: 5 promise tests, 1 demonstration; 6 passed",
         "to repeat: rmqha verify",
         "",
-        (
-            "SAFE: every promise passed. No confirmed message was lost. "
-            "Longest outage from a single failure: 4.2 s (queue leader killed). "
-            "Report: reports/r/verdict.html"
-        ),
+        "in short                    lost  outage  result",
+        "Broker killed                  0   4.2 s  passed",
+        "Network cut                    -       -  not tested",
+        "Restart in the wrong order     -       -  not tested",
+        "Virtual IP (VIP) dropped       -       -  not tested",
+        "Other faults and checks        -       -  passed",
+        "",
+        "Next: Read what was assumed or not tested. If that is acceptable, sign the report.",
+        "SAFE: no confirmed message was lost. Longest outage: 4.2 s. Report: reports/r/verdict.html",
     ]
 
 

@@ -162,10 +162,10 @@ def test_accepted_failure_is_no_cause(tmp_path):
     ],
 )
 @pytest.mark.parametrize("test", [make_record("N1"), OPEN])
-def test_final_line_names_what_was_tested(test, settings, subject):
+def test_summary_names_what_was_tested(test, settings, subject):
     lines = summarise(test, settings={name: Setting(value) for name, value in settings.items()})
 
-    assert f" Tested: {subject}. " in lines[-1]
+    assert f"Tested: {subject}." in lines
 
 
 def test_further_error_belongs_to_the_cause_that_its_lines_name():

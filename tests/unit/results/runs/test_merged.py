@@ -376,7 +376,6 @@ def test_merge_with_a_gap_is_not_safe(tmp_path: Path, capsys: pytest.CaptureFixt
     assert command(str(first), "--into", str(tmp_path / "whole")) == 3
     assert capsys.readouterr().out.splitlines()[-1] == (
         "INCOMPLETE: nothing failed, but 1 promise was left to other shards (N2); the merged runs leave gaps. "
-        "Tested: the reference stack (3node). "
         f"Report: {tmp_path}/whole/verdict.html"
     )
 

@@ -82,7 +82,7 @@ def format_last_line(manifest: Manifest, result: OverallResult) -> str:
     sentences += _add_upgrade(manifest, result, _explain_briefly(manifest, result))
     sentences += warn_of_mirrors(ENGLISH, manifest, result)
     if manifest.cluster:
-        sentences.append(describe_audit(ENGLISH, manifest))
+        sentences += _describe_subject(manifest)
     sentences += describe_scope(ENGLISH, manifest)
     return " ".join(sentences)
 
@@ -91,7 +91,7 @@ def list_context(manifest: Manifest) -> list[str]:
     """Return the lines that precede the last one in a terminal: what was tested, and the count of the caveats."""
     if manifest.refused and not manifest.scenarios:
         return []
-    subject = [ENGLISH("servers_tested", cluster=manifest.cluster)] if manifest.cluster else _describe_subject(manifest)
+    subject = [] if manifest.cluster else _describe_subject(manifest)  # the last line names servers
     return [*subject, *describe_caveat_counts(ENGLISH, manifest)]
 
 

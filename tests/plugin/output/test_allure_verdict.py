@@ -119,6 +119,15 @@ def test_each_chapter_is_a_suite_and_uncounted_tests_have_their_own(session):
     assert "also counts the verdict" in explanation
 
 
+def test_markers_of_the_plugin_are_no_tags(session):
+    marked = '@pytest.mark.rmq_scenario("N1")\n@pytest.mark.rmq_on_servers\ndef test_kill(): holds()\n'
+
+    session(marked, ALLUREDIR)
+
+    [result] = read_test_results(RESULTS)
+    assert sorted(label["value"] for label in result["labels"] if label["name"] == "tag") == ["N1", "promise"]
+
+
 def test_stack_that_does_not_start_is_undecided(session):
     session(WITHOUT_STACK, ALLUREDIR)
 

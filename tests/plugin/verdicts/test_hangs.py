@@ -122,7 +122,7 @@ def test_known_hang_passes_with_a_risk_that_names_its_fix(run):
 
 
 @pytest.mark.slow
-def test_summary_first_page_and_allure_give_both_waits_and_call_them_bounds(run, tmp_path):
+def test_summary_document_and_allure_give_both_waits_and_call_them_bounds(run, tmp_path):
     folder, manifest = run("bounded")
     write_verdict(tmp_path / "allure", manifest, folder)
 
@@ -132,9 +132,12 @@ def test_summary_first_page_and_allure_give_both_waits_and_call_them_bounds(run,
     assert record.measured.ordinary_outage == WaitLength(14, Precision.AT_MOST)
 
     summary = "\n".join(format_summary(manifest, None, width=200))
-    first_page, _, _ = (folder / "verdict.html").read_text().partition("</section>")
+    document = (folder / "verdict.html").read_text()
+    first_page, _, _ = document.partition("</section>")
+    environment = (tmp_path / "allure" / "environment.properties").read_text()
     allure = json.loads((tmp_path / "allure" / RESULT_FILE).read_text())["descriptionHtml"]
     for report in (summary, first_page, allure):
         assert "with default settings waited at most 14 s instead of 1.0 s" in report
+    for report in (summary, document, environment):
         assert "its delivery took at most 65 s" in report
     assert "1.0 s  <= 14.0 s  passed" in summary

@@ -139,5 +139,5 @@ def test_run_without_disks_continues_and_lists_power_cuts_as_untested(run, optio
     assert result.ret == pytest.ExitCode.OK
     assert [entry.ids for entry in stored.manifest.scenarios] == [("G3",)]
     assert [(entry.ids, entry.reason) for entry in stored.manifest.left_out] == [(("G20",), reason)]
-    result.stdout.fnmatch_lines([f"not tested: power cuts, because {obstacle}*", "SAFE: *not tested*"])
+    result.stdout.fnmatch_lines([f"not tested: power cuts, because {obstacle}*", "*1 untested item*", "SAFE: *"])
     assert list_limits(stored) == ["limit_no_power"] * 2

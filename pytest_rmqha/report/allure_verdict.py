@@ -133,10 +133,10 @@ def _build_environment(doc: Document, cover: Cover) -> dict[str, str]:
     details = list_client_rows(doc.words, doc.manifest)
     rows = {
         "verdict": name_result(doc.overall),
+        "next": cover.next_step,
         "messages lost": ". ".join([lost, *cover.warnings]),
         "longest outage": "; ".join(outages),
-        "faults": " | ".join(describe_row(doc.words, row) for row in cover.faults),
-        "next": cover.next_step,
+        "faults": " ".join(describe_row(doc.words, row) for row in cover.faults),
         "tested stack": f"{content.describe_stack(doc)}; {content.describe_configuration(doc)}",
         **{heading.lower(): text for heading, text in details},
         "tests": f"{doc.describe_counts()}. {FURTHER_RESULTS}",

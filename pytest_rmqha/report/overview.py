@@ -89,7 +89,7 @@ def _format_outage(words: Words, summary: GroupSummary) -> str:
 
 
 def describe_row(words: Words, row: FaultRow) -> str:
-    """Return a row as one phrase, for a report that has no room for a table."""
+    """Return a row as one sentence, for a report that has no room for a table."""
     key = "fault_row" if row.has_figures else "fault_row_without_figures"
     return words(key, fault=row.fault, result=row.result_text, lost=row.lost, at_risk=row.at_risk, outage=row.outage)
 

@@ -83,8 +83,8 @@ TEXTS: Mapping[str, str] = {
     "n_unverified": "{n} unverified",
     "not_counted": "not counted",
     "outage_without_end": "no recovery",
-    "fault_row": "{fault}: {result}, lost {lost} of {at_risk} at risk, outage {outage}",
-    "fault_row_without_figures": "{fault}: {result}",
+    "fault_row": "{fault}: {result} (at risk: {at_risk}; lost: {lost}; outage: {outage}).",
+    "fault_row_without_figures": "{fault}: {result}.",
     "faults_legend": (
         "At risk: confirmed messages in the queues when the fault struck. Later ones can be lost too. "
         "Outage: the longest wait of a client that reconnects as soon as a reply is overdue."

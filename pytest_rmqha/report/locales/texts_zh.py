@@ -79,8 +79,8 @@ TEXTS: Mapping[str, str] = {
     "n_unverified": "{n} 条无法核实",
     "not_counted": "未计数",
     "outage_without_end": "未自行恢复",
-    "fault_row": "{fault}：{result}，风险中 {at_risk} 条，丢失 {lost} 条，中断 {outage}",
-    "fault_row_without_figures": "{fault}：{result}",
+    "fault_row": "{fault}：{result}（处于风险中：{at_risk}；丢失：{lost}；中断：{outage}）。",
+    "fault_row_without_figures": "{fault}：{result}。",
     "faults_legend": (
         "处于风险中：故障发生时队列中的已确认消息；其后发送的消息也可能丢失。中断：响应一旦超时就立即重连的客户端的最长等待时间。"
     ),

@@ -183,7 +183,7 @@ def split_checks(record: ScenarioRecord) -> tuple[list[Check], list[Check]]:
     shown by its message, which says whose stall it is.
     """
     by_message = []
-    by_value = []
+    by_value: list[Check] = []
     for check in record.checks:
         has_value_and_limit = check.value is not None and (check.limit or check.counts_lost)
         is_second_stall = check.name in STALL_CHECKS and any(other.name == check.name for other in by_value)

@@ -86,7 +86,7 @@ def test_accepted_recovery_point_is_a_condition_of_its_own_and_no_outage(run):
     assert result.ret == pytest.ExitCode.OK
     final = (
         "SAFE, with conditions: a power cut loses messages within the agreed recovery point (G20). "
-        "40 confirmed messages were lost, as agreed. Longest outage from several failures at once: 12.0 s *"
+        "40 confirmed messages were lost, as agreed. Longest outage: 12.0 s. *"
     )
     result.stdout.fnmatch_lines(
         ["* 40 (allowed)  12.0 s  accepted", f"accepted recovery point: G20: {ACCEPTED}", final]
@@ -139,5 +139,5 @@ def test_run_without_disks_continues_and_lists_power_cuts_as_untested(run, optio
     assert result.ret == pytest.ExitCode.OK
     assert [entry.ids for entry in stored.manifest.scenarios] == [("G3",)]
     assert [(entry.ids, entry.reason) for entry in stored.manifest.left_out] == [(("G20",), reason)]
-    result.stdout.fnmatch_lines([f"not tested: power cuts, because {obstacle}*", "SAFE: *not tested*"])
+    result.stdout.fnmatch_lines([f"not tested: power cuts, because {obstacle}*", "*1 untested item*", "SAFE: *"])
     assert list_limits(stored) == ["limit_no_power"] * 2

@@ -155,6 +155,8 @@ def _end_completed(stack: ManagedStack, stage: Stage, vhost: str) -> None:
     _save_evidence(stack, stage.name, error=None)
     try:
         _release(stack, stage, vhost)
+        if failure := stage.chaos.background_failure:
+            raise failure
         if missed := stage.chaos.missed:
             raise NoVerdict(f"the checks prove nothing, because a fault never took effect: {'; '.join(missed)}")
     except (InvariantNotUpheld, HarnessError) as error:

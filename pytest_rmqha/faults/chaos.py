@@ -88,6 +88,8 @@ class Chaos:
 
         self.before_injection: list[Callable[[Fault], None]] = []
         """These receive each fault that is about to be injected."""
+        self.background_failure: InvariantNotUpheld | None = None
+        """A failure to recover from ``inject_async``. The lease raises it too, because a cancelled task drops it."""
         self.after_recovery: list[Callable[[Fault], None]] = []
         """These receive each fault that has been healed and is gone."""
         self.on_strike: list[Callable[[Fault], None]] = []
@@ -263,8 +265,11 @@ class Chaos:
         """Blame the stack instead of the harness: for example, a killed broker runs again but does not rejoin."""
         self._forget(fault)
         self.stayed_down = True
+        failure = InvariantNotUpheld(f"the stack did not recover after the fault was removed: {error}")
+        if self._background.is_current_thread:
+            self.background_failure = failure
         with blaming(fault.measures):
-            raise InvariantNotUpheld(f"the stack did not recover after the fault was removed: {error}") from error
+            raise failure from error
 
     def _forget(self, fault: Fault) -> None:
         self._active = [active for active in self._active if active is not fault]

@@ -42,8 +42,10 @@ def start_missed_mirrors(cluster: Cluster) -> None:
     queues = json.loads(base64.b64decode(output.strip().strip('<">'), validate=True))
     if not queues:
         return
-    for broker in cluster.nodes:
-        broker.evaluate(START_MIRRORS)
     for vhost, name in queues:
         subject = describe("queue", vhost, name)
-        cluster.timeline.add(EventKind.NOTE, subject, "its missing mirrors were started", known_risk=MISSED_MIRRORS)
+        cluster.timeline.add(
+            EventKind.NOTE, subject, "it lacks mirrors, which are started now", known_risk=MISSED_MIRRORS
+        )
+    for broker in cluster.nodes:
+        broker.evaluate(START_MIRRORS)

@@ -63,7 +63,17 @@ def _explain_loss(queue: Queue, deployed: EffectiveQueues, tested: EffectiveQueu
     formerly_routed = new_keys if old_keys is None else [key for key, is_routed in old_keys.items() if is_routed]
     if dropped := [quote_name(key) for key in formerly_routed if new_keys.get(key) is False]:
         return f"no longer has a route for the dead letters with the key {format_list(dropped)}"
+    if deployed.trace_dead_letters(queue).queues and _reaches_no_queue(queue, tested):
+        return "no longer has a route that leads its dead letters to a queue"
     return ""
+
+
+def _reaches_no_queue(queue: Queue, stack: EffectiveQueues) -> bool:
+    """Return whether the files prove that. They do not show how a plugin's exchange routes, or a message's headers."""
+    reach = stack.trace_dead_letters(queue)
+    exchanges = stack.stack.routers[queue.vhost].exchanges
+    types = {exchanges[name]["type"] for name in reach.exchanges if name in exchanges}
+    return not reach.queues and types <= {"direct", "fanout", "topic"}
 
 
 def _list_rivals(declared: DeclaredQueue) -> list[str]:

@@ -117,6 +117,8 @@ def _get_shared_vhosts(config: pytest.Config) -> list[SharedVhost]:
 
 def _repair_stack(config: pytest.Config, stack: ManagedStack) -> None:
     if stack.needs_rebuild:
+        if not is_in_charge(config):
+            _require_repairable(stack)
         make_ready(stack, Marks())
     _restore_shared_vhosts(config)
 
@@ -325,6 +327,10 @@ def open_lease(
 def _prepare_plain_lease(config: pytest.Config, stack: ManagedStack) -> None:
     """Take the signals for this test. If the stack is beyond repair, end the test, where a run would end as a whole."""
     signals.defer_to_safe_points(config)
+    _require_repairable(stack)
+
+
+def _require_repairable(stack: ManagedStack) -> None:
     if _is_beyond_repair(stack):
         raise StackUnavailable(f"Rebuilding the RabbitMQ stack failed {MAX_REBUILDS} times: see the earlier errors")
 

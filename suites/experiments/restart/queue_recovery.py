@@ -64,7 +64,8 @@ def _await_queues(stage: Stage) -> None:
         return ""
 
     boot_limit = seconds(Objectives()(COLD_START, "boot"))
-    limit = extend_for_queues(with_grace(boot_limit), steady.queue_count)
+    own_limit = seconds(stage.objectives(COLD_START, "boot"))  # longer with more brokers
+    limit = extend_for_queues(max(with_grace(boot_limit), own_limit), steady.queue_count)
     healed_at = max(heal.ended for heal in list_events(stage.events, EventKind.FAULT_HEALED))
     remaining = limit.minus(round(clock.now() - healed_at))
     what = "every queue to answer after the restart"

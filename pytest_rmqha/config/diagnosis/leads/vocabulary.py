@@ -55,6 +55,12 @@ COMPARED_BY_PRESENCE: Mapping[Component, re.Pattern[str]] = {
 }
 """Settings whose values are names, paths or logins, which differ in every stack."""
 
+FREE_TEXT = _compile(
+    r"script|notify\w*|acl|use_backend|external-check|stats auth|option httpchk",
+    r"(tcp|http)-check send.*|(tcp|http)-(request|response).*|.*(key|identity)(_id)?|.*_keys\..*",
+)
+"""Settings of any program whose values are not quoted, because a secret in them cannot be recognised."""
+
 USUAL: Mapping[Component, re.Pattern[str]] = {
     Component.RABBITMQ: _compile(
         r"(.*\.)?ssl(_options)?\..*|tcp_listen_options\..*|auth_(mechanisms|backends)\..*|loopback_users.*",

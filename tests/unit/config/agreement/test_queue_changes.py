@@ -204,3 +204,14 @@ def test_deployed_files_show_further_losses_of_a_route(change, deployed, section
     assert reason in finding.text
     assert quote(finding)[0] == "new"
     assert list(find_cut_routes(after, after)) == []
+
+
+def test_dead_letters_that_no_longer_reach_any_queue_have_lost_their_route(change):
+    queue = build_queue("work", settings={"dead-letter-exchange": "dlx"})
+    deployed = {"policies": [], "queues": [queue, FAILED], "bindings": [build_binding("dlx", "failed", "work")]}
+
+    stacks = change({"bindings": [build_binding("dlx", "failed", "other")]}, deployed)
+
+    assert [(finding.rule, finding.subject) for finding in find_cut_routes(*stacks)] == [
+        (LOST, "queue work in vhost /")
+    ]

@@ -171,3 +171,19 @@ def test_section_that_the_clients_pass_through_comes_first():
     stack = read_stack(add("frontend management\n", "rate-limit sessions 5"), add(BACKEND, "source 198.18.0.9"))
 
     assert quote(stack, Symptom.CONNECTIONS_SERVED) == ["source 198.18.0.9", "rate-limit sessions 5"]
+
+
+@pytest.mark.parametrize(
+    ("after", "line"),
+    [
+        (BACKEND, "dynamic-cookie-key hunter2"),
+        (BACKEND, "acl ok req.hdr(x-key) -m str hunter2"),
+        (HEARTBEAT, "definitions.https.url = https://198.18.0.9/export.json?sig=hunter2"),
+        ("interval 1\n", 'notify_master "/bin/notify.sh hunter2"'),
+    ],
+)
+def test_free_text_is_not_quoted(after, line):
+    lead = quote(read_stack(add(after, line)), deployed=read_stack())[0]
+
+    assert lead.endswith(" ...")
+    assert "hunter2" not in lead

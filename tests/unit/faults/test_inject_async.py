@@ -9,9 +9,12 @@ import pytest
 
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.errors import FaultNotInjected, HarnessError, NotHealed, ToolFailed
+from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld, NotHealed, ToolFailed
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
+from tests.support.doubles import fakes
+from tests.support.doubles.fakes import FakeStack
+from tests.support.leases import open_lease
 
 PATIENCE = 10  # seconds
 
@@ -184,3 +187,15 @@ def test_task_that_outlives_its_test_injects_nothing(world):
         asyncio.run(world.strike())
 
     assert not world.done
+
+
+def test_failure_to_recover_outlives_the_cancellation_of_its_task(world):
+    fault = replace(world.fault, is_gone=lambda: not world.done, undone=lambda: True)
+
+    async def strike_and_cancel(chaos):
+        with contextlib.suppress(asyncio.CancelledError):
+            async with chaos.inject_async(fault):
+                raise asyncio.CancelledError
+
+    with pytest.raises(InvariantNotUpheld, match="did not recover"), open_lease(FakeStack(fakes.World())) as stage:
+        asyncio.run(strike_and_cancel(stage.chaos))

@@ -6,7 +6,6 @@ import contextlib
 import secrets
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from urllib.parse import quote
 
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.dialling import ForwardingPath
@@ -26,7 +25,7 @@ def _generate_password() -> str:
 
 
 @dataclass(frozen=True)
-class Login:
+class ClientLogin:
     """A user with all permissions in one vhost. Its password is masked in everything that is printed or saved."""
 
     user: str
@@ -72,7 +71,7 @@ def set_default_queue_type(cluster: Cluster, queue_type: str) -> None:
     An old broker accepts the request and ignores it, so the setting is read back.
     """
     node = cluster.any_answering()
-    path = f"vhosts/{quote(cluster.vhost, safe='')}"
+    path = f"vhosts/{cluster.vhost}"  # the run has named it, so it needs no quoting
     node.api.ask("PUT", path, {"default_queue_type": queue_type}, timeout=15)
 
     actual = node.api.get(path, timeout=15).get("default_queue_type", "undefined")

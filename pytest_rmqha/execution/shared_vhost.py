@@ -19,7 +19,7 @@ from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.dialling import ForwardingPath
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.execution.client_access import Login, require_queue_type, set_default_queue_type
+from pytest_rmqha.execution.client_access import ClientLogin, require_queue_type, set_default_queue_type
 from pytest_rmqha.scenarios.leased_stack import require_disposable
 from pytest_rmqha.stack.client_link import ClientLink
 from pytest_rmqha.stack.cluster import Cluster
@@ -50,7 +50,7 @@ class SharedVhost:
         self.options = options
         self._stack = stack
         self._disposable = require_disposable(stack.disposable)
-        self._login = Login(f"rmqha-shared-{token}", self.name)
+        self._login = ClientLogin(f"rmqha-shared-{token}", self.name)
         self._link: ClientLink | None = None
         self._created_after_rebuilds: int | None = None
 

@@ -17,7 +17,7 @@ from pytest_rmqha.results.problems import collect_test_problems
 from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids
 
 
-class FaultGroup(StrEnum):
+class OverviewGroup(StrEnum):
     """The locales have the wording under ``faults_VALUE``."""
 
     KILLED_BROKER = "killed_broker"
@@ -40,10 +40,10 @@ class GroupResult(StrEnum):
 
 
 TRAITS = {
-    FaultGroup.KILLED_BROKER: Trait.KILLS_BROKER,
-    FaultGroup.CUT_NETWORK: Trait.CUTS_NETWORK,
-    FaultGroup.WRONG_ORDER: Trait.RESTARTS_IN_WRONG_ORDER,
-    FaultGroup.DROPPED_VIP: Trait.DROPS_VIP,
+    OverviewGroup.KILLED_BROKER: Trait.KILLS_BROKER,
+    OverviewGroup.CUT_NETWORK: Trait.CUTS_NETWORK,
+    OverviewGroup.WRONG_ORDER: Trait.RESTARTS_IN_WRONG_ORDER,
+    OverviewGroup.DROPPED_VIP: Trait.DROPS_VIP,
 }
 CONCERNS_EVERY_GROUP = frozenset(
     {
@@ -59,7 +59,7 @@ CONCERNS_EVERY_GROUP = frozenset(
 
 @dataclass(frozen=True, kw_only=True)
 class GroupSummary:
-    group: FaultGroup
+    group: OverviewGroup
     result: GroupResult
     impact: Impact
 
@@ -76,14 +76,14 @@ class GroupSummary:
 
 def summarise_groups(manifest: Manifest, overall: OverallResult) -> list[GroupSummary]:
     """Return a summary of each of the four faults, and one of the rest unless the run has nothing else."""
-    records_by_group: dict[FaultGroup, list[ScenarioRecord]] = {group: [] for group in FaultGroup}
+    records_by_group: dict[OverviewGroup, list[ScenarioRecord]] = {group: [] for group in OverviewGroup}
     for experiment in group_experiments(manifest.scenarios):
         records_by_group[_find_group_of_experiment(experiment)].extend(experiment.records)
 
     summaries = []
     for group, records in records_by_group.items():
         result = _judge_group(group, records, manifest, overall)
-        if group is FaultGroup.OTHER and result is GroupResult.NOT_TESTED:
+        if group is OverviewGroup.OTHER and result is GroupResult.NOT_TESTED:
             continue
         summaries.append(GroupSummary(group=group, result=result, impact=Impact.of(records)))
     return summaries
@@ -101,22 +101,22 @@ def has_uncounted_loss(impact: Impact) -> bool:
     return False
 
 
-def _find_group(ids: Iterable[str]) -> FaultGroup:
+def _find_group(ids: Iterable[str]) -> OverviewGroup:
     names = set(ids)
     for group, trait in TRAITS.items():
         if names & find_ids(trait):
             return group
-    return FaultGroup.OTHER
+    return OverviewGroup.OTHER
 
 
-def _find_group_of_experiment(experiment: Experiment) -> FaultGroup:
+def _find_group_of_experiment(experiment: Experiment) -> OverviewGroup:
     if experiment.situation == NOT_STARTED:  # no fault was injected
-        return FaultGroup.OTHER
+        return OverviewGroup.OTHER
     return _find_group(list_ids(experiment.records))
 
 
 def _judge_group(
-    group: FaultGroup, records: Sequence[ScenarioRecord], manifest: Manifest, overall: OverallResult
+    group: OverviewGroup, records: Sequence[ScenarioRecord], manifest: Manifest, overall: OverallResult
 ) -> GroupResult:
     """Return the worst result in a group. As in a whole run, a failed demonstration leaves it undecided."""
     promises = [record for record in records if record.kind == PROMISE]
@@ -136,7 +136,7 @@ def _judge_group(
     return GroupResult.PASSED
 
 
-def _lacks_tests(group: FaultGroup, manifest: Manifest, overall: OverallResult) -> bool:
+def _lacks_tests(group: OverviewGroup, manifest: Manifest, overall: OverallResult) -> bool:
     """Return whether a test of the group may have no result of its own."""
     missing_ids: list[str] = []
     for item in overall.open:

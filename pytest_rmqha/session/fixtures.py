@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from pytest_rmqha.backends.protocol import ManagedStack
     from pytest_rmqha.base.timeline import Timeline
-    from pytest_rmqha.execution.client_access import Login
+    from pytest_rmqha.execution.client_access import ClientLogin
     from pytest_rmqha.execution.shared_vhost import SharedVhost
     from pytest_rmqha.faults.chaos import Chaos
     from pytest_rmqha.model.budgets import Budgets
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 TEST_USER = "rmqha-test"
 _STAGE_WITH_URL: pytest.StashKey[Stage] = pytest.StashKey()
-_LOGIN: pytest.StashKey[Login] = pytest.StashKey()
+_LOGIN: pytest.StashKey[ClientLogin] = pytest.StashKey()
 
 
 def _get_settings(request: pytest.FixtureRequest) -> Settings:
@@ -183,16 +183,16 @@ def rmq_broker_urls(request: pytest.FixtureRequest, rmq_stage: Stage, rmq_stack:
     return rmq_stage.clean_up.enter_context(login.open_broker_urls(rmq_stage.cluster))
 
 
-def _create_login(request: pytest.FixtureRequest, stage: Stage, stack: ManagedStack) -> Login:
+def _create_login(request: pytest.FixtureRequest, stage: Stage, stack: ManagedStack) -> ClientLogin:
     """Create the user of the test's URLs, once for each lease."""
-    from pytest_rmqha.execution.client_access import Login
+    from pytest_rmqha.execution.client_access import ClientLogin
     from pytest_rmqha.session.markers import MARKS
 
     stash: pytest.Stash = request.node.stash
     if _LOGIN in stash:
         return stash[_LOGIN]
 
-    login = Login(TEST_USER, stage.cluster.vhost)
+    login = ClientLogin(TEST_USER, stage.cluster.vhost)
     stage.clean_up.callback(lambda: login.delete(stage.cluster.any_answering().api))
     login.create(stage.cluster.any_answering().api)
     if not stash[MARKS].configures_vhost:

@@ -14,7 +14,7 @@ from pytest_rmqha.model.waits import Precision, WaitLength
 from pytest_rmqha.report.html import content, page
 from pytest_rmqha.report.locales.translator import ENGLISH, LANGUAGES, Words
 from pytest_rmqha.report.overview import RISK_KEYS, list_fault_rows, summarise_risk
-from pytest_rmqha.results.fault_groups import FaultGroup, GroupResult
+from pytest_rmqha.results.fault_groups import GroupResult, OverviewGroup
 from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, ScenarioRecord
 from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
@@ -188,7 +188,7 @@ def test_second_check_of_a_stall_is_shown_by_its_message() -> None:
 @pytest.mark.parametrize("words", LANGUAGES.values(), ids=LANGUAGES)
 def test_every_computed_key_exists(words: Words) -> None:
     wanted = set(RISK_KEYS.values())
-    wanted |= {f"faults_{group}" for group in FaultGroup}
+    wanted |= {f"faults_{group}" for group in OverviewGroup}
     wanted |= {f"group_result_{result}" for result in GroupResult}
     wanted |= {f"next_{verdict}" for verdict in RunVerdict}
 

@@ -149,7 +149,7 @@ def test_terminal_shows_no_time() -> None:
 
     assert f"* {NO_RECOVERY}" in lines
     assert not any("11.9 s" in line for line in lines)
-    assert f"single failure: {NO_RECOVERY}" in lines[-1]
+    assert f"Longest outage: {NO_RECOVERY}" in lines[-1]
 
 
 @pytest.mark.parametrize(("language", "text"), [("en", NO_RECOVERY), ("zh", "故障修复前未恢复")])
@@ -223,6 +223,6 @@ def test_refused_clients_are_an_outage_although_open_sessions_are_served(tmp_pat
     run = make_run(record, FaultOutage("broker stopped", stalled, waited_until_repair=0, refused_until_repair=20))
 
     assert [check.needed_repair for check in run.scenarios[1].checks] == [True, False]
-    assert f"single failure: {NO_RECOVERY}" in summarise(*run.scenarios, width=80)[-1]
+    assert f"Longest outage: {NO_RECOVERY}" in summarise(*run.scenarios, width=80)[-1]
     chart = build_outage_chart(page.write(run, tmp_path, lang="en"))
     assert "broker stopped" in [bar.outage.fault for bar in chart.bars]

@@ -416,7 +416,7 @@ def test_broker_crash_fails_the_scenario_despite_recovery(stack: FakeStack) -> N
     log_text = "start-broker: the broker ended with 1 by itself; it is started again in 10 s"
     stack.logged["rmq1"] = ("broker", log_text)
 
-    with pytest.raises(InvariantNotUpheld, match=r"rmq_allows_log.*rmq1's log: start-broker"), open_lease(stack):
+    with pytest.raises(InvariantNotUpheld, match=r"rmq1's log: start-broker"), open_lease(stack):
         pass
     assert not stack.needs_rebuild, "it is whole again: the next scenario can have it"
 

@@ -198,12 +198,14 @@ def test_hang_of_the_publisher_hides_no_loss(clients, broker, session):
     assert list_results(collect(clients, fault)) == [(NO_HANG, Outcome.BROKEN), (NO_LOSS, Outcome.BROKEN)]
 
 
-def test_hang_names_the_broker_of_a_connection_that_is_gone_at_the_end(clients, broker):
+def test_hang_names_the_broker_of_a_connection_that_is_gone_at_the_end(clients, broker, session):
     clients.cluster.clients.side_effect = [{f"{PUBLISHER} in v": "rabbit@rmq3"}, {}]
     clients.cluster.node.return_value.service = "rmq3"
     start(clients)
     fault = inject(clients, "rmq3", kind=FaultKind.LINKS)
     broker.wedged.add((f"{PUBLISHER} in v", 1))
+    # Otherwise a confirm that is under way could count as its recovery.
+    await_match(lambda: session.ordinary.publisher.hangs, bool, what="the hang", within=seconds(10))
 
     (hang,) = collect(clients, fault).hangs
 

@@ -38,7 +38,7 @@ def test_gate_decides_a_change_that_cannot_be_rolled_out(session, pytester, caps
     )
 
     assert (result.ret, result.parseoutcomes()["deselected"]) == (code, 1)
-    result.stdout.fnmatch_lines([f"not tested: {note}*", "*SAFE*1 untested item*"])
+    result.stdout.fnmatch_lines([f"not tested: {note}*", "*1 untested item*", "*SAFE*"])
     (page,) = pytester.path.glob("reports/2*/verdict.html")
     assert note in page.read_text()
     capsys.readouterr()

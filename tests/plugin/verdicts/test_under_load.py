@@ -34,7 +34,7 @@ def observe(request, monkeypatch):
         return Mock(measure=lambda: measured, collect=lambda: history)
 
     def lease(_stack, name, *_):
-        return contextlib.nullcontext(Stage(name, stack, Mock(), SimpleNamespace(confirmed=()), 0.0))
+        return contextlib.nullcontext(Stage(name, stack, Mock(), SimpleNamespace(confirmed=(), close=Mock()), 0.0))
 
     monkeypatch.setattr(stated_load, "LoadGenerator", generate)
     monkeypatch.setattr(overload, "read_cpu_times", lambda: (0, 0, 0))

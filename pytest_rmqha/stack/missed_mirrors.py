@@ -15,7 +15,9 @@ from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.model.known_risks import MISSED_MIRRORS, START_MIRRORS
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.stack.cluster import Cluster
+from pytest_rmqha.stack.steady import VHOST_PREFIX
 
+OWN_QUEUES = "the queues of the tests"
 END_OF_BOOT = seconds(30)
 """A broker's management API answers a few seconds before its peers count it as running."""
 COUNT_BOOTED = "length(rabbit_nodes:list_running())."
@@ -43,7 +45,7 @@ def start_missed_mirrors(cluster: Cluster) -> None:
     if not queues:
         return
     for vhost, name in queues:
-        subject = describe("queue", vhost, name)
+        subject = OWN_QUEUES if vhost.startswith(VHOST_PREFIX) else describe("queue", vhost, name)
         cluster.timeline.add(
             EventKind.NOTE, subject, "it lacks mirrors, which are started now", known_risk=MISSED_MIRRORS
         )

@@ -37,12 +37,12 @@ def count_starts(cluster):
 
 
 def test_every_broker_starts_its_mirrors_once_all_have_booted(make_cluster):
-    cluster = make_cluster([["shop", "orders"]])
+    cluster = make_cluster([["shop", "orders"], ["rmqha.test", "ha.load"]])
 
     start_missed_mirrors(cluster)
 
-    (event,) = cluster.timeline.events
-    assert (event.subject, event.data["known_risk"]) == ("queue orders in vhost shop", MISSED_MIRRORS)
+    risks = {event.subject: event.data["known_risk"] for event in cluster.timeline.events}
+    assert risks == {"queue orders in vhost shop": MISSED_MIRRORS, "the queues of the tests": MISSED_MIRRORS}
     assert count_starts(cluster) == [1, 1, 1]
 
 

@@ -76,5 +76,15 @@ def read_chain(pem: bytes) -> list[Certificate]:
     return chain
 
 
+def has_undecodable(pem: bytes) -> bool:
+    """Return whether ``read_chain`` has to leave out a certificate. OpenSSL accepts some that are malformed."""
+    try:
+        for block in _PEM.findall(pem):
+            Certificate.from_der(base64.b64decode(block))
+    except ValueError:
+        return True
+    return False
+
+
 def format_date(moment: datetime) -> str:
     return f"{moment:%Y-%m-%d %H:%M} UTC"

@@ -9,7 +9,7 @@ from pytest_rmqha.model import known_hangs, known_risks
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.experiments import Impact
-from pytest_rmqha.results.fault_groups import GroupResult, GroupSummary, has_uncounted_loss, summarise_groups
+from pytest_rmqha.results.fault_groups import GroupResult, GroupSummary, is_zero_doubtful, summarise_groups
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import OverallResult, RunVerdict
 from pytest_rmqha.results.untested import collect_notes
@@ -74,7 +74,7 @@ def _format_count(count: int | None) -> str:
 
 def _format_lost(words: Words, impact: Impact) -> str:
     """Return the loss. Beside a loss without a count, or messages that could not be verified, 0 claims too much."""
-    if not impact.lost and has_uncounted_loss(impact):
+    if is_zero_doubtful(impact):
         return words("not_counted")
     if not impact.unverified:
         return _format_count(impact.lost)

@@ -89,7 +89,7 @@ def summarise_groups(manifest: Manifest, overall: OverallResult) -> list[GroupSu
     return summaries
 
 
-def has_uncounted_loss(impact: Impact) -> bool:
+def _has_uncounted_loss(impact: Impact) -> bool:
     """Return whether a test has failed for a loss that the count of its experiment does not show."""
     for experiment in impact.experiments:
         if experiment.lost:
@@ -99,6 +99,19 @@ def has_uncounted_loss(impact: Impact) -> bool:
             if any(problem.severity is Severity.LOSS for problem in problems):
                 return True
     return False
+
+
+def is_zero_doubtful(impact: Impact) -> bool:
+    """Return whether "none lost" would claim too much: a loss has no count, or a fault's test ended without one."""
+    if impact.lost:
+        return False
+    uncounted = [experiment for experiment in impact.experiments if experiment.lost is None]
+    lacks_count = any(not experiment.is_faultless and _has_ended_early(experiment) for experiment in uncounted)
+    return _has_uncounted_loss(impact) or (impact.lost == 0 and lacks_count and not impact.unverified)
+
+
+def _has_ended_early(experiment: Experiment) -> bool:
+    return any(record.exception and not record.exception.repeats_check for record in experiment.records)
 
 
 def _find_group(ids: Iterable[str]) -> OverviewGroup:
@@ -141,6 +154,8 @@ def _lacks_tests(group: OverviewGroup, manifest: Manifest, overall: OverallResul
     missing_ids: list[str] = []
     for item in overall.open:
         if item.why in CONCERNS_EVERY_GROUP:
+            return True
+        if item.why is OpenReason.UNEXPLAINED_ADDRESS and group is OverviewGroup.DROPPED_VIP:
             return True
         if item.why is not OpenReason.UNDECIDED:  # an undecided test counts in the group of its experiment
             missing_ids += item.ids

@@ -23,6 +23,7 @@ from pytest_rmqha.report.overview import FaultRow, advise, list_fault_rows, summ
 from pytest_rmqha.report.text_width import count_columns
 from pytest_rmqha.report.untested import describe_general_limits, describe_untested
 from pytest_rmqha.results.experiments import list_ids
+from pytest_rmqha.results.fault_groups import is_zero_doubtful
 from pytest_rmqha.results.model import ACCEPTED
 from pytest_rmqha.results.overall import OpenItem, OpenReason
 from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
@@ -198,7 +199,8 @@ def _build_loss_figure(doc: Document) -> Figure:
     words = doc.words
     impact = doc.impact
     details = []
-    if impact.at_risk is not None and impact.lost == 0:
+    is_doubtful = is_zero_doubtful(impact)
+    if impact.at_risk is not None and impact.lost == 0 and not is_doubtful:
         details.append(words("at_risk_total", n=f"{impact.at_risk:,}"))
     if impact.unverified:
         reasons = [experiment.why_undecided for experiment in impact.experiments if experiment.undecided]
@@ -207,6 +209,8 @@ def _build_loss_figure(doc: Document) -> Figure:
         if experiment.lost:
             details.append(f"{list_ids(experiment.records)[0]}: {experiment.title}")
     value = words("not_measured") if impact.lost is None else f"{impact.lost:,}"
+    if is_doubtful:
+        value = words("not_counted")
     return Figure(value, words("messages_lost"), "; ".join(details))
 
 

@@ -28,7 +28,7 @@ from pytest_rmqha.report.upgrade import view_upgrade
 from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
-from pytest_rmqha.results.fault_groups import has_uncounted_loss
+from pytest_rmqha.results.fault_groups import is_zero_doubtful
 from pytest_rmqha.results.model import ACCEPTED, FAILED, SKIPPED, SUCCESSFUL, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
 from pytest_rmqha.results.problems import collect_problems, collect_test_problems
@@ -116,7 +116,7 @@ def _explain_briefly(manifest: Manifest, result: OverallResult) -> list[str]:
     if not failed:
         return _explain_result(manifest, result)
     sentences = _describe_failure(manifest, failed, names_worst_cause=False)
-    is_doubtful = impact.unverified or has_uncounted_loss(impact) or result.open
+    is_doubtful = impact.unverified or is_zero_doubtful(impact) or result.open
     if impact.lost == 0 and not is_doubtful:
         sentences.append("No confirmed message was lost.")
     return [*sentences, *outage]

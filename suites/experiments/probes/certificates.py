@@ -7,14 +7,14 @@ that a standby does not hold, behind the PROXY protocol, and for other server na
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import PurePosixPath
 
 from experiments.probes.amqp_ports import list_binds, list_listeners
 from pytest_rmqha.base import dialling
-from pytest_rmqha.checkers.certificates import Certificate, format_date, read_chain
+from pytest_rmqha.checkers.certificates import Certificate, format_date, has_undecodable, read_chain
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.config.haproxy.binds import Bind
 from pytest_rmqha.config.loading.haproxy_paths import HaproxyPaths, find_haproxy_paths, read_crt_list
@@ -52,6 +52,8 @@ class TlsPort:
     member: str
     port: int
     certificates: tuple[tuple[Certificate, ConfigFile | None], ...]
+    has_undecodable: bool = False
+    """Whether it has a further certificate, which could not be decoded."""
 
     def __str__(self) -> str:
         return f"port {self.port} of {self.member}"
@@ -127,24 +129,26 @@ def _read_brokers(stack: LeasedStack) -> Iterator[TlsPort]:
                 yield _build_port(node.service, port, served, files, named)
 
 
-def _fetch_chain(address: str, port: int) -> list[Certificate]:
-    """Return the served certificate and its intermediates, which a broker may take from its file of trusted CAs."""
+def _fetch_chain(address: str, port: int) -> bytes:
+    """Return the served certificates as PEM. A broker may take the intermediates from its file of trusted CAs."""
     try:
         with dialling.connect(address, port, TIMEOUT) as plain, create_unverified_context().wrap_socket(plain) as tls:
             chain = tls._sslobj.get_unverified_chain()  # type: ignore[attr-defined]  # public from Python 3.13 on
             pem = "".join(certificate.public_bytes() for certificate in chain or ())
-            return read_chain(pem.encode())
+            return pem.encode()
     except (OSError, ValueError):
-        return []
+        return b""
 
 
 # A certificate is attributed to a file so that a failure can name it. A file that the configuration names wins;
 # otherwise it is the first file that has the certificate. A chain begins with its leaf.
 def _build_port(
-    member: str, port: int, served: Sequence[Certificate], files: Sequence[ConfigFile], named: Sequence[str]
+    member: str, port: int, served_pem: bytes, files: Sequence[ConfigFile], named: Sequence[str]
 ) -> TlsPort:
     """Combine the served chain with the chains in its file and in the ``named`` files and folders."""
     named_paths = {PurePosixPath(name) for name in named}
+    named_files = [file for file in files if _is_named(file, named_paths)]
+    served = read_chain(served_pem)
     intermediates = served[1:]
     sources: dict[Certificate, ConfigFile | None] = dict.fromkeys(served)
     for file in files:
@@ -152,17 +156,21 @@ def _build_port(
         if not chain:
             continue
         leaf = chain[0]
-        path = PurePosixPath(file.target)
-        is_named = path in named_paths or path.parent in named_paths
         is_served = bool(served) and leaf == served[0]
-        if is_named or (is_served and sources[leaf] is None):
+        if file in named_files or (is_served and sources[leaf] is None):
             for certificate in chain:
                 sources[certificate] = file
         else:
             for certificate in intermediates:
                 if certificate in chain and sources[certificate] is None:
                     sources[certificate] = file
-    return TlsPort(member, port, tuple(sources.items()))
+    pems = [served_pem, *(file.content for file in named_files)]
+    return TlsPort(member, port, tuple(sources.items()), any(map(has_undecodable, pems)))
+
+
+def _is_named(file: ConfigFile, named_paths: Collection[PurePosixPath]) -> bool:
+    path = PurePosixPath(file.target)
+    return path in named_paths or path.parent in named_paths
 
 
 def explain_nothing_to_check(ports: Sequence[TlsPort]) -> str:
@@ -195,6 +203,10 @@ def check_certificates(ports: Sequence[TlsPort], now: datetime) -> Verdict:
                 fix = "Replace the certificate."
                 locations.append(Location(str(file.origin), None, f"a certificate {problem}", fix=fix))
 
+    undecodable = [port for port in ports if port.has_undecodable]
+    if undecodable and not problems:
+        reason = f"a certificate on {format_list(undecodable)} is malformed, so its dates could not be read; reissue it"
+        return Verdict(Outcome.UNDECIDED, "certificates_are_valid", reason)
     if problems:
         reason = format_list(problems, separator="; ")
     else:

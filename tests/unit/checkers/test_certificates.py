@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import ssl
 import subprocess
 import time
@@ -89,3 +90,15 @@ def test_generated_certificates_are_valid_on_a_clock_that_is_behind(tmp_path):
     command = ["openssl", "verify", "-attime", f"{time.time() - 86400:.0f}", "-CAfile", "ca.pem", "all.pem"]
 
     assert subprocess.run(command, cwd=tmp_path, capture_output=True, text=True).stdout == "all.pem: OK\n"
+
+
+def test_certificate_that_cannot_be_decoded_leaves_the_check_undecided(certificate):
+    probes = importlib.import_module("experiments.probes.certificates")
+    sound = ssl.DER_cert_to_PEM_cert(certificate.der).encode()
+    damaged = ssl.DER_cert_to_PEM_cert(certificate.der[:40]).encode()
+
+    def judge(served):
+        port = probes._build_port("lb1", 5671, served, [], [])
+        return probes.check_certificates([port], certificate.not_before).outcome.name
+
+    assert (judge(sound), judge(sound + damaged)) == ("HELD", "UNDECIDED")

@@ -15,7 +15,7 @@ from pytest_rmqha.report.html import content, page
 from pytest_rmqha.report.locales.translator import ENGLISH, LANGUAGES, Words
 from pytest_rmqha.report.overview import RISK_KEYS, list_fault_rows, summarise_risk
 from pytest_rmqha.results.fault_groups import GroupResult, OverviewGroup
-from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, ScenarioRecord, ServersReport
 from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
@@ -193,3 +193,19 @@ def test_every_computed_key_exists(words: Words) -> None:
     wanted |= {f"next_{verdict}" for verdict in RunVerdict}
 
     assert wanted - words.texts.keys() == set()
+
+
+def test_no_report_says_that_nothing_was_lost_beside_a_fault_without_a_count(tmp_path: Path) -> None:
+    ended_early = replace(make_record("N3"), outcome="failed", exception=Error("InvariantNotUpheld", "no answer"))
+
+    first_page, _ = render(tmp_path, make_manifest(*GATE, ended_early))
+
+    assert read_table(*GATE, ended_early)["Broker killed"][1] == "not counted"
+    assert "No confirmed message was lost" not in summarise(*GATE, ended_early)[-1]
+    assert "that the faults put at risk" not in first_page.text
+
+
+def test_address_whose_failover_was_not_tested_keeps_the_vip_from_passing() -> None:
+    servers = ServersReport("c", (), traces=(), unexplained_addresses=("198.18.0.9",))
+
+    assert read_table(*GATE, servers=servers)["Virtual IP (VIP) dropped"][3] != "passed"

@@ -86,7 +86,7 @@ class CleanStop:
         waiting.set_interrupt_check(None)
 
     def _give_back(self, number: int) -> None:
-        """Restore the previous handler, unless somebody has replaced ours since."""
+        """Restore the previous handler, unless other code has replaced ours in the meantime."""
         previous = self._previous_handlers.pop(number)
         if signal.getsignal(number) == self._handle_signal:
             signal.signal(number, previous if previous is not None else signal.SIG_DFL)

@@ -144,7 +144,7 @@ def load_inputs_if_possible(config: pytest.Config, plain_tests: Sequence[pytest.
 
 
 def load_inputs_for_plain_tests(config: pytest.Config, *, checks_machine: bool = False) -> None:
-    """Load the inputs anew. With ``checks_machine``, also check the engine, and fetch the images that it lacks."""
+    """Load the inputs again. With ``checks_machine``, also check the engine, and fetch the images that it lacks."""
     require_supported_system()
     config.stash[SETTINGS] = config.stash.setdefault(_REQUESTED, config.stash[SETTINGS])
     known_ids = {**CATALOGUE, **get_user_scenarios(config)}

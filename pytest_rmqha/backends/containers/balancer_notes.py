@@ -5,45 +5,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from pytest_rmqha.backends.containers.balancer_copy import list_changes, list_supplied_accounts
+from pytest_rmqha.backends.containers.balancer_versions import describe_version_risks
 from pytest_rmqha.config.diagnosis.balancer_scripts import BalancerScripts, list_balancer_scripts
-from pytest_rmqha.config.keepalived.parser import parse_statements, read
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.keepalived_changes import list_linked_commands, list_pidof_checks
 from pytest_rmqha.config.source.deployment import StandIn
 from pytest_rmqha.config.source.line_changes import LineChange
-from pytest_rmqha.model.haproxy_series import SERIES_BY_HAPROXY
 from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, Note, format_list, merge_notes
-from pytest_rmqha.model.releases import PACKAGED, parse_version
-from pytest_rmqha.model.topology import Account, Topology
+from pytest_rmqha.model.topology import Account
 from pytest_rmqha.settings.image_spec import find_haproxy_series
 
 USUAL_OPEN_FILES = 20_000
 """A plan cannot ask the engine for its limit. It names the settings that need more than this, the lowest one seen."""
-STOPPED_KEEPALIVED = (
-    "your own script stops keepalived when HAProxy fails, and nothing starts it again. The run did, but on your "
-    "servers this balancer cannot take the VIP until someone runs 'systemctl start keepalived'"
-)
 _PACKAGED_ACCOUNTS = (Account("haproxy"), Account("haproxy", is_group=True), Account("nobody"))
 _SERVER = (
     "The balancers' servers have the ordinary programs, systemctl, the accounts and folders that the files name, and "
     "neighbours that answer a ping."
 )
-
-
-def describe_programs(topology: Topology, image: str) -> str:
-    """Return the sentence that names the versions of the shipped balancer image."""
-    series = find_haproxy_series(image)
-    programs = f"HAProxy {series} runs"
-    if topology.vip:
-        programs = f"HAProxy {series} and keepalived {PACKAGED[SERIES_BY_HAPROXY[series]].keepalived} run"
-    text = f"{programs} from Debian's packages, in the image {image}"
-
-    stated = topology.haproxy_version
-    if not stated:
-        return f"{text}. If yours is another HAProxy, state haproxy_version in rmqha.yaml."
-    if parse_version(stated) != parse_version(series):
-        return f"{text}, as the nearest to your HAProxy {stated}."
-    return f"{text}."
 
 
 def describe_changes(files: Configuration, image: str) -> list[str]:
@@ -127,18 +104,7 @@ def _describe_risks(scripts: BalancerScripts) -> Iterator[str]:
                 f"assumes. To confirm it, run '{_ask_for(account)}' there"
             )
 
-    statements = list(parse_statements(read(scripts.configuration.members[balancer.service]).lines))
-    if balancer.server is not None and not balancer.haproxy_version and list_pidof_checks(statements):
-        yield (
-            "a check that is only pidof passes in the copy, but always fails on Debian 12. To confirm that it passes, "
-            "run 'journalctl -u keepalived | grep VRRP_Script' on the server"
-        )
-
-    if any(statement.keyword == "script" for statement in list_linked_commands(statements)):
-        yield (
-            "a check in /bin or /sbin passes in the copy, but keepalived 2.3 disables it where these are links, as on "
-            "Debian 13. Write its path with /usr, or confirm it with 'journalctl -u keepalived | grep VRRP_Script'"
-        )
+    yield from describe_version_risks(scripts)
 
     may_lack_curl = StandIn.CURL in scripts.configuration.deployment.services[balancer.service].stand_ins
     if may_lack_curl and any("curl" in line for call in scripts.checks.values() for line in call.code):

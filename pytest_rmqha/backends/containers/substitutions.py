@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
-from pytest_rmqha.backends.containers.balancer_notes import describe_changes, describe_hosts, describe_programs
+from pytest_rmqha.backends.containers.balancer_notes import describe_changes, describe_hosts
+from pytest_rmqha.backends.containers.balancer_versions import describe_programs
 from pytest_rmqha.backends.containers.broker_image import describe_broker_image
 from pytest_rmqha.backends.containers.project import reads_log_file
 from pytest_rmqha.backends.containers.restart_loop import MAX_RESTARTS, is_start_script

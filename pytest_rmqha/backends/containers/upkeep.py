@@ -7,7 +7,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from pytest_rmqha.backends.containers.balancer_gaps import GapFinder
-from pytest_rmqha.backends.containers.balancer_notes import STOPPED_KEEPALIVED
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.errors import GapInCopy, HarnessError
 from pytest_rmqha.faults.fault import Fault, FaultKind
@@ -18,6 +17,10 @@ from pytest_rmqha.stack.balancers import Balancer
 
 GRACE = 3.0
 """The seconds for which keepalived may be absent because a boot, a heal or a script is about to start it."""
+STOPPED_KEEPALIVED = (
+    "your own script stops keepalived when HAProxy fails, and nothing starts it again. The run did, but on your "
+    "servers this balancer cannot take the VIP until someone runs 'systemctl start keepalived'"
+)
 
 
 @dataclass

@@ -4,8 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.backends.containers.balancer_notes import STOPPED_KEEPALIVED
-from pytest_rmqha.backends.containers.upkeep import GRACE
+from pytest_rmqha.backends.containers.upkeep import GRACE, STOPPED_KEEPALIVED
 from pytest_rmqha.errors import GapInCopy
 from pytest_rmqha.faults.vip import haproxy_frozen, haproxy_killed, host_killed, keepalived_stopped
 from pytest_rmqha.model.notes import KNOWN_RISK, Note

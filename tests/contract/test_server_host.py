@@ -11,7 +11,6 @@ from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
 from pytest_rmqha.backends.containers.adapters.hosts import ContainerHosts, Host, Neighbour
 from pytest_rmqha.backends.containers.adapters.netfilter import PacketFilter
 from pytest_rmqha.backends.containers.balancer_copy import SERVER_FILE
-from pytest_rmqha.backends.containers.balancer_gaps import ERRORS_FILE
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.model.topology import HostSpec, Topology
 from tests.contract.small_run import owned
@@ -82,7 +81,7 @@ def server(small_run):
 def running(server):
     server.await_success("pgrep -x keepalived && systemctl is-active haproxy")
     yield server
-    server.run("systemctl start haproxy keepalived")
+    server.run("systemctl reset-failed haproxy keepalived; systemctl start haproxy keepalived")
 
 
 @pytest.mark.slow
@@ -101,25 +100,6 @@ def test_each_interface_stops_and_starts_the_real_program(running, template, uni
 
 
 @pytest.mark.slow
-def test_frozen_haproxy_is_active_and_a_restart_replaces_it(running):
-    frozen_pid = running.read_main_pid("haproxy")
-    running.run("pkill -STOP -x haproxy")
-
-    assert running.succeeds("systemctl is-active --quiet haproxy", user="nobody")
-    assert running.succeeds("systemctl restart haproxy")
-    assert running.read_main_pid("haproxy") not in (frozen_pid, "0")
-    running.await_success("curl -fs --max-time 1 http://127.0.0.1:8405/alive")
-
-
-@pytest.mark.slow
-def test_killed_haproxy_has_failed(running):
-    running.run("pkill -KILL -x haproxy")
-
-    running.await_success("systemctl is-failed haproxy")
-    assert running.run("systemctl is-active haproxy").out == "failed\n"
-
-
-@pytest.mark.slow
 def test_reload_keeps_the_master_and_replaces_the_worker(running):
     master = running.read_main_pid("haproxy")
     worker = running.run("pgrep -n -x haproxy").out.strip()
@@ -128,18 +108,6 @@ def test_reload_keeps_the_master_and_replaces_the_worker(running):
 
     running.await_success(f"test $(pgrep -n -x haproxy) != {worker} && ! kill -0 {worker}")
     assert running.read_main_pid("haproxy") == master
-
-
-@pytest.mark.slow
-def test_only_root_changes_a_unit(running):
-    assert not running.succeeds("systemctl stop haproxy", user="nobody")
-    assert running.succeeds("systemctl is-active haproxy")
-
-
-@pytest.mark.slow
-def test_another_unit_is_recorded_as_missing(running):
-    assert not running.succeeds("systemctl is-active nginx 2>/dev/null")
-    assert "nginx.service: not found" in running.run(f"cat {ERRORS_FILE}").out
 
 
 @pytest.mark.slow

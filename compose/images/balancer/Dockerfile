@@ -22,14 +22,15 @@ RUN apt-get ${APT_OPTIONS} update -qq \
       paths="${paths:-} $path"; \
     done \
  && rm $paths \
- && chmod u+s /opt/server/usr/bin/ping \
- && for program in mail mailx sendmail; do cp /bin/true /opt/server/usr/bin/$program; done
+ && chmod u+s /opt/server/usr/bin/ping
 COPY systemctl /opt/server/usr/bin/
 COPY service /opt/server/usr/sbin/
 COPY init-script /opt/server/etc/init.d/haproxy
 COPY init-script /opt/server/etc/init.d/keepalived
+COPY sudoers /opt/server/etc/sudoers.d/rmqha
 COPY start-balancer supply-server /usr/local/bin/
 RUN cd /opt/server && chmod 755 usr/bin/systemctl usr/sbin/service etc/init.d/* \
-      /usr/local/bin/start-balancer /usr/local/bin/supply-server
+      /usr/local/bin/start-balancer /usr/local/bin/supply-server \
+ && chmod 440 etc/sudoers.d/rmqha
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/start-balancer"]

@@ -201,6 +201,9 @@ class Upkeep(Protocol):
     def repair(self) -> bool:
         """Start what the user's own scripts have stopped. Return whether nothing is left to start."""
 
+    def require_own_recovery(self, since: float, /) -> None:
+        """Raise InvariantNotUpheld if only a repair since that time has brought the stack back."""
+
 
 class ManagedStack(LeasedStack, Protocol):
     """A stack as its owner sees it, who starts it, leases it to scenarios, audits it and removes it."""

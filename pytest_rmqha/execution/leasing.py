@@ -230,8 +230,12 @@ def _audit(stack: ManagedStack, stage: Stage) -> None:
         if failures or stage.chaos.stayed_down:
             stack.needs_rebuild = True
 
-    # These two can fail the scenario, but leave the stack fit for the next one.
-    failures += _collect_failures(lambda: _check_watchers(stack, stage), lambda: _audit_logs(stack, stage))
+    # These can fail the scenario, but leave the stack fit for the next one.
+    failures += _collect_failures(
+        lambda: _require_own_recovery(stack, stage),
+        lambda: _check_watchers(stack, stage),
+        lambda: _audit_logs(stack, stage),
+    )
     if failures:
         raise _merge_failures(failures)
 
@@ -259,6 +263,17 @@ def _collect_failures(*audits: Callable[[], object]) -> list[Exception]:
 def _reset_load_client(stage: Stage) -> None:
     if stage.wire is not None:
         stage.wire.ask("reset", within=30)
+
+
+def _require_own_recovery(stack: ManagedStack, stage: Stage) -> None:
+    if stack.upkeep is None:
+        return
+    try:
+        stack.upkeep.require_own_recovery(stage.started)
+    except InvariantNotUpheld as error:
+        error.check = RECOVERS
+        error.locations = tuple(stack.suspects(error.symptoms))
+        raise
 
 
 def _check_watchers(stack: ManagedStack, stage: Stage) -> None:

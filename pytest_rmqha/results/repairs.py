@@ -48,7 +48,9 @@ def add_waits(
             refused = round(outage.refused_until_repair, 3)
             if refused > updated[index].refused_until_repair:
                 updated[index] = replace(updated[index], refused_until_repair=refused)
-    return updated
+
+    repaired_by_run = {event.subject for event in events if event.data.get("needed_repair")}
+    return [replace(fault, needed_repair=True) if fault.fault in repaired_by_run else fault for fault in updated]
 
 
 def _is_recovery_ruled_out(history: History, events: Sequence[Event]) -> bool:

@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.own_programs import lacks_program
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.diagnosis.balancer_scripts import (
@@ -24,6 +25,7 @@ from pytest_rmqha.config.diagnosis.balancer_scripts import (
     ScriptCall,
     needs_only_haproxy,
 )
+from pytest_rmqha.config.diagnosis.reporting_programs import list_reporting_programs
 from pytest_rmqha.config.loading.site_settings import locate_line
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file_at
 from pytest_rmqha.config.source.line_changes import LineChange
@@ -33,11 +35,17 @@ from pytest_rmqha.stack.readiness import SCRIPT_RESULT, STARTED, parse_script_re
 
 ERRORS_FILE = "/run/rmqha-scripts.log"
 """The shipped image's systemctl writes here too."""
+_PART_OF_SYSTEMCTL = "systemctl-"
+"""It reports a verb, an option or a property that it lacks as a program with this prefix."""
 _REDIRECT = f"exec 2>>{ERRORS_FILE};"
 _BASH_HANDLER = (
     f'command_not_found_handle() {{ echo "$0: ${{BASH_LINENO[0]}}: $1: not found" >>{ERRORS_FILE}; return 127; }};'
 )
 """With this, bash reports a missing program even if the script discards its errors. dash has no such hook."""
+_SILENT_SHELL = b"#!/bin/sh\ncat >/dev/null 2>&1 || true\n"
+"""It reads its input, so that a command which writes to it does not fail."""
+_SILENT_PYTHON = b"#!/bin/true\n"
+"""A shell can run it, and so can an interpreter."""
 ADD_SCRIPT = "Copy it from the server into that host's folder, at the same path."
 MAKE_EXECUTABLE = "Run chmod +x on it. If it is not executable on the server either, keepalived ignores it there."
 COMPARE_WITH_SERVER = (
@@ -81,6 +89,14 @@ class GapFinder:
             if file.target in programs and len(lines) > 1 and _SHELL.match(lines[0]):
                 prefix = f"{_REDIRECT} {_BASH_HANDLER}" if "bash" in lines[0] else _REDIRECT
                 yield LineChange(file, 2, (f"{prefix} {lines[1]}",))
+
+    def list_stand_ins(self) -> list[FileToPut]:
+        """Return a program that does nothing for each one that only reports, so that its script goes on as usual."""
+        stand_ins = []
+        for program in list_reporting_programs(self.scripts):
+            path = program.name if program.name.startswith("/") else f"/usr/bin/{program.name}"
+            stand_ins.append(FileToPut(path, _SILENT_PYTHON if path.endswith(".py") else _SILENT_SHELL, mode=0o755))
+        return stand_ins
 
     def list_unconfirmed_checks(self) -> list[str]:
         """Return the checks that have not been seen to pass. A check may pass, and yet stop keepalived."""
@@ -149,7 +165,7 @@ class GapFinder:
 
     def _advise_on(self, program: str) -> str:
         """Return how to provide a program. With a suffix to its tag, an image still counts as the shipped one."""
-        if program.endswith(".service"):
+        if program.endswith(".service") or program.startswith(_PART_OF_SYSTEMCTL):
             return COMPARE_WITH_SERVER
         if program.endswith(SCRIPT_SUFFIXES):
             return ADD_SCRIPT
@@ -185,7 +201,7 @@ class GapFinder:
         if script := find_file_at(files, program.script):
             location = locate_line(script, program.line, fix=fix)
         else:
-            word = PurePosixPath(program.name).stem.removeprefix("systemctl-")
+            word = PurePosixPath(program.name).stem.removeprefix(_PART_OF_SYSTEMCTL)
             call = next((call for call in self.scripts.calls if word in " ".join(call.code)), self.scripts.calls[0])
             location = locate_line(call.line.file, call.line.number, fix=fix)
 
@@ -193,6 +209,8 @@ class GapFinder:
         written = script.text if script else " ".join(line for call in self.scripts.calls for line in call.code)
         is_secret = program.name in written and program.name not in clean(written)
         name = "a program" if is_secret else program.name
+        if name.startswith(_PART_OF_SYSTEMCTL):
+            name = f"systemctl {name.removeprefix(_PART_OF_SYSTEMCTL)}"
         location = replace(location, why=f"the copy does not have {name}")
         return MissingPart(kind="program", name=name, version="", location=location)
 

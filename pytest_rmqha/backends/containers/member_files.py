@@ -153,8 +153,9 @@ def _copy_member_files(stack: Parts, member: Member, secrets: Sequence[FileToPut
 
     copies = list_copies(adapt_files(stack, service, files), (uid, gid), volumes)
     engine.put(service, [*secrets, *copies])  # in this order, a file of the user replaces one of the run
-    if _get_gap_finder(stack, service):
-        engine.put(service, [FileToPut(ERRORS_FILE, b"", mode=0o666)])  # the scripts may run as any user
+    if finder := _get_gap_finder(stack, service):
+        errors_file = FileToPut(ERRORS_FILE, b"", mode=0o666)  # the scripts may run as any user
+        engine.put(service, [errors_file, *finder.list_stand_ins()])
     image = stack.composition.image_of(service)
     supply_host(member, files, image, read=partial(engine.read, service), put=partial(engine.put, service))
     generate_certificates(

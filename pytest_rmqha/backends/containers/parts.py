@@ -303,7 +303,17 @@ class Parts(RunningStack):
                 finders.append(GapFinder(balancer, own_scripts, read_file, self.images["balancer"]))
         if not finders and not any(balancer.scripted_programs for balancer in self.balancers):
             return None
-        return BalancerUpkeep(self.balancers, finders, self.missing_parts, self.notes)
+        services = self.configuration.deployment.services
+        own_containers = {name: service.replaced for name, service in services.items() if service.replaced}
+        return BalancerUpkeep(
+            balancers=self.balancers,
+            gap_finders=finders,
+            missing_parts=self.missing_parts,
+            notes=self.notes,
+            vips=(self.vip, *self.other_vips) if self.vip else (),
+            timeline=self.timeline,
+            may_restart=frozenset(name for name, service in own_containers.items() if service.restart != "no"),
+        )
 
     def _make_balancer(self, spec: BalancerSpec, scripts: BalancerScripts | None) -> Balancer:
         page = StatisticsPage(spec.address, "stats", self.secrets.statistics, STATS_PORT, STATS_URI)

@@ -36,6 +36,12 @@ _URL = re.compile(
 _REROUTING_OPTION = re.compile(r"-[A-Za-z]*[xKH]|--(?:unix|abstract|\w*proxy|resolve|connect-to|config|header)")
 """Matches ``-x`` and ``--resolve``, with which an address among the arguments need not be the target."""
 _FAIL_OPTION = re.compile(r"-[A-Za-z]*f|--fail")  # -fsS
+_FATAL_SIGNAL = (
+    r"(?![^;&|]*"  # not followed, within this command,
+    r"\s-(?:s\s*|-signal[\s=])?"  # by -, -s or --signal
+    r"(?:SIG)?(?:0|HUP|1|USR2|12)\b)"  # and a signal that the program survives
+)
+"""Matches unless the rest of the command names a harmless signal, such as ``-0``, ``-HUP`` or ``-s USR2``."""
 _LOCAL_HOSTS = frozenset({"localhost", "127.0.0.1"})
 
 _SIGNALLERS = frozenset({"kill", "killall", "pkill"})
@@ -117,6 +123,22 @@ class ScriptRequest:
     def __str__(self) -> str:
         path, mark, _ = self.path.partition("?")  # a query may hold a secret
         return f"{self.host}:{self.port}{path}{mark}"
+
+
+def build_stop_pattern(service: str) -> str:
+    """Return a pattern for ``pkill haproxy``, ``systemctl stop haproxy`` and ``service haproxy stop``, for example."""
+    return (
+        rf"\b(?:(?:pkill|killall|kill)\b{_FATAL_SIGNAL}"  # pkill -9
+        r"|(?:systemctl|docker|podman)\s(?:[^;&|]*\s)?(?:stop|kill|mask)\b)"  # or systemctl stop,
+        rf"[^;&|]*\b{service}(?![\w/-])"  # applied to haproxy, but not to haproxy-exporter
+        rf"|(?:\bservice\s+|/init\.d/){service}\s+stop\b"  # service haproxy stop
+    )
+
+
+def list_programs(lines: Iterable[str]) -> Iterator[str]:
+    """Yield the program of each command, as it is written."""
+    for pipeline in list_pipelines("\n".join(_CASE_LABEL.sub("", line) for line in lines)):
+        yield from (command.words[0] for command in pipeline if command.words)
 
 
 def list_requests(lines: Iterable[str]) -> Iterator[ScriptRequest]:

@@ -41,6 +41,7 @@ class Symptom(StrEnum):
     TAKE_OVER = "take-over"  # the VIP does not leave a failed balancer in time
     ONE_HOLDER = "one holder"  # the VIP does not settle on one holder after a split brain
     RETURN = "return"  # a returning balancer interrupts clients
+    STOPPED_BY_SCRIPT = "stopped by script"  # keepalived's own scripts have stopped it on all that could hold the VIP
     LOSS = "loss"  # confirmed messages are lost
     POLICY = "policy"  # no mirroring policy applies to a queue
     DROPPED = "dropped"  # a TTL or a length limit discards messages

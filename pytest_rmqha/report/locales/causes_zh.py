@@ -190,6 +190,14 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "keepalived 会停止备机上的 HAProxy",
         "让 HAProxy 在两个负载均衡器上都保持运行。",
     ),
+    "keepalived.script-stops-keepalived": (
+        "脚本会停止 keepalived，且没有任何机制再次启动它",
+        "删除停止 keepalived 的命令，让不带 weight 的检查以 1 退出来释放 VIP。",
+    ),
+    "keepalived.check-stops-haproxy": (
+        "检查会停止 HAProxy，且没有任何机制再次启动它",
+        "删除停止 HAProxy 的命令，让不带 weight 的检查以 1 退出来释放 VIP。",
+    ),
     "keepalived.peer-mismatch": (
         "负载均衡器的路由器 ID 或 VRRP 版本不一致",
         "在两个负载均衡器上使用相同的路由器 ID 和 VRRP 版本。",

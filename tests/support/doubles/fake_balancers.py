@@ -34,7 +34,11 @@ class RunningBalancers:
             balancer = replace(template, service=service, scripted_programs=scripts.stoppable_programs)
             self.finders.append(GapFinder(balancer, scripts, partial(self._read_file, service), SHIPPED_IMAGE))
         self.balancers = [finder.balancer for finder in self.finders]
-        self.upkeep = BalancerUpkeep(self.balancers, self.finders, missing_parts=[], notes=[])
+        self.vip = replace(self.world.vip, balancers=tuple(self.balancers))
+        self.world.holders = [self.balancers[-1].service]
+        self.upkeep = BalancerUpkeep(
+            self.balancers, self.finders, missing_parts=[], notes=[], vips=[self.vip], timeline=self.world.timeline
+        )
 
     def log(self, service, *lines):
         self.world.containers.lines.setdefault(service, []).extend(lines)

@@ -27,6 +27,7 @@ from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
     keepalived_addresses,
     keepalived_failing_checks,
     keepalived_notify,
+    keepalived_stopping,
     keepalived_takeover,
     keepalived_vrrp,
     quorum_size,

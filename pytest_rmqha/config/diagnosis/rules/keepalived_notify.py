@@ -14,22 +14,11 @@ from pytest_rmqha.config.diagnosis.rule import (
     Certainty,
     rule,
 )
+from pytest_rmqha.config.diagnosis.script_commands import build_stop_pattern
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.severity import Severity
 
-_FATAL_SIGNAL = (
-    r"(?![^;&|]*"  # not followed, within this command,
-    r"\s-(?:s\s*|-signal[\s=])?"  # by -, -s or --signal
-    r"(?:SIG)?(?:0|HUP|1|USR2|12)\b)"  # and a signal that HAProxy survives
-)
-"""Matches unless the rest of the command names a harmless signal, such as ``-0``, ``-HUP`` or ``-s USR2``."""
-_STOPS_HAPROXY = (
-    rf"\b(?:(?:pkill|killall|kill)\b{_FATAL_SIGNAL}"  # pkill -9
-    r"|(?:systemctl|docker|podman)\s(?:[^;&|]*\s)?(?:stop|kill|mask)\b)"  # or systemctl stop,
-    r"[^;&|]*\bhaproxy(?![\w-])"  # applied to haproxy, but not to haproxy-exporter
-    r"|(?:\bservice\s+|/init\.d/)haproxy\s+stop\b"  # service haproxy stop
-)
-"""Matches ``pkill haproxy``, ``systemctl stop haproxy`` and ``service haproxy stop``."""
+_STOPS_HAPROXY = build_stop_pattern("haproxy")
 
 rule(
     id="keepalived.notify-script-stops-haproxy",

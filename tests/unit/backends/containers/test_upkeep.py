@@ -5,16 +5,18 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.backends.containers.upkeep import GRACE, STOPPED_KEEPALIVED
-from pytest_rmqha.errors import GapInCopy
+from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.errors import GapInCopy, InvariantNotUpheld
 from pytest_rmqha.faults.vip import haproxy_frozen, haproxy_killed, host_killed, keepalived_stopped
+from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
 from tests.support.doubles.fake_balancers import RunningBalancers
 from tests.support.doubles.fakes import FakeClock
 from tests.support.inputs.balancer_copies import SCRIPT, load_servers, with_notify_script
 from tests.support.inputs.balancer_pair import with_script
 
-STOPS_KEEPALIVED = with_script("#!/bin/sh\npidof haproxy || { page-operator; systemctl stop keepalived; }\n")
-NOT_FOUND = "/etc/keepalived/probe.sh: 2: page-operator: not found"
+STOPS_KEEPALIVED = with_script("#!/bin/sh\npidof haproxy || { hand-over; systemctl stop keepalived; }\n")
+NOT_FOUND = "/etc/keepalived/probe.sh: 2: hand-over: not found"
 
 
 @pytest.fixture
@@ -57,7 +59,7 @@ def test_other_faults_are_judged_despite_a_gap_which_is_recorded_once(running):
     running.upkeep.before_fault(fault)
     running.upkeep.after_fault(fault)
 
-    assert [part.name for part in running.upkeep.missing_parts] == ["page-operator"]
+    assert [part.name for part in running.upkeep.missing_parts] == ["hand-over"]
 
 
 def test_repair_starts_keepalived_and_reports_that_nothing_else_would(running, clock):
@@ -68,6 +70,72 @@ def test_repair_starts_keepalived_and_reports_that_nothing_else_would(running, c
     assert running.upkeep.repair()
     assert running.booted == [("east", "keepalived")]
     assert running.upkeep.notes == [Note(KNOWN_RISK, STOPPED_KEEPALIVED, ("east",))]
+    running.upkeep.require_own_recovery(since=0)
+
+
+@pytest.fixture
+def stranded(running):
+    """Return balancers on both of which a script has stopped keepalived."""
+    balancers = [replace(balancer, scripted_programs=frozenset({"keepalived"})) for balancer in running.balancers]
+    running.upkeep.balancers = balancers
+    running.world.stopped |= {("east", "keepalived"), ("west", "keepalived")}
+    running.world.holders = []
+    return running
+
+
+def test_repair_of_all_balancers_fails_the_scenario_but_not_the_next(stranded, clock):
+    repair_after_grace(stranded.upkeep, clock)
+
+    assert stranded.booted == [("east", "keepalived"), ("west", "keepalived")]
+    with pytest.raises(InvariantNotUpheld, match="keepalived was stopped on east, west") as raised:
+        stranded.upkeep.require_own_recovery(since=0)
+    assert raised.value.symptoms == (Symptom.STOPPED_BY_SCRIPT,)
+    stranded.upkeep.require_own_recovery(since=clock.now() + 1)
+
+
+def test_outage_that_a_repair_has_ended_is_marked(stranded, clock):
+    fault = keepalived_stopped(stranded.balancers[0], stranded.vip)
+    timeline = stranded.world.timeline
+    timeline.add(EventKind.FAULT_INJECTED, fault.title, "", clock.now())
+    repair_after_grace(stranded.upkeep, clock)
+
+    stranded.upkeep.after_fault(fault)
+
+    assert [event.subject for event in timeline.events if event.data.get("needed_repair")] == [fault.title]
+
+
+def test_container_that_may_restart_with_keepalived_is_not_blamed(stranded, clock):
+    stranded.upkeep.may_restart = frozenset({"east"})
+    repair_after_grace(stranded.upkeep, clock)
+
+    with pytest.raises(GapInCopy, match="restarts its container"):
+        stranded.upkeep.require_own_recovery(since=0)
+
+
+def test_repair_does_not_forestall_a_slow_partner(running, clock):
+    running.world.stopped.add(("east", "keepalived"))
+    running.world.holders = []
+    repair_after_grace(running.upkeep, clock)
+    assert running.booted == []
+
+    running.world.holders = ["west"]
+    running.upkeep.repair()
+
+    assert running.booted == [("east", "keepalived")]
+    running.upkeep.require_own_recovery(since=0)
+
+
+def test_partner_that_never_takes_the_vip_fails_the_scenario(running, clock):
+    running.world.stopped.add(("east", "keepalived"))
+    running.world.holders = []
+    repair_after_grace(running.upkeep, clock)
+
+    clock.sleep(running.vip.readiness.longest_recovery)
+    running.upkeep.repair()
+
+    assert running.booted == [("east", "keepalived")]
+    with pytest.raises(InvariantNotUpheld, match="did not return by itself"):
+        running.upkeep.require_own_recovery(since=0)
 
 
 def test_keepalived_that_returns_by_itself_is_no_risk(running, clock):
@@ -102,9 +170,9 @@ def test_keepalived_that_no_script_stops_is_not_started(running, clock):
 @pytest.fixture
 def notified(tmp_path):
     """Return balancers of which the first starts HAProxy from a notify script, which has a gap."""
-    script = with_notify_script("#!/bin/sh\npage-operator\nsystemctl start haproxy\n")
+    script = with_notify_script("#!/bin/sh\nhand-over\nsystemctl start haproxy\n")
     running = RunningBalancers(load_servers(tmp_path, *script))
-    running.write_error("east", "/etc/keepalived/notify.sh: 2: page-operator: not found")
+    running.write_error("east", "/etc/keepalived/notify.sh: 2: hand-over: not found")
     running.upkeep.record_missing_programs()
     return running
 

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPV4LENGTH, IPv4Address, IPv4Network
 
 from pytest_rmqha.config.keepalived.parser import Statement, parse_statements, read
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import INTERFACE
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.topology import find_network, is_reserved
 
 DEFAULT_SUBNET = IPv4Network("198.18.60.0/24")
 NOWHERE = "198.19.255.254"
@@ -31,22 +34,28 @@ class AddressPool:
     """Derives subnets from the stated addresses, and hands out free addresses near the first one.
 
     ``stated`` maps each address to its prefix length, if that is known. ``reserved`` addresses are never handed out.
+    ``networks`` are the user's. A subnet is at least a /24, so that the run has room for its own addresses.
     """
 
-    def __init__(self, stated: Mapping[str, int | None], reserved: Iterable[str] = ()) -> None:
+    def __init__(
+        self, stated: Mapping[str, int | None], reserved: Iterable[str] = (), networks: Iterable[IPv4Network] = ()
+    ) -> None:
+        self.networks = tuple(dict.fromkeys(networks))
         subnets = _derive_subnets(stated) or [DEFAULT_SUBNET]
         self.subnet = subnets[0]
         self.other_subnets = tuple(str(subnet) for subnet in subnets[1:])
 
         first_address = next(iter(stated), self.subnet.network_address)
         self._block = IPv4Network((first_address, LONGEST_PREFIX), strict=False)
+        self._preferred = find_network(str(first_address), self.networks) or self._block
         self._taken = {*stated, *reserved}
 
     def take(self, lowest_octet: int = FIRST_HOST_OCTET) -> str:
-        """Reserve and return the first free address that ends in ``lowest_octet`` or more."""
-        for octet in range(lowest_octet, BROADCAST_OCTET):
-            address = str(self._block[octet])
-            if address not in self._taken:
+        """Reserve and return a free address that ends in ``lowest_octet`` or more, preferably in the user's network."""
+        nearby = [self._block[octet] for octet in range(lowest_octet, BROADCAST_OCTET)]
+        preferred = [address for address in nearby if address in self._preferred]
+        for address in map(str, (*preferred, *nearby)):
+            if address not in self._taken and not is_reserved(address, self.networks):
                 self._taken.add(address)
                 return address
         raise UserInputError(
@@ -91,6 +100,57 @@ def list_vips(statements: Iterable[Statement]) -> dict[str, int | None]:
             address, _, prefix_length = statement.words[0].partition("/")
             vips[address] = int(prefix_length) if prefix_length.isdecimal() else None
     return vips
+
+
+def find_vip_networks(statements: Iterable[Statement]) -> dict[IPv4Network, Statement]:
+    """Return the networks that the VIPs' prefixes describe, each with its first statement. A /32 describes none."""
+    networks: dict[IPv4Network, Statement] = {}
+    for statement in statements:
+        for vip, prefix_length in list_vips([statement]).items():
+            if not is_host_address(vip) or prefix_length is None or not SHORTEST_PREFIX <= prefix_length <= IPV4LENGTH:
+                continue
+            network = IPv4Network((vip, prefix_length), strict=False)
+            if not is_reserved(vip, [network]):
+                networks.setdefault(network, statement)
+    return networks
+
+
+def note_vip_networks(
+    networks: Mapping[IPv4Network, Statement], balancer_addresses: Sequence[str], notes: Notes
+) -> None:
+    """Record that the balancers are taken to be in the VIPs' networks, unless that is the usual /24 around them."""
+    for network, statement in networks.items():
+        has_balancers = all(IPv4Address(address) in network for address in balancer_addresses)
+        if has_balancers and network.prefixlen == LONGEST_PREFIX:
+            continue
+        notes.assume(
+            f"{_format_position(statement)}: each balancer has an address of its own in {network}, with that prefix. "
+            "Otherwise the VIP may become the source of its connections. To confirm it, run 'ip -4 -brief address'."
+        )
+
+
+def note_missing_routers(
+    pool: AddressPool, addresses: Iterable[str], statements: Iterable[Statement], notes: Notes
+) -> None:
+    """Record what a router does for the hosts at these addresses, because the copy has none."""
+    subnets = [pool.subnet, *map(IPv4Network, pool.other_subnets)]
+    networks = {find_network(address, pool.networks) or find_network(address, subnets) for address in addresses}
+    if len(networks) > 1:
+        notes.substitute("The hosts' addresses seem to be in several networks. The copy has one, without a router.")
+
+    routes = [statement for statement in statements if _is_route_through_router(statement)]
+    if routes:
+        positions = format_list(list(dict.fromkeys(map(_format_position, routes))))
+        notes.substitute(f"{positions}: the copy has no router, so a route through one leads nowhere.")
+
+
+def _is_route_through_router(statement: Statement) -> bool:
+    is_route = statement.inner_blocks == ("virtual_routes",)
+    return is_route and ("via" in statement.words or "gw" in statement.words)
+
+
+def _format_position(statement: Statement) -> str:
+    return statement.line.file.short_position(statement.line.number)
 
 
 def list_source_addresses(statements: Iterable[Statement]) -> list[str]:

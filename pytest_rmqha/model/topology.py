@@ -6,7 +6,9 @@ The topology is read from a Compose file or a deployment, and the endpoints from
 from __future__ import annotations
 
 import itertools
+from collections.abc import Iterable
 from dataclasses import dataclass, field, fields
+from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
 from pytest_rmqha.errors import UserInputError
@@ -18,6 +20,19 @@ HAPROXY = "haproxy"
 BY_DISCOVERY = "peer discovery"
 BY_SCRIPT = "start script"
 BY_OPERATOR = "join_cluster"
+
+
+def is_reserved(address: str, networks: Iterable[IPv4Network]) -> bool:
+    """Return whether the address is the first or the last one of a network, which no host can have."""
+    return any(IPv4Address(address) in (network.network_address, network.broadcast_address) for network in networks)
+
+
+def find_network(address: str, networks: Iterable[IPv4Network]) -> IPv4Network | None:
+    """Return the smallest of the networks in which a host can have this address."""
+    candidates = [
+        network for network in networks if IPv4Address(address) in network and not is_reserved(address, [network])
+    ]
+    return max(candidates, key=lambda network: network.prefixlen, default=None)
 
 
 @dataclass(frozen=True)
@@ -120,14 +135,16 @@ class Topology:
     """Whether the machine has no route to the stack."""
     orchestrator: str = ""
     """What schedules the real members, such as "Kubernetes". A copy runs without it."""
+    stated_networks: tuple[IPv4Network, ...] = field(default=(), repr=False, compare=False)
+    """The user's networks, with their prefixes. The subnets may be wider, to leave room for the harness."""
 
     def __repr__(self) -> str:
         members = ", ".join(member.service for member in self.members)
         return f"<Topology {self.name}: {members}>"
 
     def format_fields(self) -> str:
-        """Return every field as text. Stored runs and kept stacks hold digests of it, so its form must not change."""
-        values = [f"{attribute.name}={getattr(self, attribute.name)!r}" for attribute in fields(self)]
+        """Return the fields as text. Stored runs and kept stacks hold digests of it, so its form must not change."""
+        values = [f"{attribute.name}={getattr(self, attribute.name)!r}" for attribute in fields(self) if attribute.repr]
         return f"Topology({', '.join(values)})"
 
     @property

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.topology import Pairs, Topology
+from pytest_rmqha.model.topology import Pairs, Topology, is_reserved
 
 FIRST_HOST = 197
 """Allocation starts at this host number, which deployments rarely use."""
@@ -46,7 +46,7 @@ def allocate(topology: Topology, taken: Iterable[str] = (), others: Iterable[str
     used = {topology.gateway, topology.vip, *taken}
     used.update(host.address for host in topology.hosts)
     needed = FIXED_ADDRESSES + len(topology.links) + len(other_services)
-    free = list(itertools.islice(_find_free_addresses(topology.subnet, used), needed))
+    free = list(itertools.islice(_find_free_addresses(topology, used), needed))
     if len(free) < needed:
         raise UserInputError(
             f"subnet of topology {topology.name}",
@@ -72,15 +72,15 @@ def allocate(topology: Topology, taken: Iterable[str] = (), others: Iterable[str
     )
 
 
-def _find_free_addresses(subnet: str, used: Collection[str | None]) -> Iterator[str]:
+def _find_free_addresses(topology: Topology, used: Collection[str | None]) -> Iterator[str]:
     """Yield the unused addresses from ``FIRST_HOST`` upwards, and then those below it, downwards."""
-    network = ipaddress.ip_network(subnet)
+    network = ipaddress.ip_network(topology.subnet)
     last_host = network.num_addresses - 2
     upwards = range(FIRST_HOST, last_host + 1)
     downwards = range(min(FIRST_HOST - 1, last_host), 0, -1)
     for number in itertools.chain(upwards, downwards):
         address = str(network[number])
-        if address not in used:
+        if address not in used and not is_reserved(address, topology.stated_networks):
             yield address
 
 

@@ -113,6 +113,7 @@ def _build_topology(context: ImportContext, stack: ImportedStack) -> Topology:
         images=tuple((role, image) for role, image in images.items() if image),
         declared_hosts=tuple(network.hosts.values()),
         other_subnets=network.other_subnets,
+        stated_networks=network.stated_networks,
         joined_by=stack.joined_by,
         entry_port=_choose_entry_port(context, stack.proxies),
         is_sealed=True,

@@ -22,13 +22,16 @@ from pytest_rmqha.deployment.network import (
     GATEWAY_OCTET,
     AddressPool,
     find_interface,
+    find_vip_networks,
     is_host_address,
     list_source_addresses,
+    note_missing_routers,
+    note_vip_networks,
 )
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import HostOverride, StatedRole, draft_roles
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.topology import HostSpec
+from pytest_rmqha.model.topology import HostSpec, find_network
 
 
 @dataclass(frozen=True)
@@ -40,6 +43,7 @@ class ComposeNetwork:
     subnet: str
     gateway: str
     other_subnets: tuple[str, ...]
+    stated_networks: tuple[IPv4Network, ...]
 
 
 def plan_network(
@@ -57,7 +61,11 @@ def plan_network(
     stated_addresses = [vip] if vip else []
     stated_addresses.extend(addresses.values())
     project = members[0].project  # the same for all
-    pool = _create_pool(project, stated_addresses)
+    statements = list(itertools.chain.from_iterable(instances.values()))
+    # Docker gives a container the prefix of its declared subnet, whichever prefix the VIP has.
+    is_vip_declared = vip is not None and find_network(vip, _read_declared_subnets(project)) is not None
+    vip_networks = {} if is_vip_declared else find_vip_networks(statements)
+    pool = _create_pool(project, stated_addresses, vip_networks)
     gateway = _choose_gateway(project, stated_addresses, pool)
 
     hosts = {}
@@ -71,8 +79,15 @@ def plan_network(
     require_unique("host name", {service: host.name for service, host in hosts.items()})
     address_by_owner = {**addresses, "the VIP": vip} if vip else addresses
     require_unique("address", address_by_owner)
+    note_vip_networks(vip_networks, [addresses[name] for name in instances], notes)
+    note_missing_routers(pool, addresses.values(), statements, notes)
     return ComposeNetwork(
-        hosts=hosts, vip=vip, subnet=str(pool.subnet), gateway=gateway, other_subnets=pool.other_subnets
+        hosts=hosts,
+        vip=vip,
+        subnet=str(pool.subnet),
+        gateway=gateway,
+        other_subnets=pool.other_subnets,
+        stated_networks=pool.networks,
     )
 
 
@@ -133,13 +148,16 @@ def _list_mapped_addresses(member: Candidate, members: Sequence[Candidate]) -> l
     return sorted(address for address, names in names_by_address.items() if names.issubset(member.names))
 
 
-def _create_pool(project: Mapping[str, Any], stated_addresses: Sequence[str]) -> AddressPool:
+def _create_pool(
+    project: Mapping[str, Any], stated_addresses: Sequence[str], vip_networks: Iterable[IPv4Network]
+) -> AddressPool:
     gateway_by_subnet = _read_declared_subnets(project)
     prefix_lengths = {address: _find_prefix_length(address, gateway_by_subnet) for address in stated_addresses}
     reserved = list(gateway_by_subnet.values())
     for service in list_candidates(project):
         reserved.extend(service.addresses.values())
-    return AddressPool(prefix_lengths, reserved)
+    declared_networks = [find_network(address, gateway_by_subnet) for address in stated_addresses]
+    return AddressPool(prefix_lengths, reserved, [*filter(None, declared_networks), *vip_networks])
 
 
 def _find_prefix_length(address: str, subnets: Iterable[IPv4Network]) -> int | None:

@@ -277,6 +277,7 @@ def _build_topology(
         images=(("balancer", NGINX_IMAGE),) if uses_nginx else (),
         declared_hosts=hosts,
         other_subnets=network.other_subnets,
+        stated_networks=network.stated_networks,
         joined_by=BY_DISCOVERY if _has_discovery(members.brokers) else BY_OPERATOR,
         entry_port=_choose_nginx_port(members) if uses_nginx else members.overrides.entry_port,
         is_sealed=True,

@@ -8,13 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from ipaddress import IPv4Network
 
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, read_binds
 from pytest_rmqha.deployment.network import (
     GATEWAY_OCTET,
     AddressPool,
+    find_vip_networks,
     is_host_address,
     list_vips,
+    note_missing_routers,
+    note_vip_networks,
 )
 from pytest_rmqha.deployment.overrides import FILE_NAME
 from pytest_rmqha.deployment.servers.members import DraftMember, Members, choose_address
@@ -33,6 +37,7 @@ class ServerNetwork:
     subnet: str
     gateway: str
     other_subnets: tuple[str, ...]
+    stated_networks: tuple[IPv4Network, ...]
 
 
 def assign_addresses(members: Members) -> ServerNetwork:
@@ -48,11 +53,21 @@ def assign_addresses(members: Members) -> ServerNetwork:
     for proxy in members.proxies:
         _assign_proxy_address(members, vips, proxy)
 
-    pool = _create_pool(members, vips, client_vip)
+    statements = [statement for proxy in members.proxies for statement in proxy.vrrp_statements]
+    vip_networks = find_vip_networks(statements)
+    pool = _create_pool(members, vips, client_vip, vip_networks)
     gateway = pool.take(GATEWAY_OCTET)
     _allocate_missing_addresses(members, pool)
+    if members.is_copy:
+        note_vip_networks(vip_networks, [proxy.address for proxy in members.proxies], members.notes)
+        note_missing_routers(pool, [member.address for member in members.everyone], statements, members.notes)
     return ServerNetwork(
-        vip=client_vip, all_vips=tuple(vips), subnet=str(pool.subnet), gateway=gateway, other_subnets=pool.other_subnets
+        vip=client_vip,
+        all_vips=tuple(vips),
+        subnet=str(pool.subnet),
+        gateway=gateway,
+        other_subnets=pool.other_subnets,
+        stated_networks=pool.networks,
     )
 
 
@@ -141,7 +156,9 @@ def _list_exclusive_binds(
     return [address for address in bound if address not in foreign_addresses]
 
 
-def _create_pool(members: Members, vips: Mapping[str, int | None], client_vip: str | None) -> AddressPool:
+def _create_pool(
+    members: Members, vips: Mapping[str, int | None], client_vip: str | None, networks: Collection[IPv4Network]
+) -> AddressPool:
     """Return a pool around the known addresses, which avoids every address that a file mentions."""
     known = [client_vip] if client_vip else []
     known += [member.address for member in members.everyone]
@@ -154,7 +171,7 @@ def _create_pool(members: Members, vips: Mapping[str, int | None], client_vip: s
         mentioned += list_bound_hosts(members, proxy)
         for section in proxy.sections:
             mentioned += [split_address(server.address).host for server in section.servers]
-    return AddressPool(prefix_lengths, mentioned)
+    return AddressPool(prefix_lengths, mentioned, networks)
 
 
 def _allocate_missing_addresses(members: Members, pool: AddressPool) -> None:

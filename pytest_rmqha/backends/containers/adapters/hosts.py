@@ -29,7 +29,7 @@ from pytest_rmqha.backends.containers.adapters.seal import REPORT, Namespace, re
 from pytest_rmqha.base import dialling
 from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
 from pytest_rmqha.model.protocols import HostPower, ServiceState
-from pytest_rmqha.model.topology import HostSpec, Topology
+from pytest_rmqha.model.topology import HostSpec, Topology, find_network
 
 SWITCH = "rmqha-switch"
 BRIDGE = "br0"
@@ -40,6 +40,8 @@ SUBNET_IN_USE = ("overlap", "is already used")  # in the errors of Docker and of
 ADDED_LABEL = "rmqha.added-port"  # marks a host that was added later, and names its port on the switch
 ROUTE_TO_LOOPBACK = ("net.ipv4.conf.all.route_localnet", "1")
 """The sysctl that a host with ``loopback_ports`` needs. Without it, the kernel drops the redirected packets."""
+KEEP_OTHER_VIPS = ("net.ipv4.conf.all.promote_secondaries", "1")
+"""Without this sysctl, removing a VIP also removes the later ones of a network in which the host has no address."""
 FIRST_ADDED_PORT = 500
 FIRST_PORT_INDEX = 100
 """The interface index of port 0, chosen to differ from any on a host.
@@ -87,7 +89,7 @@ class ContainerHosts(HostPower):
         self._hosts = tuple(hosts)
         self._switch_addresses = tuple(switch_addresses)
         self._added: tuple[Host, ...] = ()
-        self._subnets = [ipaddress.ip_network(subnet) for subnet in (topology.subnet, *topology.other_subnets)]
+        self._subnets = [ipaddress.IPv4Network(subnet) for subnet in (topology.subnet, *topology.other_subnets)]
         self._killed: dict[str, list[str]] = {}  # for each host that is off, the other services that died with it
         self.uplink = f"rmqha-{engine.run}"
 
@@ -140,7 +142,7 @@ class ContainerHosts(HostPower):
             ports.append(UPLINK)
             script.append(f"ip addr flush dev {UPLINK}")
         script += [f"ip link set {port} master {BRIDGE} up" for port in ports]
-        script += self._address_script(BRIDGE, self._switch_addresses)
+        script += _render_addresses(BRIDGE, self._switch_addresses, self._subnets)
         report = self._run(SWITCH, [*script, REPORT])
         return Namespace("the switch", report, {BRIDGE, *ports})
 
@@ -239,6 +241,10 @@ class ContainerHosts(HostPower):
             networking_config = {network: client.api.create_endpoint_config(ipv4_address=spec.address)}
         process_namespace = None if holder == SWITCH else f"container:{self._container_name(SWITCH)}"
 
+        sysctls = dict(spec.sysctls)
+        if any(ipaddress.IPv4Address(spec.address) not in stated for stated in self._topology.stated_networks):
+            sysctls.setdefault(*KEEP_OTHER_VIPS)
+
         with as_tool_failure(f"could not start the host {spec.name}"):
             client.containers.create(
                 self._image,
@@ -249,7 +255,7 @@ class ContainerHosts(HostPower):
                 networking_config=networking_config,
                 pid_mode=process_namespace,
                 cap_add=["NET_ADMIN"],
-                sysctls={**dict(spec.sysctls), "net.ipv4.ip_forward": "0"},
+                sysctls={**sysctls, "net.ipv4.ip_forward": "0"},
                 labels=labels,
                 use_config_proxy=False,
             ).start()
@@ -276,27 +282,39 @@ class ContainerHosts(HostPower):
 
     def _up_script(self, host: Host) -> list[str]:
         interface = shlex.quote(host.spec.interface)
+        address = host.spec.address
         return [
             f"ip link set {interface} up",
-            *self._address_script(interface, [host.spec.address]),
-            f"ip route replace default via {self._topology.gateway} dev {interface}",
+            *_render_addresses(interface, [address], self._subnets, self._topology.stated_networks),
+            f"ip route replace default via {self._topology.gateway} dev {interface} src {address}",
         ]
-
-    def _address_script(self, interface: str, addresses: Sequence[str]) -> list[str]:
-        """Return the commands that assign the addresses and make every subnet reachable on the same link."""
-        script = []
-        own_subnets = []
-        for address in addresses:
-            subnet = next(subnet for subnet in self._subnets if ipaddress.ip_address(address) in subnet)
-            own_subnets.append(subnet)
-            script.append(f"ip addr replace {address}/{subnet.prefixlen} dev {interface}")
-        for subnet in self._subnets:
-            if subnet not in own_subnets:
-                script.append(f"ip route replace {subnet} dev {interface}")
-        return script
 
     def _run(self, holder: str, script: Sequence[str], *arguments: str) -> str:
         return self._engine.run_on_host(holder, "\n".join(script), *arguments).require(f"set-up of {holder}")
+
+
+def _render_addresses(
+    interface: str,
+    addresses: Sequence[str],
+    subnets: Sequence[ipaddress.IPv4Network],
+    stated_networks: Sequence[ipaddress.IPv4Network] = (),
+) -> list[str]:
+    """Return the commands that assign the addresses and make every network reachable on the same link.
+
+    A VIP with another prefix than its host's brings a route of its own, which makes it the source of connections.
+    An address therefore gets the user's prefix. Each other network gets a route now, which precedes that of a VIP.
+    """
+    script = []
+    own_networks = []
+    for address in addresses:
+        subnet = next(subnet for subnet in subnets if ipaddress.IPv4Address(address) in subnet)
+        network = find_network(address, stated_networks) or subnet
+        own_networks.append(network)
+        script.append(f"ip addr replace {address}/{network.prefixlen} dev {interface}")
+    for network in dict.fromkeys((*subnets, *stated_networks)):
+        if network not in own_networks:
+            script.append(f"ip route replace {network} dev {interface} src {addresses[0]}")
+    return script
 
 
 def _render_nft_commands(host: Host) -> list[str]:

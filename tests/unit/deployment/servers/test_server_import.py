@@ -59,7 +59,9 @@ def test_layout_with_one_folder_per_host_is_imported(tmp_path: Path, layout: str
     assert [host.interface for host in topology.hosts] == ["eth0"] * 3 + ["ens3"] * 2
     assert get_files(deployment, "mq2")["/etc/rabbitmq/rabbitmq.conf"].text == f"# mq2\n{DISCOVERY}"
     assert (deployment.version, deployment.imported and deployment.imported.name) == ("3.12.4", "backup.txt")
-    assert (deployment.assumptions, deployment.substitutions, deployment.ignored) == ((), (), ())
+    assert deployment.ignored == ()
+    assert all("an address of its own in 198.18.4.0/22" in text for text in deployment.assumptions)
+    assert ["several networks" in text for text in deployment.substitutions] == [True]
 
 
 def test_brokers_without_files_get_only_the_management_plugin(tmp_path: Path) -> None:

@@ -16,7 +16,10 @@ from experiments.probes.amqp_ports import list_binds, list_listeners
 from pytest_rmqha.base import dialling
 from pytest_rmqha.checkers.certificates import Certificate, format_date, has_undecodable, read_chain
 from pytest_rmqha.client.tls import create_unverified_context
-from pytest_rmqha.config.haproxy.binds import Bind
+from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, Bind
+from pytest_rmqha.config.keepalived.vrrp import is_ipv4
+from pytest_rmqha.config.loading.broker_routes import resolve
+from pytest_rmqha.config.loading.certificates import find_missing_certificates
 from pytest_rmqha.config.loading.haproxy_paths import HaproxyPaths, find_haproxy_paths, read_crt_list
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
@@ -29,6 +32,7 @@ from pytest_rmqha.testing import (
     Diagnosis,
     LeasedStack,
     Location,
+    Node,
     Note,
     Outcome,
     PortState,
@@ -43,6 +47,8 @@ TIMEOUT = 2.0
 AMQPS_PORT = 5671
 # The setting that names a listener's certificate, by its protocol in the management API.
 CERTIFICATE_KEYS = {"amqp/ssl": "ssl_options.certfile", "https": "management.ssl.certfile"}
+ONLY_CERTIFICATES = "/-----BEGIN CERTIFICATE-----/,/-----END CERTIFICATE-----/p"
+"""A script for ``sed -n``, which leaves out the private key that the file may hold too."""
 
 
 @dataclass(frozen=True)
@@ -78,8 +84,7 @@ def _read_haproxy(stack: LeasedStack, proxy: Balancer) -> Iterator[TlsPort]:
         if "ssl" not in bind.options or not bind.port:
             continue
         named = _list_certificate_paths(bind, files, paths)
-        address = bind.host if _holds_vip(stack, proxy, bind.host) else proxy.address
-        served = _fetch_chain(address, bind.port)
+        served = _fetch_chain(_choose_address(stack, proxy, bind), bind.port) or _read_supplied(stack, proxy, named)
         yield _build_port(proxy.service, bind.port, served, files, named)
 
 
@@ -99,9 +104,25 @@ def _list_certificate_paths(bind: Bind, files: Sequence[ConfigFile], paths: Hapr
     return named
 
 
-def _holds_vip(stack: LeasedStack, proxy: Balancer, address: str) -> bool:
-    vips = [vip for vip in (stack.vip, *stack.other_vips) if vip]
-    return any(vip.address == address and proxy in vip.holders() for vip in vips)
+def _choose_address(stack: LeasedStack, proxy: Balancer, bind: Bind) -> str:
+    """Return the VIP that the line binds, if the proxy holds it, and otherwise the proxy's own address."""
+    is_name = bind.host not in WILDCARD_HOSTS and not is_ipv4(bind.host)
+    addresses = resolve(bind.host, stack.topology) if is_name else [bind.host]
+    for vip in (stack.vip, *stack.other_vips):
+        if vip and vip.address in addresses and proxy in vip.holders():
+            return vip.address
+    return proxy.address
+
+
+def _read_supplied(stack: LeasedStack, member: Balancer | Node, named: Sequence[str]) -> bytes:
+    """Return the certificates that a copy has in place of a ``named`` file which the folder lacks."""
+    if stack.disposable is None:
+        return b""
+    environment = dict(stack.topology.member(member.service).environment)
+    for missing in find_missing_certificates(stack.config_files[member.service], environment=environment):
+        if PurePosixPath(missing.path) in map(PurePosixPath, named):
+            return member.try_run("sed", "-n", ONLY_CERTIFICATES, missing.place).out.encode()
+    return b""
 
 
 def _read_other_proxy(stack: LeasedStack, proxy: Balancer) -> Iterator[TlsPort]:
@@ -126,6 +147,7 @@ def _read_brokers(stack: LeasedStack) -> Iterator[TlsPort]:
                 served = _fetch_chain(node.address, port)
                 setting = read_settings(files).values.get(CERTIFICATE_KEYS.get(protocol, ""))
                 named = [setting.value] if setting and not served else []
+                served = served or _read_supplied(stack, node, named)
                 yield _build_port(node.service, port, served, files, named)
 
 

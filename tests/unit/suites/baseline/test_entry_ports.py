@@ -6,6 +6,7 @@ import contextlib
 import importlib
 import socket
 import ssl
+import subprocess
 import threading
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -14,6 +15,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_rmqha.backends.containers.certificate import generate_pem
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
@@ -24,7 +26,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.listeners import ports_closed
-from pytest_rmqha.model.topology import DEFAULT_SERVICES
+from pytest_rmqha.model.topology import DEFAULT_SERVICES, HostSpec
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.workload.workload import Access
 from tests.support.inputs.certificates import make_pem
@@ -71,6 +73,7 @@ class Simulation:
             self.config_files[name] = [make_file(f"{name}/haproxy.cfg", text.encode(), "/etc/haproxy/haproxy.cfg")]
         specs = [SimpleNamespace(service=name, environment=()) for name in BROKERS]
         self.topology = SimpleNamespace(brokers=specs, member=lambda _: specs[0])
+        self.disposable = None
         self.front = VIP
         self.services = DEFAULT_SERVICES
         self.other_vips = ()
@@ -283,6 +286,64 @@ def test_promise_is_undecided_if_no_certificate_can_be_read(checks, serve):
 
     assert verdict.outcome is Outcome.UNDECIDED
     assert "port 5671 of lb1" in verdict.reason
+
+
+def supply_certificate(stack, folder, content):
+    """Make the stack a copy whose members have /certs/bus.pem. Return what their commands print."""
+    (folder / "bus.pem").write_bytes(content)
+    outputs = []
+
+    def try_run(*command):
+        words = [word.replace("/certs", str(folder)) for word in command]
+        outputs.append(subprocess.run(words, capture_output=True, text=True, check=False).stdout)
+        return SimpleNamespace(out=outputs[-1])
+
+    stack.disposable = object()
+    for member in (*stack.balancers, *stack.cluster.nodes):
+        member.try_run = try_run
+    return outputs
+
+
+def test_generated_certificate_is_recognised_on_a_standby_that_binds_only_the_vip(checks, serve, tmp_path):
+    stack = Simulation(MAIN + TLS.format(VIP))
+    outputs = supply_certificate(stack, tmp_path, generate_pem())
+    serve(VIP, generate_pem())
+
+    reason = checks.explain_nothing_to_check(checks.read_tls_ports(stack))
+
+    assert reason.endswith("the run generated those on port 5671 of lb1, port 5671 of lb2")
+    assert ["PRIVATE KEY" in output for output in outputs] == [False]
+
+
+def test_generated_certificate_is_recognised_on_a_broker_that_refuses_the_handshake(checks, serve, tmp_path):
+    stack = Simulation(MAIN)
+    stack.listeners.append({"node": "rmq1", "protocol": "amqp/ssl", "port": 5671})
+    settings = make_file("rabbitmq.conf", b"ssl_options.certfile = /certs/bus.pem\n", "/etc/rabbitmq/rabbitmq.conf")
+    stack.config_files["rmq1"].append(settings)
+    supply_certificate(stack, tmp_path, generate_pem())
+
+    assert "the run generated" in checks.explain_nothing_to_check(checks.read_tls_ports(stack))
+
+
+def test_certificate_that_only_the_image_has_is_judged(checks, serve, tmp_path):
+    stack = Simulation(MAIN + TLS.format(VIP))
+    supply_certificate(stack, tmp_path, pem(-1))
+
+    verdict, _ = judge_certificates(checks, stack)
+
+    assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 2)
+
+
+def test_certificate_is_read_at_a_vip_that_is_bound_by_its_name(checks, serve):
+    stack = Simulation(MAIN + TLS.format("bus.test"))
+    stack.topology.vip = VIP
+    stack.topology.members = ()
+    stack.topology.hosts = [HostSpec("lb1", "198.18.0.11", hosts_file=f"{VIP} bus.test\n")]
+    serve(VIP, pem(-1))
+
+    verdict, _ = judge_certificates(checks, stack)
+
+    assert verdict.reason.startswith("the certificate on port 5671 of lb1 expired")
 
 
 def test_served_intermediate_counts_although_the_certificates_file_lacks_it(checks, serve):

@@ -27,6 +27,8 @@ _OPTION_FILE = re.compile(r"-ssl_dist_optfile\s+[\\\"']*([^\s\\\"']+)")
 """Captures the path in ``-ssl_dist_optfile /etc/rabbitmq/inter_node_tls.config``."""
 _EXPECTED_BY_HAPROXY = re.compile(r"\b(?:verifyhost\s+|check-sni\s+|sni\s+[\"']?str\()[\"']?([\w.-]+)")
 """Captures the name in ``verifyhost mq.example.org`` and ``sni str(mq.example.org)``."""
+SERVER_KEYWORDS = ("server", "default-server", "server-template")
+"""HAProxy's lines that describe its connections to the brokers."""
 
 
 class _Role(StrEnum):
@@ -85,7 +87,7 @@ class CertificateWithoutKey:
     @property
     def finding(self) -> Finding:
         text = f"the key of {self.certificate.target} is in neither the folder nor the image; the run issues that "
-        text += "certificate again with its own names and dates, so its issuer is not tested"
+        text += "certificate again with its own names and dates, so its issuer and its key are not tested"
         return make_finding(self.file, self.line, text, "image inspection")
 
 
@@ -177,6 +179,20 @@ def list_trusted_files(files: Sequence[ConfigFile]) -> list[TrustedFile]:
         if file.role is _Role.AUTHORITIES:
             trusted.append(TrustedFile(file.reference.path))
     return list(dict.fromkeys(trusted))
+
+
+def list_peer_authorities(files: Sequence[ConfigFile]) -> list[ConfigFile]:
+    """Return the folder's files of CAs with which a member may verify other members."""
+    environment = get_member(files).environment
+    paths = []
+    for argument in find_haproxy_paths(files, environment).trusted:
+        if argument.keyword == "ca-file" and argument.line.words[0] in SERVER_KEYWORDS:
+            paths.append(argument.path)
+    for file in _list_broker_tls_files(files, environment):
+        if file.role is _Role.AUTHORITIES:
+            paths.append(file.reference.path)
+    authorities = [find_file_at(files, path) for path in dict.fromkeys(paths)]
+    return [file for file in authorities if file is not None]
 
 
 def list_expected_names(files: Sequence[ConfigFile]) -> list[str]:

@@ -12,6 +12,7 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.diagnosis.stack_check import match_configuration
+from pytest_rmqha.config.loading.certificate_chains import list_certificate_risks
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import list_untested_files
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy, iter_policies
@@ -188,13 +189,14 @@ def describe_series_assumptions(settings: Settings) -> list[str]:
 
 
 def list_deployment_risks(configuration: Configuration, series: Series) -> list[Note]:
-    """Return the findings of the plan that a copy hides, because it has queues, volumes and names of its own."""
+    """Return the defects that a copy hides, because it has queues, volumes, names and certificates of its own."""
     risks = []
     for match in match_configuration([rule for rule in ALL_RULES if rule.id in HIDDEN_BY_COPY], configuration, series):
         names = (match.subject,) if match.subject in configuration.members else ()
         if match.depends_on and names:
             names = (f"{match.subject} (this depends on {match.depends_on})",)
         risks.append(Note(KNOWN_RISK, HIDDEN_BY_COPY[match.rule.id], names))
+    risks += list_certificate_risks(configuration)
     return merge_notes(risks)
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, read_binds
+from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.deployment.network import (
     GATEWAY_OCTET,
     AddressPool,
@@ -59,6 +60,7 @@ def assign_addresses(members: Members) -> ServerNetwork:
     gateway = pool.take(GATEWAY_OCTET)
     _allocate_missing_addresses(members, pool)
     if members.is_copy:
+        _note_supplied_names(members)
         note_vip_networks(vip_networks, [proxy.address for proxy in members.proxies], members.notes)
         note_missing_routers(pool, [member.address for member in members.everyone], statements, members.notes)
     return ServerNetwork(
@@ -186,6 +188,33 @@ def _allocate_missing_addresses(members: Members, pool: AddressPool) -> None:
         member.address = address_by_name[member.name]
     if choices:
         members.notes.assume(f"No file states these addresses, so they were chosen: {', '.join(choices)}.")
+
+
+def _note_supplied_names(members: Members) -> None:
+    """Record each broker that a hosts file leaves out although it has others. The copy resolves every name."""
+    for member in members.everyone:
+        file = member.tree.read_system_file("/etc/hosts")
+        if file is None:
+            continue
+        listed_names = [name for line in file.lines for name in line.partition("#")[0].split()[1:]]
+        needed = _list_brokers_reached_by_name(members, member)
+        missing = [broker for broker in needed if not any(map(broker.is_called, listed_names))]
+        if len(missing) == len(needed):  # the host evidently relies on a name server
+            continue
+        for broker in missing:
+            members.notes.assume(
+                f"a name server resolves {broker.hostname}, which /etc/hosts lacks. "
+                f"To confirm it, run 'getent hosts {broker.hostname}'.",
+                member.name,
+            )
+
+
+def _list_brokers_reached_by_name(members: Members, member: DraftMember) -> list[DraftMember]:
+    if member in members.brokers:
+        return [broker for broker in members.brokers if broker is not member and not is_ipv4(broker.hostname)]
+    hosts = [split_address(server.address).host for section in member.sections for server in section.servers]
+    names = [host for host in hosts if not is_ipv4(host)]
+    return [broker for broker in members.brokers if any(map(broker.is_called, names))]
 
 
 def list_bound_hosts(members: Members, proxy: DraftMember) -> list[str]:

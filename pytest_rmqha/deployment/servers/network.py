@@ -8,13 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from ipaddress import IPv4Network
 
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, read_binds
+from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.deployment.network import (
     GATEWAY_OCTET,
     AddressPool,
+    find_vip_networks,
     is_host_address,
     list_vips,
+    note_missing_routers,
+    note_vip_networks,
 )
 from pytest_rmqha.deployment.overrides import FILE_NAME
 from pytest_rmqha.deployment.servers.members import DraftMember, Members, choose_address
@@ -33,6 +38,7 @@ class ServerNetwork:
     subnet: str
     gateway: str
     other_subnets: tuple[str, ...]
+    stated_networks: tuple[IPv4Network, ...]
 
 
 def assign_addresses(members: Members) -> ServerNetwork:
@@ -48,11 +54,22 @@ def assign_addresses(members: Members) -> ServerNetwork:
     for proxy in members.proxies:
         _assign_proxy_address(members, vips, proxy)
 
-    pool = _create_pool(members, vips, client_vip)
+    statements = [statement for proxy in members.proxies for statement in proxy.vrrp_statements]
+    vip_networks = find_vip_networks(statements)
+    pool = _create_pool(members, vips, client_vip, vip_networks)
     gateway = pool.take(GATEWAY_OCTET)
     _allocate_missing_addresses(members, pool)
+    if members.is_copy:
+        _note_supplied_names(members)
+        note_vip_networks(vip_networks, [proxy.address for proxy in members.proxies], members.notes)
+        note_missing_routers(pool, [member.address for member in members.everyone], statements, members.notes)
     return ServerNetwork(
-        vip=client_vip, all_vips=tuple(vips), subnet=str(pool.subnet), gateway=gateway, other_subnets=pool.other_subnets
+        vip=client_vip,
+        all_vips=tuple(vips),
+        subnet=str(pool.subnet),
+        gateway=gateway,
+        other_subnets=pool.other_subnets,
+        stated_networks=pool.networks,
     )
 
 
@@ -141,7 +158,9 @@ def _list_exclusive_binds(
     return [address for address in bound if address not in foreign_addresses]
 
 
-def _create_pool(members: Members, vips: Mapping[str, int | None], client_vip: str | None) -> AddressPool:
+def _create_pool(
+    members: Members, vips: Mapping[str, int | None], client_vip: str | None, networks: Collection[IPv4Network]
+) -> AddressPool:
     """Return a pool around the known addresses, which avoids every address that a file mentions."""
     known = [client_vip] if client_vip else []
     known += [member.address for member in members.everyone]
@@ -154,7 +173,7 @@ def _create_pool(members: Members, vips: Mapping[str, int | None], client_vip: s
         mentioned += list_bound_hosts(members, proxy)
         for section in proxy.sections:
             mentioned += [split_address(server.address).host for server in section.servers]
-    return AddressPool(prefix_lengths, mentioned)
+    return AddressPool(prefix_lengths, mentioned, networks)
 
 
 def _allocate_missing_addresses(members: Members, pool: AddressPool) -> None:
@@ -169,6 +188,33 @@ def _allocate_missing_addresses(members: Members, pool: AddressPool) -> None:
         member.address = address_by_name[member.name]
     if choices:
         members.notes.assume(f"No file states these addresses, so they were chosen: {', '.join(choices)}.")
+
+
+def _note_supplied_names(members: Members) -> None:
+    """Record each broker that a hosts file leaves out although it has others. The copy resolves every name."""
+    for member in members.everyone:
+        file = member.tree.read_system_file("/etc/hosts")
+        if file is None:
+            continue
+        listed_names = [name for line in file.lines for name in line.partition("#")[0].split()[1:]]
+        needed = _list_brokers_reached_by_name(members, member)
+        missing = [broker for broker in needed if not any(map(broker.is_called, listed_names))]
+        if len(missing) == len(needed):  # the host evidently relies on a name server
+            continue
+        for broker in missing:
+            members.notes.assume(
+                f"a name server resolves {broker.hostname}, which /etc/hosts lacks. "
+                f"To confirm it, run 'getent hosts {broker.hostname}'.",
+                member.name,
+            )
+
+
+def _list_brokers_reached_by_name(members: Members, member: DraftMember) -> list[DraftMember]:
+    if member in members.brokers:
+        return [broker for broker in members.brokers if broker is not member and not is_ipv4(broker.hostname)]
+    hosts = [split_address(server.address).host for section in member.sections for server in section.servers]
+    names = [host for host in hosts if not is_ipv4(host)]
+    return [broker for broker in members.brokers if any(map(broker.is_called, names))]
 
 
 def list_bound_hosts(members: Members, proxy: DraftMember) -> list[str]:

@@ -2,9 +2,13 @@
 
 import contextlib
 
+from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.adapters.engine import SERVICE
 from tests.servers.imitation import SITES, build_image
 
+HAPROXY_CFG = b"frontend alive\n  mode http\n  timeout client 5s\n  bind 127.0.0.1:8405\n  monitor-uri /alive\n"
+NO_RESTART = FileToPut("/etc/systemd/system/haproxy.service.d/local.conf", b"[Service]\nRestart=no\n")
+"""The one difference that is intended, and that the manual states: the copy does not restart a killed HAProxy."""
 AWAIT_BOOT = "until systemctl is-system-running | grep -qE 'running|degraded'; do sleep 0.2; done 2>/dev/null"
 
 

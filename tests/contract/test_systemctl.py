@@ -8,10 +8,9 @@ from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.balancer_copy import SERVER_FILE
 from pytest_rmqha.backends.containers.balancer_gaps import ERRORS_FILE
 from pytest_rmqha.base.waiting import await_match, seconds
-from tests.contract.systemd_host import run_systemd_host
+from tests.contract.systemd_host import HAPROXY_CFG, NO_RESTART, run_systemd_host
 
 REAL, COPY = "systemd", "copy"
-HAPROXY_CFG = b"frontend alive\n  mode http\n  timeout client 5s\n  bind 127.0.0.1:8405\n  monitor-uri /alive\n"
 KEEPALIVED_CONF = b"""\
 vrrp_instance one {
     interface eth0
@@ -30,8 +29,6 @@ FILES = [
     FileToPut("/etc/haproxy/sound.cfg", HAPROXY_CFG),
     FileToPut("/etc/keepalived/keepalived.conf", KEEPALIVED_CONF),
 ]
-NO_RESTART = FileToPut("/etc/systemd/system/haproxy.service.d/local.conf", b"[Service]\nRestart=no\n")
-"""The one difference that is intended, and that the manual states: the copy does not restart a killed HAProxy."""
 RESET = """\
 cp /etc/haproxy/sound.cfg /etc/haproxy/haproxy.cfg
 pkill -CONT -x haproxy

@@ -140,8 +140,8 @@ class BalancerUpkeep:
             raise GapInCopy(MAY_RESTART_CONTAINER)
         with blaming([Symptom.STOPPED_BY_SCRIPT], stopped):
             raise InvariantNotUpheld(
-                f"the VIP {format_list(vips)} did not return by itself: keepalived was stopped on "
-                f"{format_list(stopped)}, and no balancer served the VIP until the run started keepalived again"
+                f"the VIP {format_list(vips)} did not return by itself: the run had to start keepalived again on "
+                f"{format_list(stopped)}"
             )
 
     def start_stopped(self) -> None:

@@ -87,7 +87,7 @@ def test_repair_of_all_balancers_fails_the_scenario_but_not_the_next(stranded, c
     repair_after_grace(stranded.upkeep, clock)
 
     assert stranded.booted == [("east", "keepalived"), ("west", "keepalived")]
-    with pytest.raises(InvariantNotUpheld, match="keepalived was stopped on east, west") as raised:
+    with pytest.raises(InvariantNotUpheld, match="start keepalived again on east, west") as raised:
         stranded.upkeep.require_own_recovery(since=0)
     assert raised.value.symptoms == (Symptom.STOPPED_BY_SCRIPT,)
     stranded.upkeep.require_own_recovery(since=clock.now() + 1)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from experiments.baseline.entry_ports import try_ports_without_each_broker
 from experiments.deselection import deselect_with_notes
+from experiments.probes.port_gaps import require_no_gap
 from experiments.probes.port_survey import check_survey, list_coverage, list_limits
 
 from pytest_rmqha.testing import judge, observes
@@ -23,11 +24,14 @@ pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes
 def test_every_plugin_port_answers_while_each_broker_is_down(request, rmq_observe, rmq_note):
     """Each broker is taken down in turn, while a client greets every MQTT, STOMP, WebSocket and stream port.
     The address that each broker advertises to stream clients must not be a loopback one, and must answer."""
-    survey = rmq_observe(try_ports_without_each_broker).plugins
+    ports = rmq_observe(try_ports_without_each_broker)
+    survey = ports.plugins
     notes = [*list_limits(survey), *list_coverage(survey)]
     verdicts = check_survey(survey)
     if not verdicts:
+        require_no_gap(ports.plugin_gaps)
         deselect_with_notes(request.node, "requires an MQTT, STOMP or stream port that the test client can use", notes)
 
     rmq_note(*notes)
     judge(*verdicts)
+    require_no_gap(ports.plugin_gaps)

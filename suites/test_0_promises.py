@@ -53,6 +53,7 @@ from experiments.baseline.spare_brokers import SpareBrokers, try_spare_brokers
 from experiments.deselection import deselect_with_notes
 from experiments.probes.amqp_ports import check_ports
 from experiments.probes.certificates import check_certificates, explain_nothing_to_check, list_certificate_notes
+from experiments.probes.port_gaps import require_no_gap
 from experiments.probes.port_survey import list_limits
 from experiments.probes.queue_warnings import read_warnings
 from experiments.workloads.user_queues import read_inventory, user_queues
@@ -283,6 +284,7 @@ def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diag
         ).about(exposed)
     )
 
+    require_no_gap(baseline.endpoint_gaps)
     unread = "; ".join(baseline.unread)
     require_testable(not unread, f"not probed, because the port could not be determined: {unread}")
 
@@ -367,9 +369,11 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_observe, r
     rmq_note(*(Note(TESTED, "tried while each broker was down", (str(port),)) for port in ports.working))
     rmq_note(*list_limits(ports.plugins))  # G22 has no record to hold them if it has nothing to judge
     broken = [port for port in ports.unreachable if not port.may_refuse]
+    if ports.working or broken:
+        judge(check_ports(ports.working, broken, ports.needed_brokers, ports.within))
+    require_no_gap(ports.amqp_gaps)
     reason = "no AMQP port of the entry point serves the test client, even without a fault"
     require_testable(ports.working or broken, reason)
-    judge(check_ports(ports.working, broken, ports.needed_brokers, ports.within))
 
 
 @pytest.mark.rmq_scenario(

@@ -10,6 +10,7 @@ from experiments.events import find_last_injection
 from experiments.membership.refused_join import REFUSED, misconfigure_cookie_and_host_names, reason_of
 from experiments.node_failure.leader_killed import kill_leader_node
 from experiments.probes.definitions import find_missing_names
+from experiments.probes.port_gaps import require_no_gap
 from experiments.restart.start_alone import await_clustered, watch_excluded
 from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
 from experiments.waits import await_counter, count_delivered, read_counter
@@ -113,6 +114,7 @@ def test_every_node_reports_the_same_cluster_name_after_restart(rmq_observe):
     cold_start = rmq_observe(restart_cluster_in_reverse_order)
 
     judge(check_cluster_name(cold_start.name))
+    require_no_gap(cold_start.name.gaps)
 
 
 def check_cluster_name(renaming: ClusterName) -> Verdict:

@@ -22,6 +22,7 @@ from experiments.balancers.monitoring import (
 )
 from experiments.deselection import deselect_with_notes
 from experiments.probes.logins import IN_A_ROW, Login
+from experiments.probes.port_gaps import require_no_gap
 
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
@@ -119,6 +120,7 @@ def test_management_api_accepts_logins_across_failovers(rmq_observe, rmq_budget,
     monitoring = rmq_observe(kill_broker_then_haproxy)
 
     logins = {phase: snapshot.login for phase, snapshot in monitoring.snapshots.items()}
+    require_no_gap(logins[DEAD].gaps)
     diagnosis = rmq_diagnose(Symptom.CONNECTIONS_SERVED)
     times = {phase: login.after for phase, login in logins.items()}
     broker_limit = rmq_budget.of(BROKER_KILL, "connecting")

@@ -8,7 +8,9 @@ from typing import Literal
 
 from pytest_rmqha.base.location import Location
 
-MissingKind = Literal["plugin", "file", "check", "program"]
+MissingKind = Literal["plugin", "file", "check", "program", "variable"]
+
+_WORDING_ON_BALANCERS = {"check": "what the check {} needs", "variable": "the variable {}"}
 
 
 @dataclass(frozen=True)
@@ -32,7 +34,7 @@ def format_parts(parts: Iterable[MissingPart]) -> str:
     positions_on_balancers: dict[str, list[str]] = {}
     for part in parts:
         if part.is_on_balancer:
-            name = f"what the check {part.name} needs" if part.kind == "check" else part.name
+            name = _WORDING_ON_BALANCERS.get(part.kind, "{}").format(part.name)
             positions_on_balancers.setdefault(name, []).append(part.location.position)
         else:
             versions_by_part.setdefault((part.name, part.location.position), []).append(part.version)

@@ -13,6 +13,7 @@ from pytest_rmqha.base.advice import (
     advise,
 )
 from pytest_rmqha.base.masking.known import exempt_name, learn
+from pytest_rmqha.config.haproxy.variables import expand_haproxy_config
 from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.passwords import extract_secrets
@@ -62,6 +63,8 @@ def load_configuration(settings: Settings, topology: Topology, *, checks_layout:
     if configuration.imported is not None:
         files.append(configuration.imported)
     learn(extract_secrets(files))
+    for balancer_files in configuration.balancers.values():
+        learn(extract_secrets(expand_haproxy_config(balancer_files)))  # a variable may hold a password
     for kind, name in configuration.names:
         exempt_name(kind, name)
     return configuration

@@ -50,6 +50,8 @@ from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
 from pytest_rmqha.client.tls import present_certificate
 from pytest_rmqha.config.diagnosis.balancer_scripts import BalancerScripts, list_balancer_scripts
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.endpoints import find_metrics_servers
+from pytest_rmqha.config.loading.variable_gaps import list_variable_gaps
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import StandIn
@@ -307,9 +309,8 @@ class Parts(RunningStack):
 
     def _make_balancer(self, spec: BalancerSpec, scripts: BalancerScripts | None) -> Balancer:
         page = StatisticsPage(spec.address, "stats", self.secrets.statistics, STATS_PORT, STATS_URI)
-        # HAProxy's servers that stand for no broker, in either release of a rollout.
-        elsewhere = self.configuration.servers_elsewhere(spec.service)
-        elsewhere |= self.tested.configuration.servers_elsewhere(spec.service)
+        elsewhere = list_ignored_servers(self.configuration, spec.service)
+        elsewhere |= list_ignored_servers(self.tested.configuration, spec.service)  # the other release of a rollout
         return Balancer(
             service=spec.service,
             hostname=spec.hostname,
@@ -398,6 +399,17 @@ class Parts(RunningStack):
             dialling.use_tunnel(None)
             self._tunnel.close()
         present_certificate(None)
+
+
+def list_ignored_servers(files: Configuration, balancer: str) -> frozenset[str]:
+    """Return "backend/server" for the servers that need not be UP in a copy, because no promise can rely on them."""
+    environment = dict(files.topology.member(balancer).environment)
+    ignored = files.servers_elsewhere(balancer)
+    ignored |= find_metrics_servers(files.members[balancer], environment, files.brokers)
+    for gap in list_variable_gaps(files):
+        if gap.balancer == balancer:
+            ignored |= gap.servers
+    return ignored
 
 
 def digest(stack: Parts) -> str:

@@ -27,6 +27,7 @@ from pytest_rmqha.backends.containers.preflight_scripts import (
     MARK,
     SUPPLY_SERVER,
 )
+from pytest_rmqha.backends.containers.unset_variables import excuse_error
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.diagnosis.stack_check import check_stack
 from pytest_rmqha.config.keepalived.parser import read as read_keepalived
@@ -166,6 +167,7 @@ def _check_member(container: PreflightContainer, role: str, files: Files) -> lis
     member = container.member
     service = member.service
     findings = []
+    own_files = files
     if isinstance(member, BalancerSpec):
         if member.nofile is not None:  # the user's own limit; the copy lowers maxconn to any other
             findings += check_file_limit(str(member.nofile[1]), files)
@@ -176,6 +178,8 @@ def _check_member(container: PreflightContainer, role: str, files: Files) -> lis
         message = f"Docker failed: {truncate(str(error), 300)}"
         return [Finding(file=service, line=0, severity=UNCHECKED, text=message, source="docker")]
     findings += read(role, service, output, files)
+    if isinstance(member, BalancerSpec):
+        findings = [excuse_error(finding, member, own_files) for finding in findings]
     return findings + [certificate.finding for certificate in certificates]
 
 

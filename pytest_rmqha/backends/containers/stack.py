@@ -30,6 +30,7 @@ from pytest_rmqha.backends.containers.startup.initial_flags import (
 )
 from pytest_rmqha.backends.containers.startup.missing_parts import record_missing_parts
 from pytest_rmqha.backends.containers.startup.versions import check_running_version, image_tags, read_versions
+from pytest_rmqha.backends.containers.unset_variables import excusing_start, list_missing_variables, require_variables
 from pytest_rmqha.backends.containers.upgrade import Upgrade
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.base.clock import RemoteClock, now
@@ -37,6 +38,7 @@ from pytest_rmqha.base.timeline import BRING_UP, EventKind
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.config.diagnosis.stack_check import check_importable
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.variable_gaps import list_variable_gaps
 from pytest_rmqha.config.source.findings import format_each_once, refuse
 from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
@@ -88,16 +90,20 @@ class Stack(Parts):
             findings += check_in_images(self.topology, new_images, target.files.members, labels, roles=["balancer"])
         raise_for_gaps(findings, self.configuration, self.images["balancer"])
         refuse(findings)
+        require_variables(list_variable_gaps(self.configuration), findings)
         return format_each_once(findings)
 
     def start(self, settings: Settings) -> None:
         """Start the stack, or attach to the kept one. Its files are saved first, in case it never becomes healthy."""
         self.keep_files()
         self.notes += list_host_risks(self.tested.configuration)
+        variable_gaps = list_variable_gaps(self.tested.configuration)
+        self.missing_parts.extend(list_missing_variables(variable_gaps))
         if settings.reuse:
             kept.attach(self)
         else:
-            self.up()
+            with excusing_start(variable_gaps):
+                self.up()
         check_running_version(self, settings)
         if settings.own_files is not None:
             record_missing_parts(self)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis.certainty import list_client_backends, list_tested_instances
@@ -19,10 +19,11 @@ from pytest_rmqha.config.diagnosis.stack_context import StackContext
 from pytest_rmqha.config.diagnosis.subjects import name_entry
 from pytest_rmqha.config.diagnosis.whole_deployment import BROKERS, locate_brokers
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.variable_gaps import map_hidden_settings
 from pytest_rmqha.config.rabbitmq.dead_letter_routes import DeadLetterRoute, list_bound_names, list_dead_letter_routes
 from pytest_rmqha.config.rabbitmq.declared_queues import get_name
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
-from pytest_rmqha.config.source.findings import Finding, FindingKind, sort_worst_first
+from pytest_rmqha.config.source.findings import ERROR, Finding, FindingKind, sort_worst_first
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.queues.queue import LossyQueues
@@ -46,7 +47,8 @@ def list_findings(
     predicting_ids = {rule.id for rule in predicting}
     # Of equal findings the first is kept, so those that have a kind precede the plain warnings.
     matches = list_stated_matches(files, series, lossy=lossy, formerly_bound=formerly_bound)
-    findings = list(_state_defects_and_risks(matches, predicting_ids, lossy))
+    hidden = map_hidden_settings(files)
+    findings = [_allow_for_variable(each, hidden) for each in _state_defects_and_risks(matches, predicting_ids, lossy)]
     findings += check_stack(files.topology, files.members, series.name, files.imported)
     findings += further
     excused = _name_lossy_queues(files, lossy)
@@ -133,6 +135,14 @@ def _state_defects_and_risks(
         finding = make_warning(anchor(match))
         depends_on = (match.depends_on or match.rule.depends_on) if kind is FindingKind.RISK else ""
         yield replace(finding, kind=kind, promise=promise, depends_on=depends_on)
+
+
+def _allow_for_variable(finding: Finding, variables_by_place: Mapping[str, str]) -> Finding:
+    """Return a defect as a risk if an unset variable may hold what is missing."""
+    if finding.kind is not FindingKind.DEFECT or finding.severity == ERROR or finding.place not in variables_by_place:
+        return finding
+    depends_on = f"the variable {variables_by_place[finding.place]}, which the folder does not set"
+    return replace(finding, kind=FindingKind.RISK, promise="", depends_on=depends_on)
 
 
 def _may_be_lossy(match: Match, lossy: Sequence[LossyQueues]) -> bool:

@@ -194,6 +194,37 @@ def expand_words(line: str, environment: Mapping[str, str]) -> list[str]:
     return expanded
 
 
+class VariableUse(NamedTuple):
+    """A variable that HAProxy expands in a line."""
+
+    name: str
+    has_default: bool
+    is_in_address: bool
+    is_argument: bool
+    """Whether it is a whole word, or the port of an address."""
+
+
+def list_variable_uses(line: str) -> Iterator[VariableUse]:
+    """Yield the variables that ``expand_words`` would expand."""
+    words = _tokenise(line)
+    for index, word in enumerate(words):
+        is_address = _is_address(words, index)
+        if is_address:
+            word = word.replace(_PLAIN_DOLLAR, "$")
+        rest = _VARIABLE.sub("", word)
+        for variable in _VARIABLE.finditer(word):
+            name = variable["braced"] or variable["bare"]
+            if name[0].isdecimal():  # no variable's name; HAProxy refuses it
+                continue
+            is_port = is_address and variable.end() == len(word) and rest.endswith(":")
+            yield VariableUse(
+                name=name,
+                has_default=variable["default"] is not None,
+                is_in_address=is_address,
+                is_argument=not rest or is_port,
+            )
+
+
 def _is_address(words: Sequence[str], index: int) -> bool:
     if index == 0:
         return False
@@ -419,7 +450,7 @@ def _expand_lines(texts: tuple[str, ...], environment: tuple[tuple[str, str], ..
     lines = []
     for number, text in enumerate(texts, 1):
         words = expand_words(text, variables)
-        _set_variables(words, variables)
+        set_variables(words, variables)
         lines.append(SectionLine(number, text, words))
     return tuple(lines)
 
@@ -436,7 +467,7 @@ def _find_defaults(heading: Sequence[str], earlier_defaults: Sequence[Section]) 
     return None
 
 
-def _set_variables(words: Sequence[str], variables: dict[str, str]) -> None:
+def set_variables(words: Sequence[str], variables: dict[str, str]) -> None:
     """Apply a directive that changes variables for the following lines (HAProxy manual, 3.1)."""
     match words:
         case ["setenv", name, value, *_]:

@@ -29,9 +29,12 @@ from pytest_rmqha.config.rabbitmq.listeners import (
     LOOPBACK,
     PLUGIN_PORTS,
     Listeners,
+    amqp_ports,
+    plugin_ports,
     read_listeners,
     reject_loopback_only,
 )
+from pytest_rmqha.config.rabbitmq.plugin_listeners import list_messaging_ports
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
@@ -330,6 +333,21 @@ def find_unchecked_management_servers(
     for section in read_balancer_sections(files, environment):
         for server in section.servers:
             if server.address.endswith(port_suffixes) and not server.is_checked:
+                names.update(section.qualify_names(server))
+    return frozenset(names)
+
+
+def find_metrics_servers(files: Sequence[ConfigFile], environment: Mapping[str, str], brokers: Files) -> frozenset[str]:
+    """Return "backend/server" for the backends that lead only to the brokers' metrics, which no promise reads."""
+    broker_files = brokers.values()
+    ports = plugin_ports(broker_files) - list_messaging_ports(broker_files)
+    port_suffixes = tuple(f":{port}" for port in ports)
+    sections = read_balancer_sections(files, environment)
+    amqp_sections = find_amqp_sections(sections, amqp_ports(broker_files))
+    names: set[str] = set()
+    for section in sections:
+        if section not in amqp_sections and all(server.address.endswith(port_suffixes) for server in section.servers):
+            for server in section.servers:
                 names.update(section.qualify_names(server))
     return frozenset(names)
 

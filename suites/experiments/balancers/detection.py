@@ -126,9 +126,10 @@ def _find_longest_detection(stage: Stage) -> float:
 
 
 def _name_non_amqp_servers(stage: Stage) -> set[str]:
-    """Return those of all brokers, as "balancer/backend/server"."""
+    """Return those of all brokers, and those that the run ignores, as "balancer/backend/server"."""
     names: set[str] = set()
     for balancer in stage.balancers:
+        names.update(f"{balancer}/{server}" for server in balancer.elsewhere)
         for broker in stage.cluster.nodes:
             names.update(f"{balancer}/{server}" for server in list_non_amqp_servers(stage, balancer, broker))
     return names

@@ -6,9 +6,13 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from experiments.probes.advertised_addresses import AdvertisedAddresses
 from experiments.probes.amqp_ports import AmqpPort, await_health_checks, find_unserved, list_amqp_ports, probe_port
 from experiments.probes.plugin_ports import PluginPort
+from experiments.probes.port_gaps import find_port_gaps
 from experiments.probes.port_survey import PortSurvey, survey_ports
+from pytest_rmqha.config.loading.variable_gaps import VariableGap
+from pytest_rmqha.model.client_protocols import ClientProtocol
 from pytest_rmqha.testing import (
     BROKER_KILL,
     Budget,
@@ -39,6 +43,9 @@ class EntryPorts:
     notes: Sequence[Note]
     within: Budget
     plugins: PortSurvey
+    amqp_gaps: Sequence[VariableGap] = ()
+    """The ports with these gaps, and those with ``plugin_gaps``, are left out."""
+    plugin_gaps: Sequence[VariableGap] = ()
 
 
 @experiment(seconds=12, faults=[ports_closed, killed], symptoms=[Symptom.CONNECTIONS_SERVED])
@@ -47,7 +54,8 @@ def try_ports_without_each_broker(stage: Stage) -> EntryPorts:
     workload = stage.workload()
     within = seconds(stage.objectives(BROKER_KILL, "connecting"))
     workload.prepare()
-    ports, notes = list_amqp_ports(stage)
+    all_ports, notes = list_amqp_ports(stage)
+    ports = [port for port in all_ports if not find_port_gaps(stage, [port.endpoint.port])]
 
     # First without a fault: a port that fails now says nothing about failover.
     unreachable = []
@@ -57,6 +65,7 @@ def try_ports_without_each_broker(stage: Stage) -> EntryPorts:
             unreachable.append(port)
     working = [port for port in ports if port not in unreachable]
     survey = survey_ports(stage, within)
+    plugin_gaps = _omit_ports_with_gaps(stage, survey)
 
     needed_brokers = defaultdict(list)
     for node in stage.cluster.nodes:
@@ -72,7 +81,19 @@ def try_ports_without_each_broker(stage: Stage) -> EntryPorts:
         notes=notes,
         within=within,
         plugins=survey,
+        amqp_gaps=find_port_gaps(stage, [port.endpoint.port for port in all_ports]),
+        plugin_gaps=plugin_gaps,
     )
+
+
+def _omit_ports_with_gaps(stage: Stage, survey: PortSurvey) -> Sequence[VariableGap]:
+    """Remove the ports that cannot be judged from the survey. Return the gaps of those for messaging."""
+    omitted = [port for port in (*survey.working, *survey.dead) if find_port_gaps(stage, [port.number])]
+    survey.working = [port for port in survey.working if port not in omitted]
+    survey.dead = {port: failure for port, failure in survey.dead.items() if port not in omitted}
+    if any(port.protocol is ClientProtocol.STREAM for port in omitted):  # the brokers may advertise it
+        survey.advertised = AdvertisedAddresses()
+    return find_port_gaps(stage, [port.number for port in omitted if not port.is_management])
 
 
 def _try_ports_without(

@@ -14,9 +14,11 @@ from urllib.parse import urlsplit
 from experiments.balancers.vip_members import list_untried_standbys
 from experiments.probes.amqp_ports import list_listeners
 from experiments.probes.certificates import TlsPort, read_tls_ports
+from experiments.probes.port_gaps import find_management_gaps, find_page_gaps
 from experiments.workloads.user_queues import is_judged, user_queues
 from pytest_rmqha.config.haproxy.binds import ListeningPorts, listens
 from pytest_rmqha.config.haproxy.parser import read_sections, split_words
+from pytest_rmqha.config.loading.variable_gaps import VariableGap
 from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.model.protocols import ClientWire
 from pytest_rmqha.model.queues.queue import Queue
@@ -125,6 +127,7 @@ class HealthyStack:
     holders: tuple[str, ...] = ()  # the balancers that clients reach
     untried_standbys: tuple[Note, ...] = ()
     tls_ports: tuple[TlsPort, ...] = ()
+    endpoint_gaps: tuple[VariableGap, ...] = ()  # their ports were not probed
 
     def describe_imbalance(self, busiest_share: int) -> tuple[str, ...]:
         """Describe each broker with too few or too many connections. ``busiest_share`` is the limit in per cent."""
@@ -174,6 +177,7 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
         holders=tuple(map(str, stage.find_serving_balancers())),
         untried_standbys=tuple(list_untried_standbys(stage, "the spread of clients")),
         tls_ports=read_tls_ports(stage.stack),
+        endpoint_gaps=_find_endpoint_gaps(stage),
     )
 
 
@@ -302,10 +306,17 @@ def _choose_worst(logins: set[GuestLogin]) -> GuestLogin:
     return GuestLogin.REFUSED
 
 
+def _find_endpoint_gaps(stage: Stage) -> tuple[VariableGap, ...]:
+    return (*find_management_gaps(stage), *find_page_gaps(stage))
+
+
 def _probe_http(stage: Stage) -> list[ProbeAnswer]:
+    unjudged_ports = {port for gap in _find_endpoint_gaps(stage) for port in gap.ports}
     requests = []
     for address in stage.entry_addresses:
-        requests += _list_requests(stage, address)
+        for url, login in _list_requests(stage, address):
+            if urlsplit(url).port not in unjudged_ports:
+                requests.append((url, login))
     timeout = 20 + 2.0 * len(requests)  # enough even if every request times out
     output = stage.stack.client.run("python3", "-c", PROBE_HTTP, json.dumps(requests), within=timeout)
     return [ProbeAnswer(*json.loads(line)) for line in output.splitlines()]

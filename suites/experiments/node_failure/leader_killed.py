@@ -435,11 +435,13 @@ def _find_servers(stage: Stage, victim: Node) -> Servers:
 
 
 def only_victim_was_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> bool:
-    """Return whether only the victim's servers were marked DOWN."""
-    victim_servers: set[str] = set()
-    for balancer, names in servers.items():
-        victim_servers.update(f"{balancer}/{name}" for name in names)
-    return all(event.subject in victim_servers for event in list_down_events(stage.events))
+    """Return whether only the victim's servers were marked DOWN, apart from those that the run ignores."""
+    excused: set[str] = set()
+    for balancer_name, names in servers.items():
+        excused.update(f"{balancer_name}/{name}" for name in names)
+    for balancer in stage.balancers:
+        excused.update(f"{balancer}/{name}" for name in balancer.elsewhere)
+    return all(event.subject in excused for event in list_down_events(stage.events))
 
 
 the_leaders_node_is_killed = kill_leader_node  # the released name

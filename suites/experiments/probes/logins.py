@@ -9,8 +9,10 @@ import http.client
 import math
 from dataclasses import dataclass
 
+from experiments.probes.port_gaps import find_management_gaps
 from pytest_rmqha.base import dialling
 from pytest_rmqha.client.tls import create_unverified_context
+from pytest_rmqha.config.loading.variable_gaps import VariableGap
 from pytest_rmqha.model.topology import ServiceEndpoint
 from pytest_rmqha.testing import HarnessError, Stage, clock, matches_in_time, seconds
 
@@ -29,6 +31,7 @@ class Login:
     names: frozenset[str] = frozenset()  # the cluster names that they returned
     page: bool = False  # whether / serves the management UI
     why: str = ""  # the last error, if the logins did not succeed
+    gaps: tuple[VariableGap, ...] = ()  # with any, no login was tried
 
     @property
     def worked(self) -> bool:
@@ -63,6 +66,8 @@ def probe_login(stage: Stage, since: float) -> Login:
 
     A failure is returned, not raised, because a stack need not expose its management API there.
     """
+    if gaps := find_management_gaps(stage):
+        return Login(after=math.inf, gaps=gaps)
     streak = _LoginStreak(stage)
     what = f"{IN_A_ROW} logins in a row at the management API through the entry point"
     if matches_in_time(streak.log_in, lambda length: length >= IN_A_ROW, what=what, within=LOGIN_WITHIN, every=0.1):

@@ -15,8 +15,10 @@ from dataclasses import dataclass, field, replace
 
 from experiments.events import find_last_event, list_events
 from experiments.probes.logins import probe_login
+from experiments.probes.port_gaps import find_management_gaps
 from experiments.restart.queue_recovery import recovering_queues
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
+from pytest_rmqha.config.loading.variable_gaps import VariableGap
 from pytest_rmqha.model import releases
 from pytest_rmqha.scenarios.experiment import Companion
 from pytest_rmqha.stack.node import read_partition_strategy
@@ -237,6 +239,7 @@ class ClusterName:
     reported: tuple[str, ...]  # each node's, then the entry point's ("" if no login)
     brokers: int
     management_at_the_vip: bool
+    gaps: tuple[VariableGap, ...] = ()  # with any, the entry point was not asked
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -259,7 +262,8 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
 
     new_name = f"renamed-{stage.started:.0f}"
     may_rename = stage.is_disposable
-    asks_entry_point = may_rename and stage.services.management_at_vip is not None
+    gaps = find_management_gaps(stage)
+    asks_entry_point = may_rename and stage.services.management_at_vip is not None and not gaps
     renaming = _cluster_renamed(cluster, new_name) if may_rename else nullcontext()
     with renaming:
         with load.running(), stop_brokers_in_turn(stage):
@@ -275,6 +279,7 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
         reported=tuple(reported),
         brokers=len(cluster.nodes),
         management_at_the_vip=asks_entry_point,
+        gaps=gaps,
     )
     return OrderedRestart(restart=load.restart, alone=solo_start, name=cluster_name)
 

@@ -65,7 +65,8 @@ class Simulation:
         page = {"in_service": self._states, "servers_of": lambda node: {node.service}}
         self.balancers = tuple(Member(service=f"lb{n}", address=f"198.18.0.1{n}", **page) for n in (1, 2))
         self.vip = SimpleNamespace(address=VIP, holders=lambda: self.balancers[:1])
-        self.configuration = SimpleNamespace(site=SiteSettings())
+        self.configuration = SimpleNamespace(site=SiteSettings(), topology=SimpleNamespace(balancers=()))
+        self.guard = None
         self.config_files = {name: [] for name in BROKERS}
         for name, text in (("lb1", first), ("lb2", second or first)):
             self.config_files[name] = [make_file(f"{name}/haproxy.cfg", text.encode(), "/etc/haproxy/haproxy.cfg")]

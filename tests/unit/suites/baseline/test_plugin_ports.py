@@ -64,7 +64,8 @@ class Simulation:
         self.services = DEFAULT_SERVICES if proxy else replace(DEFAULT_SERVICES, amqp_at_vip=None)
 
         file_name = "haproxy.cfg" if program == "haproxy" else "nginx.conf"
-        self.configuration = SimpleNamespace(site=SiteSettings())
+        self.configuration = SimpleNamespace(site=SiteSettings(), topology=SimpleNamespace(balancers=()))
+        self.guard = None
         self.config_files = {name: [] for name in ADDRESSES}
         self.config_files |= {"lb1": [make_file(file_name, proxy)], "lb2": [make_file(file_name, standby or proxy)]}
         self.topology = Topology(

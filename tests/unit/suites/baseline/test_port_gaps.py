@@ -1,0 +1,140 @@
+"""A promise judges the ports that have no gap, and is undecided if it needs one that has."""
+
+import importlib
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.config.loading.variable_gaps import list_variable_gaps
+from pytest_rmqha.errors import GapInCopy, InvariantNotUpheld
+from pytest_rmqha.model.client_protocols import ClientProtocol
+from pytest_rmqha.testing import seconds
+from tests.support.inputs.balancer_copies import load_servers
+from tests.support.inputs.unset_variables import CHECK_WITH_LOGIN, IN_MANAGEMENT_CHECK, with_backend
+from tests.support.stages import make_stage, stub
+
+VIP = "198.18.5.100"
+suite = importlib.import_module
+
+
+def stage_with(folder, *changes, **fields):
+    stage = make_stage(objectives=lambda *_: 0, **fields)
+    stage.stack.configuration = load_servers(folder, *changes)
+    return stage
+
+
+@pytest.fixture
+def gaps(tmp_path):
+    return tuple(list_variable_gaps(load_servers(tmp_path / "gaps", IN_MANAGEMENT_CHECK)))
+
+
+@pytest.mark.parametrize(("is_disposable", "count"), [(True, 2), (False, 0)])
+def test_only_a_copy_has_gaps(is_disposable, count, tmp_path):
+    stage = stage_with(tmp_path, IN_MANAGEMENT_CHECK, is_disposable=is_disposable)
+
+    assert len(suite("experiments.probes.port_gaps").find_management_gaps(stage)) == count
+
+
+def test_port_with_a_gap_is_not_probed_for_open_pages(tmp_path, monkeypatch):
+    experiment = suite("experiments.baseline.healthy_stack")
+    requests = [(f"http://{VIP}:15672/api/overview", ""), (f"http://{VIP}:8404/", "")]
+    monkeypatch.setattr(experiment, "_list_requests", lambda *_: requests)
+    stage = stage_with(tmp_path, IN_MANAGEMENT_CHECK)
+    sent = []
+    client = SimpleNamespace(run=lambda *command, **_: sent.extend(json.loads(command[-1])) or "")
+    stage.stack.client = client
+
+    experiment._probe_http(stage)
+
+    assert {url for url, _login in sent} == {f"http://{VIP}:8404/"}
+
+
+@pytest.mark.parametrize(("exposed", "expected"), [({}, GapInCopy), ({VIP: "guest logs in"}, InvariantNotUpheld)])
+def test_logins_are_undecided_unless_another_endpoint_is_open(exposed, expected, gaps):
+    baseline = SimpleNamespace(
+        endpoints_answered=1, guest_by_amqp="out", open_endpoints=exposed, unread=(), endpoint_gaps=gaps
+    )
+    promise = suite("test_0_promises").test_no_default_login_and_no_open_page_through_the_vip
+
+    with pytest.raises(expected):
+        promise(lambda _: baseline, lambda *_: None)
+
+
+def test_no_login_is_tried_through_a_backend_with_a_gap(tmp_path):
+    stage = stage_with(tmp_path, IN_MANAGEMENT_CHECK)
+    ask = stub(stage, "name_through_the_vip")
+    login = suite("experiments.probes.logins").probe_login(stage, 0.0)
+    onlookers = suite("test_7_onlookers")
+    monitoring = SimpleNamespace(snapshots={onlookers.DEAD: SimpleNamespace(login=login)})
+
+    with pytest.raises(GapInCopy, match="does not set LOGIN"):
+        onlookers.test_management_api_accepts_logins_across_failovers(lambda _: monitoring, None, None)
+    ask.assert_not_called()
+
+
+@pytest.mark.parametrize(("last", "expected"), [("new", GapInCopy), ("old", InvariantNotUpheld)])
+def test_cluster_name_is_undecided_unless_the_brokers_disagree(last, expected, gaps):
+    name = suite("experiments.restart.whole_cluster").ClusterName(
+        set_to="new", configured=frozenset(), reported=("new", last), brokers=2, management_at_the_vip=False, gaps=gaps
+    )
+    promise = suite("test_5_membership").test_every_node_reports_the_same_cluster_name_after_restart
+
+    with pytest.raises(expected):
+        promise(lambda _: SimpleNamespace(name=name))
+
+
+def try_ports(stage, monkeypatch, protocol, number):
+    """Run the experiment with AMQP on 5672 and 5673, and a dead port of a plugin."""
+    experiment = suite("experiments.baseline.entry_ports")
+    survey_module = suite("experiments.probes.port_survey")
+    amqp = stage.services.amqp
+    ports = [experiment.AmqpPort("the entry point", VIP, replace(amqp, port=port)) for port in (5672, 5673)]
+    greeting = suite("experiments.probes.greetings").Greeting(protocol=protocol)
+    dead_port = experiment.PluginPort(name="the entry point", addresses=(VIP,), number=number, greeting=greeting)
+    survey = survey_module.PortSurvey(
+        brokers={}, within=seconds(0), advertised=survey_module.AdvertisedAddresses(), notes=[], dead={dead_port: None}
+    )
+    stub(stage, "workload")
+    monkeypatch.setattr(experiment, "list_amqp_ports", lambda _: (ports, []))
+    monkeypatch.setattr(experiment, "probe_port", lambda *_: True)
+    monkeypatch.setattr(experiment, "survey_ports", lambda *_: survey)
+    monkeypatch.setattr(experiment, "_try_ports_without", lambda *_: ([], []))
+    return experiment.try_ports_without_each_broker(stage)
+
+
+def test_management_port_with_a_gap_leaves_the_other_ports_decided(tmp_path, monkeypatch):
+    ports = try_ports(stage_with(tmp_path, IN_MANAGEMENT_CHECK), monkeypatch, ClientProtocol.MANAGEMENT, 15672)
+
+    assert (len(ports.working), ports.plugins.dead, ports.amqp_gaps, ports.plugin_gaps) == (2, {}, (), ())
+
+
+def test_mqtt_port_with_a_gap_is_undecided(tmp_path, monkeypatch):
+    stage = stage_with(tmp_path, with_backend("mqtt", 1883, CHECK_WITH_LOGIN))
+    ports = try_ports(stage, monkeypatch, ClientProtocol.MQTT, 1883)
+
+    with pytest.raises(GapInCopy):
+        suite("test_0_ports").test_every_plugin_port_answers_while_each_broker_is_down(None, lambda _: ports, print)
+
+
+def test_further_amqp_port_with_a_gap_is_undecided(tmp_path, monkeypatch):
+    file, _, text = with_backend("second", 5672, CHECK_WITH_LOGIN)
+    stage = stage_with(tmp_path, (file, "", text.replace("bind :5672", "bind :5673")))
+    ports = try_ports(stage, monkeypatch, ClientProtocol.MQTT, 1883)
+    ports.plugins.dead.clear()
+    promise = suite("test_0_promises").test_every_amqp_port_serves_clients_while_each_broker_is_down
+
+    with pytest.raises(GapInCopy):
+        promise(lambda _: ports, lambda *_: None)
+    assert [port.endpoint.port for port in ports.working] == [5672]
+
+
+def test_ignored_server_may_go_down_with_the_victim(monkeypatch):
+    experiment = suite("experiments.node_failure.leader_killed")
+    balancer = make_stage().balancers[0]
+    monkeypatch.setattr(experiment, "list_down_events", lambda _: [SimpleNamespace(subject=f"{balancer}/api/mq1")])
+    ignoring = replace(balancer, elsewhere=frozenset({"api/mq1"}))
+
+    assert experiment.only_victim_was_down(make_stage(balancers=[ignoring]), {})
+    assert not experiment.only_victim_was_down(make_stage(balancers=[balancer]), {})

@@ -1,7 +1,10 @@
 """An unset variable concerns only the ports and the servers that depend on its line."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from pytest_rmqha.backends.common import files as common_files
 from pytest_rmqha.config.haproxy.variables import expand_haproxy_config
 from pytest_rmqha.config.loading.variable_gaps import describe_variable_gaps, list_variable_gaps, omit_empty_arguments
 from tests.support.inputs.balancer_copies import COLLECTED, get_east, load_project, load_servers, with_global
@@ -139,3 +142,15 @@ def test_plan_states_no_defect_that_the_variable_may_repair(word, expected, tmp_
     findings = list_balancer_findings(write_pair(tmp_path, [(HAPROXY, "on-marked-down shutdown-sessions", word)]))
 
     assert {(finding.kind, finding.promise) for finding in findings} == {expected}
+
+
+def test_login_in_a_variable_is_registered_as_a_secret(tmp_path, monkeypatch):
+    value = ("east/etc/default/haproxy", "", "LOGIN=b3BzOmxvbmctd29yZA==\n")
+    deployment = load_servers(tmp_path, IN_MANAGEMENT_CHECK, value).deployment
+    secrets = set()
+    monkeypatch.setattr(common_files, "import_for_series", lambda *_, **__: deployment)
+    monkeypatch.setattr(common_files, "learn", secrets.update)
+
+    common_files.load_configuration(SimpleNamespace(plan=True), deployment.topology)
+
+    assert "b3BzOmxvbmctd29yZA==" in secrets

@@ -13,6 +13,7 @@ from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT, read_vrrp
 from pytest_rmqha.config.loading.accounts import list_named_accounts
 from pytest_rmqha.config.loading.haproxy_changes import list_haproxy_changes
 from pytest_rmqha.config.loading.keepalived_changes import list_keepalived_changes
+from pytest_rmqha.config.loading.variable_gaps import omit_empty_arguments
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.line_changes import LineChange
 from pytest_rmqha.config.source.references import find_paths
@@ -42,6 +43,7 @@ def list_changes(
     changes = list_haproxy_changes(balancer, files, series, open_files)
     if balancer.program == HAPROXY:
         changes += list_keepalived_changes(balancer, files, replaced_checks, series)
+        changes += omit_empty_arguments(balancer, files)
     return changes
 
 

@@ -12,6 +12,7 @@ from pytest_rmqha.backends.containers.broker_image import describe_broker_image
 from pytest_rmqha.backends.containers.project import reads_log_file
 from pytest_rmqha.backends.containers.restart_loop import MAX_RESTARTS, is_start_script
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.variable_gaps import describe_variable_gaps, list_variable_gaps
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.deployment import (
     BalancerImageNote,
@@ -58,6 +59,7 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
         substitutions.append(describe_programs(deployment.topology, balancer.tag))
     substitutions += describe_changes(files, balancer.tag)
     substitutions += map(UsualSubstitution, _list_additions(deployment))
+    assumptions += describe_variable_gaps(list_variable_gaps(files))
     return replace(
         description,
         version="" if settings.image or is_other_series else description.version,

@@ -14,12 +14,12 @@ from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT
 from pytest_rmqha.config.loading.collector import Collector
 from pytest_rmqha.config.loading.tree import Tree
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
-from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, read_file
 from pytest_rmqha.config.source.references import ConfLanguage
 from pytest_rmqha.deployment.discovery import strip_domain
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.servers.account_files import GROUP, PASSWD, find_account, is_collected
+from pytest_rmqha.deployment.servers.haproxy_unit import HAPROXY_UNIT, read_unit_environment
 from pytest_rmqha.deployment.servers.layout import Layout
 from pytest_rmqha.deployment.servers.main_files import HAPROXY_CFG, MAIN_FILES, NGINX_CONF
 from pytest_rmqha.errors import UserInputError
@@ -238,13 +238,9 @@ class HostFiles:
                 self._used.add(path)
 
     def read_haproxy_variables(self) -> dict[str, str]:
-        """Return the variables that the packages of Debian and Red Hat pass to HAProxy."""
-        file = self.read_system_file("/etc/default/haproxy", "/etc/sysconfig/haproxy")
-        if file is None:
-            return {}
-        # The parser of rabbitmq-env.conf reads any shell assignments, but selects its file by name.
-        assignments = read_env_conf([replace(file, name="rabbitmq-env.conf")], {}).last
-        return {name: assignment.value for name, assignment in assignments.items()}
+        """Return the variables with which the host starts HAProxy."""
+        drop_ins = sorted(self._tree.matching(f"{HAPROXY_UNIT}.d/*.conf"))
+        return read_unit_environment([HAPROXY_UNIT, *drop_ins], self.read_system_file)
 
     def read_sysctl_files(self) -> list[ConfigFile]:
         """Return the files with kernel settings, in the order in which they are applied."""

@@ -8,12 +8,14 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.backends.choice import is_disposable
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width, wrap_all
 from pytest_rmqha.config.agreement.stream_loss import format_stream_decision, list_unaccepted_streams
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.variable_gaps import list_variable_gaps
 from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.queues.limit import MAX_QUEUES, describe_excess
@@ -30,6 +32,7 @@ from pytest_rmqha.session.output.upgrade_blockers import list_blockers
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, FINDINGS, SETTINGS
 
 NOT_SAFE = "NOT SAFE"
+UNDECIDED = "UNDECIDED"
 NOTHING_STARTED = "Nothing was started. To test the stack, run the same command without --rmq-plan."
 TRY_FIX = "run 'rmqha fix' on the same files"
 
@@ -41,11 +44,20 @@ def can_run(config: pytest.Config) -> bool:
 
 
 def expect_verdict(config: pytest.Config) -> str | None:
-    """Return NOT SAFE if a promise is expected to fail, or else None. Files alone never show that a stack is safe."""
+    """Return the verdict if the files show it, or else None. Files alone never show that a stack is safe."""
     if not can_run(config):
         return None
+    if _lacks_variable_of_clients(config):
+        return UNDECIDED
     has_prediction = any(finding.promise for finding in config.stash.get(DEFECTS, []))
     return NOT_SAFE if has_prediction or redundancy.is_failure_certain(config) else None
+
+
+def _lacks_variable_of_clients(config: pytest.Config) -> bool:
+    files = config.stash.get(CONFIGURATION, None)
+    if files is None or not is_disposable(config.stash[SETTINGS]):
+        return False
+    return any(gap.stops_run for gap in list_variable_gaps(files))
 
 
 def format_outlook(config: pytest.Config) -> list[str]:

@@ -1,0 +1,53 @@
+"""Reads the variables that systemd gives to HAProxy, from the files of its unit that are in a host's folder."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
+from pytest_rmqha.config.source.config_file import ConfigFile
+
+HAPROXY_UNIT = "/etc/systemd/system/haproxy.service"
+_PACKAGED_FILES = ("/etc/default/haproxy", "/etc/sysconfig/haproxy")
+"""The units of Debian and Red Hat name these."""
+_ABOUT_SERVER = ("PATH", "LD_PRELOAD", "LD_LIBRARY_PATH")
+"""These name the server's own folders, and would reach every program of the copy."""
+
+
+def read_unit_environment(unit_paths: Sequence[str], read: Callable[[str], ConfigFile | None]) -> dict[str, str]:
+    """Return the variables. A file's value overrides one in ``Environment=``, whatever their order (systemd.exec)."""
+    units = [unit for unit in map(read, unit_paths) if unit is not None]
+    variables = {}
+    for assignment in _list_words(units, "Environment"):
+        name, separator, value = assignment.partition("=")
+        if separator:
+            variables[name] = value
+
+    for path in (*_PACKAGED_FILES, *_list_words(units, "EnvironmentFile")):
+        if file := read(path.removeprefix("-")):
+            # The parser of rabbitmq-env.conf reads any shell assignments, but selects its file by name.
+            assignments = read_env_conf([replace(file, name="rabbitmq-env.conf")], {}).last
+            variables.update({name: assignment.value for name, assignment in assignments.items()})
+    return {name: value for name, value in variables.items() if name not in _ABOUT_SERVER}
+
+
+def _list_words(units: Sequence[ConfigFile], setting: str) -> list[str]:
+    """Return the words of all lines with this setting. An empty one discards those before it."""
+    words: list[str] = []
+    for value in _iter_values(units, setting):
+        if not value:
+            words.clear()
+        with suppress(ValueError):  # systemd also ignores a line with an open quote
+            words += shlex.split(value.replace("%%", "%"))
+    return words
+
+
+def _iter_values(units: Sequence[ConfigFile], setting: str) -> Iterator[str]:
+    for unit in units:
+        for line in unit.text.replace("\\\n", " ").splitlines():
+            name, _, value = line.partition("=")
+            if name.strip() == setting:
+                yield value.strip()

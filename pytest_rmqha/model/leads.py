@@ -19,6 +19,7 @@ class Lead:
     line: int | None = None
     """None if the setting is missing or was removed. ``text`` is then the line of the other stack."""
     text: str
+    """The setting's name, and as much of its value as is known to be harmless."""
     basis: LeadBasis
     reference: str = ""
     """With the basis "differs", the line that the reference has instead."""

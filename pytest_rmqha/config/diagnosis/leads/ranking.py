@@ -15,7 +15,7 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.config.diagnosis.leads.settings import ComparedSetting, Scope
 from pytest_rmqha.config.diagnosis.leads.topics import TOPICS, Topic
-from pytest_rmqha.config.diagnosis.leads.vocabulary import FREE_TEXT, USUAL, Component
+from pytest_rmqha.config.diagnosis.leads.vocabulary import USUAL, Component
 from pytest_rmqha.model.leads import MAX_LEADS, Lead, LeadBasis
 
 MAX_QUOTE = 120
@@ -188,6 +188,4 @@ def _to_lead(difference: _Difference, settings: Sequence[ComparedSetting]) -> Le
 
 
 def _quote(setting: ComparedSetting) -> str:
-    if FREE_TEXT.fullmatch(setting.key) or "://" in setting.text:
-        return f"{setting.key} ..."
-    return truncate(clean(" ".join(setting.text.split())), MAX_QUOTE)
+    return truncate(clean(setting.quote), MAX_QUOTE)

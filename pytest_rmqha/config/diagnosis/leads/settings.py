@@ -9,7 +9,14 @@ from dataclasses import dataclass, replace
 from enum import StrEnum, auto
 from typing import NamedTuple
 
-from pytest_rmqha.config.diagnosis.leads.vocabulary import COMPARED_BY_PRESENCE, IRRELEVANT, Component
+from pytest_rmqha.config.diagnosis.leads.quoting import OMITTED, is_quantity, quote_setting, quote_value
+from pytest_rmqha.config.diagnosis.leads.vocabulary import (
+    COMPARED_BY_PRESENCE,
+    IRRELEVANT,
+    OPTION_WITH_VALUE,
+    OPTION_WITHOUT_VALUE,
+    Component,
+)
 from pytest_rmqha.config.haproxy import parser as haproxy
 from pytest_rmqha.config.keepalived import parser as keepalived
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
@@ -26,10 +33,6 @@ from pytest_rmqha.config.source.config_file import (
 from pytest_rmqha.config.source.shipped import compose_folder
 
 _ADDRESS = re.compile(r"\b\d+(?:\.\d+){3}\b")  # "198.18.0.11"
-_NUMBER_OR_SWITCH = re.compile(r"[\d.]+|true|false|infinity")  # "60", "0.4" or "true"
-_OPTION_NAME = re.compile(r"[a-z][a-z0-9-]*")  # "send-proxy-v2", but not "2s" or "/etc/ca.pem"
-_OPTION_WITH_WORD = re.compile(r"on-.*|observe|verify|track|resolve.*|init-addr|cookie|name|addr|alpn|.*sni|proto")
-"""Matches an option of ``server`` or ``bind`` whose value looks like another option, as in ``observe layer4``."""
 _FIRST_OPTION = {"bind": 2, "default-server": 1, "server": 3, "server-template": 4}
 """The index of the first option, for the lines of HAProxy that have several."""
 _KEYWORD_GROUPS = ("option", "timeout", "stats", "tcp-check", "http-check", "tcp-request", "http-request")
@@ -48,7 +51,7 @@ class Scope(StrEnum):
 
 @dataclass(frozen=True, kw_only=True)
 class ComparedSetting:
-    """A setting with a normalised ``key`` and ``value``. ``text`` is its line, in which secrets are not masked."""
+    """A setting with a normalised ``key`` and ``value``. Only ``quote`` may be shown: the rest can hold secrets."""
 
     program: Component
     scope: Scope = Scope.PROGRAM
@@ -57,6 +60,8 @@ class ComparedSetting:
     file: ConfigFile
     line: int
     text: str
+    """What tells it from the same setting elsewhere on its host, such as its line."""
+    quote: str
     host: str = ""
     """Empty for a policy."""
 
@@ -64,7 +69,7 @@ class ComparedSetting:
 class _ProxySetting(NamedTuple):
     key: str
     arguments: Sequence[str]
-    text: str
+    quote: str
 
 
 def list_settings(
@@ -105,15 +110,19 @@ def _read_rabbitmq(files: Sequence[ConfigFile]) -> Iterator[ComparedSetting]:
             value=setting.value,
             file=setting.file,
             line=setting.line,
-            text=f"{key} = {_show_value(setting)}",
+            text=f"{key} = {setting.value}",
+            quote=_quote_broker_setting(setting),
         )
 
 
-def _show_value(setting: BrokerSetting) -> str:
-    """Leave out the texts in Erlang terms and variables, among which a secret cannot be recognised."""
-    name = setting.file.name
-    is_in_conf_file = name.endswith(".conf") and not name.endswith("-env.conf")
-    return setting.value if is_in_conf_file or _NUMBER_OR_SWITCH.fullmatch(setting.value) else "..."
+def _quote_broker_setting(setting: BrokerSetting) -> str:
+    """Quote a setting. In Erlang terms, the parts of a key below the application and the variable can be data."""
+    file_name = setting.file.name
+    is_in_conf_file = file_name.endswith(".conf") and not file_name.endswith("-env.conf")
+    variable = ".".join(setting.key.split(".")[:2])
+    if is_in_conf_file or variable == setting.key or is_quantity(setting.key):
+        return quote_setting(setting.key, [setting.value], separator=" = ")
+    return quote_setting(variable, [OMITTED], separator=" = ")
 
 
 def _read_policies(file: ConfigFile) -> Iterator[ComparedSetting]:
@@ -121,8 +130,21 @@ def _read_policies(file: ConfigFile) -> Iterator[ComparedSetting]:
         line = find_entry_line(file, section, entry)
         for key, value in policy["definition"].items():
             written = json.dumps(value, ensure_ascii=False)
-            text = f'"{key}": {written} in the policy {policy.get("name")}'
-            yield ComparedSetting(program=Component.POLICIES, key=key, value=written, file=file, line=line, text=text)
+            place = f"in the policy {policy.get('name')}"
+            yield ComparedSetting(
+                program=Component.POLICIES,
+                key=key,
+                value=written,
+                file=file,
+                line=line,
+                text=f"{key} {place}",
+                quote=f'"{key}": {_quote_json(key, written)} {place}',
+            )
+
+
+def _quote_json(key: str, written: str) -> str:
+    is_harmless = quote_value(key, [written.strip('"')]) != OMITTED
+    return written if is_harmless else OMITTED
 
 
 def _read_haproxy(files: Sequence[ConfigFile], ports: Sequence[int]) -> Iterator[ComparedSetting]:
@@ -138,7 +160,7 @@ def _read_haproxy(files: Sequence[ConfigFile], ports: Sequence[int]) -> Iterator
         scope = _find_scope(section, amqp_sections)
         for line in section.lines[1:]:
             _, written = file.bare_lines[line.number - 1]
-            for key, words, text in _split_directive(line.words, written):
+            for key, words, quote in _split_directive(line.words):
                 yield ComparedSetting(
                     program=Component.HAPROXY,
                     scope=scope,
@@ -146,7 +168,8 @@ def _read_haproxy(files: Sequence[ConfigFile], ports: Sequence[int]) -> Iterator
                     value=_normalise(Component.HAPROXY, key, map(_normalise_duration, words)),
                     file=file,
                     line=line.number,
-                    text=text,
+                    text=written,
+                    quote=quote,
                 )
 
 
@@ -158,7 +181,7 @@ def _find_scope(section: haproxy.Section, amqp_sections: Sequence[haproxy.Sectio
     return Scope.OTHER_PROXY if section.kind in haproxy.PROXIES else Scope.PROGRAM
 
 
-def _split_directive(words: Sequence[str], written: str) -> Iterator[_ProxySetting]:
+def _split_directive(words: Sequence[str]) -> Iterator[_ProxySetting]:
     """Yield the settings in a line. Each option of a server or a bind is one."""
     if not words or words[0].startswith("."):  # ".if" and its kind
         return
@@ -166,27 +189,30 @@ def _split_directive(words: Sequence[str], written: str) -> Iterator[_ProxySetti
     if keyword in _FIRST_OPTION:
         kind = "bind" if keyword == "bind" else "server"
         for name, *arguments in _group_options(words[_FIRST_OPTION[keyword] :]):
-            option = " ".join([name, *arguments])
-            yield _ProxySetting(f"{kind} {name}", arguments, text=f"{keyword} ... {option}")
+            yield _ProxySetting(f"{kind} {name}", arguments, quote=f"{keyword} ... {quote_setting(name, arguments)}")
         return
 
     key_length = 2 if keyword == "no" else 1
     if haproxy.get_word(words, key_length - 1) in _KEYWORD_GROUPS:
         key_length += 1
-    yield _ProxySetting(" ".join(words[:key_length]), words[key_length:], text=written)
+    key = " ".join(words[:key_length])
+    arguments = list(words[key_length:])
+    yield _ProxySetting(key, arguments, quote=quote_setting(key, arguments))
 
 
 def _group_options(words: Sequence[str]) -> list[list[str]]:
-    """Return each option with its arguments."""
+    """Return each option with its arguments. An unknown option counts as an argument, unless it is the first."""
     options: list[list[str]] = []
     awaits_value = False
     for word in words:
-        if options and (awaits_value or not _OPTION_NAME.fullmatch(word)):
+        takes_value = bool(OPTION_WITH_VALUE.fullmatch(word))
+        is_option = takes_value or OPTION_WITHOUT_VALUE.fullmatch(word)
+        if options and (awaits_value or not is_option):
             options[-1].append(word)
             awaits_value = False
         else:
             options.append([word])
-            awaits_value = bool(_OPTION_WITH_WORD.fullmatch(word))
+            awaits_value = takes_value
     return options
 
 
@@ -202,18 +228,27 @@ def _read_keepalived(files: Sequence[ConfigFile]) -> Iterator[ComparedSetting]:
         if innermost.startswith(_ADDRESS_BLOCKS):
             continue
         key = statement.keyword.removeprefix("vrrp_")  # global_defs has an instance's defaults under this prefix
-        text = statement.line.text
+        quote = _quote_statement(statement)
         if innermost.startswith(("track_", "virtual_r")):  # its entries begin with a name or an address
             key = innermost
-            text = f"{innermost} {{ {' '.join(statement.words)} }}"
+            quote = quote_setting(innermost, [OMITTED])
         yield ComparedSetting(
             program=Component.KEEPALIVED,
             key=key,
             value=_normalise(Component.KEEPALIVED, key, statement.words[1:]),
             file=statement.line.file,
             line=statement.line.number,
-            text=text,
+            text=statement.line.text,
+            quote=quote,
         )
+
+
+def _quote_statement(statement: keepalived.Statement) -> str:
+    """Quote a statement that begins its line. A later one may be a script's argument that follows a brace."""
+    first_word = statement.line.text.split()[0]
+    if first_word != statement.keyword:
+        return quote_setting(first_word, [OMITTED])
+    return quote_setting(statement.keyword, statement.words[1:])
 
 
 def _normalise(program: Component, key: str, arguments: Iterable[str]) -> str:

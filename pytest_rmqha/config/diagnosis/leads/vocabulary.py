@@ -55,11 +55,20 @@ COMPARED_BY_PRESENCE: Mapping[Component, re.Pattern[str]] = {
 }
 """Settings whose values are names, paths or logins, which differ in every stack."""
 
-FREE_TEXT = _compile(
-    r"script|notify\w*|acl|use_backend|external-check|stats auth|option httpchk",
-    r"(tcp|http)-check send.*|(tcp|http)-(request|response).*|.*(key|identity)(_id)?|.*_keys\..*",
+OPTION_WITHOUT_VALUE = _compile(
+    r"(no-)?(check|backup|ssl|agent-check|check-ssl|tfo|send-proxy(-v2(-ssl(-cn)?)?)?|tls-tickets|ssl-reuse)",
+    r"disabled|enabled|stick|non-stick|check-(send-proxy|via-socks4)|(no|force)-(sslv3|tlsv1[0-3])|strict-sni",
+    r"accept-proxy|defer-accept|transparent|v4v6|v6only",
 )
-"""Settings of any program whose values are not quoted, because a secret in them cannot be recognised."""
+OPTION_WITH_VALUE = _compile(
+    r"addr|port|(fast|down)?inter|rise|fall|weight|track|observe|error-limit|on-(error|marked-(up|down))|slowstart",
+    r"agent-(addr|port|inter|send)|check-(sni|alpn|proto)|proxy-v2-options|socks4|mode|user|group|level|expose-fd",
+    r"maxconn|minconn|maxqueue|max-reuse|pool-(max-conn|low-conn|purge-delay)|backlog|tcp-ut|mss|nice|thread|process",
+    r"resolvers|resolve-(opts|prefer|net)|init-(addr|state)|source|usesrc|interface|namespace|redir|cookie|name|id",
+    r"crt|crt-list|ca-(file|verify-file|ignore-err)|crl-file|crt-ignore-err|verify|verifyhost|sni|alpn|proto",
+    r"ciphers|ciphersuites|curves|ssl-(min|max)-ver",
+)
+"""These two have the options of HAProxy's ``server`` and ``bind``. Any other word there may be a secret."""
 
 USUAL: Mapping[Component, re.Pattern[str]] = {
     Component.RABBITMQ: _compile(

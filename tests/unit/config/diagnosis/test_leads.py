@@ -87,7 +87,7 @@ def test_names_addresses_logging_and_notation_are_no_leads():
         (add("stick on src\n", "option persist"), Symptom.ISOLATED_BROKER, "option persist"),
         (add("\ndefaults\n", "stats enable"), Symptom.OPEN_ENDPOINTS, "stats enable"),
         (("fall 2 rise 2", "fall 2 rise 2 observe layer4"), Symptom.WRONGLY_DOWN, "default-server ... observe layer4"),
-        (add("nopreempt\n", "track_interface {", "eth1", "}"), Symptom.TAKE_OVER, "track_interface { eth1 }"),
+        (add("nopreempt\n", "track_interface {", "eth1", "}"), Symptom.TAKE_OVER, "track_interface ..."),
         (
             add("delegate_count = 8\n", "mnesia_table_loading_retry_limit = 1"),
             Symptom.CLUSTER_FORMATION,
@@ -131,7 +131,7 @@ def test_missing_setting_is_a_lead_only_on_its_topic():
 def test_setting_that_the_error_names_comes_first():
     stack = read_stack(*BUSY, add("delegate_count = 8\n", "credit_flow = 1"))
 
-    assert quote(stack, Symptom.CLUSTER_FORMATION, text="{bad_value,credit_flow}")[0] == "credit_flow = 1"
+    assert quote(stack, Symptom.CLUSTER_FORMATION, text="{bad_value,credit_flow}")[0] == "credit_flow = ..."
 
 
 def test_policy_is_a_lead_for_a_loss():
@@ -153,37 +153,37 @@ def test_changes_of_a_pull_request_come_before_likelier_differences():
     ]
 
 
-def test_login_in_a_lead_is_masked():
-    check = r"option httpchk GET / HTTP/1.0\r\nAuthorization:\ Basic\ bW9uOmh1bnRlcjI="
-
-    (lead,) = quote(read_stack(add(BACKEND, check)), Symptom.MARKED_DOWN)
-
-    assert "bW9uOmh1bnRlcjI" not in lead
-
-
-def test_text_in_erlang_terms_is_not_quoted():
-    stack = read_stack(("{rabbit, [", '{rabbit, [{bind_as, "hunter2"}, {delegate_count, 8}, '))
-
-    assert [lead.partition(" = ")[2] for lead in quote(stack)] == ["...", "8"]
-
-
 def test_section_that_the_clients_pass_through_comes_first():
     stack = read_stack(add("frontend management\n", "rate-limit sessions 5"), add(BACKEND, "source 198.18.0.9"))
 
-    assert quote(stack, Symptom.CONNECTIONS_SERVED) == ["source 198.18.0.9", "rate-limit sessions 5"]
+    assert quote(stack, Symptom.CONNECTIONS_SERVED) == ["source ...", "rate-limit sessions 5"]
 
 
 @pytest.mark.parametrize(
-    ("after", "line"),
+    ("after", "line", "expected"),
     [
-        (BACKEND, "dynamic-cookie-key hunter2"),
-        (BACKEND, "acl ok req.hdr(x-key) -m str hunter2"),
-        (HEARTBEAT, "definitions.https.url = https://198.18.0.9/export.json?sig=hunter2"),
-        ("interval 1\n", 'notify_master "/bin/notify.sh hunter2"'),
+        (BACKEND, "timeout queue 1500ms", "timeout queue 1500ms"),
+        (BACKEND, "hash-type consistent", "hash-type consistent"),
+        (BACKEND, "stick-table type ip size 1k peers mine", "stick-table type ip size 1k ..."),
+        (BACKEND, "http-request set-var(txn.a) int(5)", "http-request set-var ..."),
+        (BACKEND, "default-server agent-send hello", "default-server ... agent-send ..."),
+        (BACKEND, "default-server on-error fastinter", "default-server ... on-error fastinter"),
+        (BACKEND, "default-server slowstart 30s", "default-server ... slowstart 30s"),
+        (HEARTBEAT, "max_message_size = 2MiB", "max_message_size = 2MiB"),
+        (HEARTBEAT, "cluster_formation.node_type = ram", "cluster_formation.node_type = ram"),
+        (HEARTBEAT, "definitions.https.url = https://198.18.0.9/a", "definitions.https.url = ..."),
+        ("{rabbit, [", "{delegate_count, 8},", "delegate_count = 8"),
+        ("global_defs {\n", 'startup_script "/etc/keepalived/notify.sh admin 1234"', "startup_script ..."),
+        ("nopreempt\n", "preempt_delay 60", "preempt_delay 60"),
     ],
 )
-def test_free_text_is_not_quoted(after, line):
-    lead = quote(read_stack(add(after, line)), deployed=read_stack())[0]
+def test_lead_has_the_name_and_the_harmless_start_of_the_value(after, line, expected):
+    assert quote(read_stack(add(after, line)), deployed=read_stack())[0] == expected
 
-    assert lead.endswith(" ...")
-    assert "hunter2" not in lead
+
+def test_policy_is_quoted_with_a_keyword_but_not_with_a_list():
+    policy = {"vhost": "/", "name": "ha", "pattern": ".*", "definition": {"ha-mode": "nodes", "ha-params": ["a"]}}
+
+    leads = quote(read_stack(policies=[policy]), Symptom.LOSS)
+
+    assert {'"ha-mode": "nodes" in the policy ha', '"ha-params": ... in the policy ha'} <= set(leads)

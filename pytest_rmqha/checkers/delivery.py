@@ -15,6 +15,8 @@ from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.workload.history import History, Redeliveries, Stream
 
 LOSS = "nothing_confirmed_is_lost"
+ACCOUNTED_FOR = "confirmed_messages_are_accounted_for"
+"""It is recorded, as undecided, if messages are missing from a queue that could be read, without proof of a loss."""
 APPLICATION_LOSS = "application_loses_nothing"
 RECOVERY_POINT = "recovery_point"
 PHANTOM = "nothing_comes_from_nowhere"

@@ -31,6 +31,9 @@ CLEANS_UP = "the_test_cleans_up"
 RECOVERS = "the_stack_recovers"
 LOGS = "the_logs_are_clean"
 
+SAFETY_IS_CHECKED = "the_safety_checks_are_made"
+"""The name under which a safety check is recorded if the failure that ended its test has left it undecided."""
+
 
 class Outcome(IntEnum):
     """Outcomes are ordered by severity, so ``max`` combines them."""

@@ -5,6 +5,9 @@ They are made for every scenario, whatever it asserts or raises. Only what a sce
 A *stream* is the numbered messages of one publisher, and a *batch* is the streams of one run of a workload. A confirmed
 message that never arrived is either *lost*, which fails the check, or *unseen*: it may still be in a queue, so the
 check is undecided. A queue is *swept* once the workload has seen it empty. A *phantom* message was never published.
+
+An unseen message whose queue was swept, or is empty when the lease ends, is *unaccounted for*. It may have moved to
+another queue, or be on the other side of a split. It has a verdict of its own, so that no other failure excuses it.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.checkers.delivery import (
+    ACCOUNTED_FOR,
     LOSS,
     messages_were_at_risk,
     nothing_comes_from_nowhere,
@@ -27,8 +31,9 @@ from pytest_rmqha.checkers.delivery import (
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import TRANSITION, Window, vip_is_not_held_twice
 from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.steady import is_of_ordinary_clients
 from pytest_rmqha.workload.history import History
@@ -42,7 +47,9 @@ def check_safety(stage: Stage) -> tuple[Verdict, ...]:
         try:
             verdicts.extend(verdict for verdict in check(stage) if verdict.outcome is not Outcome.HELD)
         except Exception as error:
-            verdicts.append(Verdict(Outcome.UNDECIDED, LOSS, f"a safety check crashed: {format_error(error)}"))
+            # A broken stack can explain a tool that fails, but no other crash.
+            name = LOSS if isinstance(error, HarnessError) else ACCOUNTED_FOR
+            verdicts.append(Verdict(Outcome.UNDECIDED, name, f"a safety check crashed: {format_error(error)}"))
     return tuple(verdicts)
 
 
@@ -96,6 +103,36 @@ def _check_batch(stage: Stage, workload: Workload, batch: Batch, history: Histor
         yield workload.check_loss(history)
     else:
         yield _diagnose(stage, nothing_confirmed_is_lost(history), choose_loss_symptom(stage))
+    yield from _report_unaccounted(stage, workload, batch, history)
+
+
+def _report_unaccounted(stage: Stage, workload: Workload, batch: Batch, history: History) -> Iterator[Verdict]:
+    """Yield an undecided verdict on the unseen messages of the queues that could be read.
+
+    It has the subjects that their loss would have, because a known loss in the same queue makes the doubt harmless.
+    """
+    doubtful = [stream for stream in history.streams if stream.unseen.count() and stream.queue not in batch.unread]
+    streams = [stream for stream in doubtful if stream.queue in batch.swept or _is_empty(stage, workload, stream.queue)]
+    if not streams:
+        return
+
+    check_loss = workload.check_loss or nothing_confirmed_is_lost
+    as_if_lost = replace(history, streams=tuple(replace(stream, unseen=Bitmap()) for stream in streams))
+    subjects = check_loss(as_if_lost).subjects.failed
+
+    messages = format_count(sum(stream.unseen.count() for stream in streams), "confirmed message")
+    queues = format_list(sorted({stream.queue for stream in streams}))
+    reason = f"{messages} did not arrive, although {queues} could be read to the end, so a loss cannot be ruled out"
+    yield Verdict(Outcome.UNDECIDED, ACCOUNTED_FOR, reason).about((), undecided=subjects)
+
+
+def _is_empty(stage: Stage, workload: Workload, queue: str) -> bool:
+    """Return whether the queue is known to have no messages now."""
+    if _may_hold(workload, queue):
+        return False
+    # A workload on the user's queues has a probe for those only, and may have standard queues beside them.
+    is_standard = queue in workload.queues
+    return not (is_standard and stage.cluster.holds_messages([queue]))
 
 
 def _excuse_queued_messages(workload: Workload, batch: Batch, history: History) -> History:

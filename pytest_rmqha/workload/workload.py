@@ -66,6 +66,8 @@ class Batch:
     """The queues that were seen empty."""
     needs_risk: bool = False
     """Whether it proves nothing unless a fault has put some of its messages at risk."""
+    unread: frozenset[str] = frozenset()
+    """The queues that the scenario itself has found impossible to read to the end."""
 
 
 @dataclass
@@ -85,6 +87,8 @@ class _CurrentBatch:
     """The queues that were seen empty in the search for missing messages."""
     unrecovered_queues: frozenset[str] = frozenset()
     """The queues that did not answer when their time for recovery had run out."""
+    unread_queues: frozenset[str] = frozenset()
+    """The queues that were passed to ``mark_unread``."""
     at_risk: int | None = None
     needs_risk: bool = False
 
@@ -147,6 +151,7 @@ class Workload:
                 vhosts=dict(self._batch.vhost_by_stream),
                 swept=self._batch.swept_queues,
                 needs_risk=self._batch.needs_risk,
+                unread=self._batch.unread_queues | self._batch.unrecovered_queues,
             )
             batches.append(current)
         if self._batch.uncollected_vhost_by_stream:
@@ -508,6 +513,7 @@ class Workload:
     def mark_unread(self, queues: Collection[str]) -> None:
         """Record that these queues could not be read to the end: what is missing from them is undecided, not lost."""
         self._history = self.history.with_more_in(queues)
+        self._batch.unread_queues |= frozenset(queues)
 
     @property
     def unrecovered_queues(self) -> frozenset[str]:

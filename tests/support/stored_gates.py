@@ -1,15 +1,16 @@
-"""Replays a stored gate through the real checkers, the session's recorder and the lease's safety checks.
+"""Replays a stored gate through the real checkers, the session's recorder, and a real lease on a fake stack.
 
 The tables in ``stored_gates`` have the waits and the unsuccessful checks of two real gates of one stack: RabbitMQ 3.10
 with mirrored queues, balancers on two of the brokers' hosts, and health checks with ``inter 5000 fall 3``.
 """
 
+import contextlib
 import csv
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
-from unittest import mock
 
 import pytest
 from pydantic import TypeAdapter
@@ -17,16 +18,21 @@ from pydantic import TypeAdapter
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.checkers import availability
 from pytest_rmqha.checkers.delivery import LOSS
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
+from pytest_rmqha.checkers.verdict import RECOVERS, Outcome, Verdict, judge
 from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.results.model import WAIT_CHECKS
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from pytest_rmqha.session.markers import MARKS, Marks
-from pytest_rmqha.session.runtest import recorder
+from pytest_rmqha.session.runtest import own_lease, recorder
 from pytest_rmqha.session.runtest.safety_checks import OBSERVED_SAFETY, judge_safety_afterwards
 from pytest_rmqha.session.stash import RUN, SETTINGS
+from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.workload.history import PROBER, Connect, History, Interval, Stream, TrafficGap
+from pytest_rmqha.workload.workload import NoProgress
+from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
+from tests.support.leases import open_lease
 
 FOLDER = Path(__file__).parents[1] / "unit/results/stored_gates"
 GATES = ("three-hosts-1", "three-hosts-2")
@@ -67,6 +73,27 @@ class Wait:
         )
 
 
+class Ending(Enum):
+    """How a test ends. Only the first lets its workload finish."""
+
+    RETURNS = auto()
+    FAILS_IN_WORKLOAD = auto()
+    STALLS_BEFORE_ITS_CHECKS = auto()
+
+
+class Missing(Enum):
+    """Why confirmed messages of the test's workload do not arrive."""
+
+    FROM_SWEPT_QUEUE = auto()
+    FROM_QUEUE_WITHOUT_CONSUMER = auto()
+    FROM_QUEUE_THAT_RETURNS_EMPTY = auto()
+    IN_UNREADABLE_QUEUE = auto()
+
+
+GONE = [reason for reason in Missing if reason is not Missing.IN_UNREADABLE_QUEUE]
+"""In these cases, the queue could be read."""
+
+
 @dataclass
 class StoredTest:
     scenario: str
@@ -74,7 +101,11 @@ class StoredTest:
     steps: list = field(default_factory=list)
     """A ``Wait`` or a ``Verdict`` for each check, in order."""
     safety: list = field(default_factory=list)
-    """The verdicts of the lease."""
+    """Further verdicts of the lease."""
+    ending: Ending = Ending.RETURNS
+    recovers: bool = True
+    """If false, the lease waits in vain for a healthy stack, and raises ``the_stack_recovers``."""
+    missing: Missing | None = None
 
 
 def blame(verdict, rules):
@@ -93,6 +124,8 @@ def read_gate(name):
             fields = {column: "" if text == ABSENT else text for column, text in row.items()}
             test = tests.setdefault(row["test"], StoredTest(row["scenario"], row["test"]))
             test.steps.append(_read_step(fields))
+            if row["check"] == RECOVERS:
+                test.recovers = False
     return list(tests.values())
 
 
@@ -119,18 +152,62 @@ def _read_step(row):
 
 
 def replay(test):
-    """Return the record of a test that makes its checks one after another, in a session with ``--fail-on-new``."""
+    """Return the record of a test in a session with ``--fail-on-new``, with the wrappers in the plugin's order."""
     item = _make_item(test)
     phases = item.stash.setdefault(recorder.PHASES, recorder.Phases())
-    try:
-        with judge_safety_afterwards(item), recorder.require_verdict(item):
-            for step in test.steps:
-                judge(step.make_verdict() if isinstance(step, Wait) else step)
-    except Exception as error:
-        phases.outcomes.append(recorder.classify(error))
-        phases.keep_first_error(error)
-    with mock.patch.object(recorder, "collect_notes", return_value=()):
+    world = World()
+    with _use_fakes(test):
+        lease = open_lease(FakeStack(world, FakeClient()))
+        stage = lease.__enter__()
+        item.stash[own_lease.LEASE] = lease
+        item.stash[own_lease.STAGE] = stage
+        try:
+            with judge_safety_afterwards(item), own_lease.end_lease_afterwards(item), recorder.require_verdict(item):
+                _run(test, stage, world)
+        except Exception as error:
+            phases.outcomes.append(recorder.classify(error))
+            phases.keep_first_error(error)
         return recorder.build_record(item, phases)
+
+
+@contextlib.contextmanager
+def _use_fakes(test):
+    """Let no wait take time, write no chart or note, and answer for the test's queue."""
+    with pytest.MonkeyPatch.context() as patch:
+        FakeClock(stride=25).install(patch)
+        patch.setattr(own_lease, "report_observation", lambda *_: None)
+        patch.setattr(recorder, "collect_notes", lambda _: ())
+        patch.setattr(Cluster, "holds_messages", lambda *_: test.missing is Missing.IN_UNREADABLE_QUEUE)
+        yield
+
+
+def _run(test, stage, world):
+    if not test.recovers:
+        world.holders.clear()
+    workload = stage.workload(LOAD.queue, quiet_clients=False)
+
+    with workload.running():
+        _publish(stage.wire, test.missing)
+        if test.ending is Ending.STALLS_BEFORE_ITS_CHECKS:
+            raise NoProgress("timed out waiting for progress")
+        for step in test.steps:
+            judge(step.make_verdict() if isinstance(step, Wait) else step)
+        if test.ending is Ending.FAILS_IN_WORKLOAD:
+            raise InvariantNotUpheld("clients are not served")
+
+
+def _publish(client, missing):
+    """Record two confirmed messages, and set what the client finds when it looks for the second."""
+    stream = client.ledger.streams[LOAD.name]
+    stream.confirm(stream.attempt())
+    stream.confirm(stream.attempt())
+    stream.deliver(0, False)
+    if missing is None:
+        stream.deliver(1, False)
+    elif missing is not Missing.FROM_QUEUE_WITHOUT_CONSUMER:  # the client reports only queues that it consumes
+        client.missing = [1]
+    if missing in (Missing.FROM_QUEUE_THAT_RETURNS_EMPTY, Missing.IN_UNREADABLE_QUEUE):
+        client.undrained.add(LOAD.queue)
 
 
 def _make_item(test):

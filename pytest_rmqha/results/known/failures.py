@@ -7,7 +7,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import product
 
-from pytest_rmqha.checkers.verdict import CLEANS_UP, FINISHES, LOGS, RECOVERS
+from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR
+from pytest_rmqha.checkers.verdict import CLEANS_UP, FINISHES, LOGS, RECOVERS, SAFETY_IS_CHECKED
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.known_failures import NO_EXTENT, WAITS, Baseline, FailureKey, KnownFailure, Race
 from pytest_rmqha.results.known.entries import NO_START, ComparedFailure, Entries, Standing, find_cause, normalise_key
@@ -184,6 +185,8 @@ class Failures:
                 return entries.judge(item, effects)
             case Seen.UNDECIDED:
                 return self._judge_undecided(record, observation, item, [*single, *effects])
+            case Seen.UNACCOUNTED:  # a blocker does not explain it
+                return entries.judge(item, [*single, *effects], Standing.UNGUARDED)
             case Seen.UNTRIED:
                 item = replace(item, standing=Standing.UNGUARDED)
         entries.mark_used([*single, *effects])
@@ -226,7 +229,8 @@ class Failures:
         error = record.exception
         if record.outcome != FAILED or error is None or error.repeats_check or error.stack_not_up:
             return
-        if not error.check or not record.checks:
+        own_checks = [check for check in record.checks if check.name not in (ACCOUNTED_FOR, SAFETY_IS_CHECKED)]
+        if not error.check or not own_checks:
             key = FailureKey(scenario=record.ids[0], test=name_test(record.nodeid))
             message = "its failure has ended it before the remaining checks"
             yield ComparedFailure(

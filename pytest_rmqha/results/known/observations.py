@@ -8,7 +8,8 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from itertools import zip_longest
 
-from pytest_rmqha.checkers.verdict import FINISHES
+from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, LOSS
+from pytest_rmqha.checkers.verdict import FINISHES, SAFETY_IS_CHECKED
 from pytest_rmqha.model.known_failures import NO_EXTENT, WAITS, Extent, FailureKey
 from pytest_rmqha.results.known.subjects import normalise_subject
 from pytest_rmqha.results.model import (
@@ -36,8 +37,9 @@ class Seen(Enum):
     NO_START = auto()
     HELD = auto()
     STARVED = auto()  # undecided because of the machine
-    UNTRIED = auto()  # a failure has ended the experiment before this subject's turn
+    UNTRIED = auto()  # a failure has ended the experiment before this subject's turn, or kept a queue from being read
     UNDECIDED = auto()  # a failure may be the cause
+    UNACCOUNTED = auto()  # messages are missing from a queue that could be read, which only a known loss covers
     UNUSABLE = auto()  # undecided for a reason that no entry can excuse, such as the harness or a setting
 
 
@@ -54,6 +56,8 @@ def name_test(nodeid: str) -> str:
 
 
 def name_check(name: str) -> str:
+    if name == ACCOUNTED_FOR:
+        return LOSS
     return WAITS if name in WAIT_CHECKS else name
 
 
@@ -75,16 +79,25 @@ def measure(check: Check) -> Extent:
 
 
 def observe(record: ScenarioRecord) -> Iterator[Observation]:
-    """Yield what a test shows. One that is undecided as a whole has a single observation, which names no check."""
+    """Yield what a test shows. One that is undecided as a whole has an observation that names no check."""
     test = FailureKey(scenario=record.ids[0], test=name_test(record.nodeid))
     has_verdict = record.outcome in (FAILED, *SUCCESSFUL)
     if not (has_verdict or _is_undecided_only_by_times(record)):
         seen = Seen.UNDECIDED if _may_be_blocked(record) else Seen.UNUSABLE
         yield Observation(seen, test, record.problems[0].message if record.problems else "")
+        for check in record.checks:
+            if check.name == ACCOUNTED_FOR:  # what has blocked the test does not explain this
+                yield from _observe_unaccounted(check, test)
         return
 
     for check in record.checks:
-        yield from _observe_check(check, replace(test, check=name_check(check.name)))
+        key = replace(test, check=name_check(check.name))
+        if check.name == ACCOUNTED_FOR:
+            yield from _observe_unaccounted(check, test)
+        elif check.name == SAFETY_IS_CHECKED:
+            yield Observation(Seen.UNTRIED, key, check.message)
+        else:
+            yield from _observe_check(check, key)
     yield from _observe_ending(record, test)
 
 
@@ -110,6 +123,13 @@ def _may_be_blocked(record: ScenarioRecord) -> bool:
     if record.exception and (record.exception.stack_not_up or record.exception.further_errors):
         return False
     return not any(problem.blames_machine for problem in record.problems)
+
+
+def _observe_unaccounted(check: Check, test: FailureKey) -> Iterator[Observation]:
+    """Yield each queue that lacks messages, under the key that a loss in it would have."""
+    for subject in check.subjects.undecided or ("",):
+        key = replace(test, check=LOSS, subject=normalise_subject(subject))
+        yield Observation(Seen.UNACCOUNTED, key, check.message, check)
 
 
 def _observe_check(check: Check, key: FailureKey) -> Iterator[Observation]:

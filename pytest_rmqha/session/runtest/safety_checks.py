@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 import pytest
 
 from pytest_rmqha.checkers.deferral import UNCHECKED_REST, to_unfinished
-from pytest_rmqha.checkers.verdict import RECOVERS, Outcome, Verdict, judge
+from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, AT_RISK
+from pytest_rmqha.checkers.verdict import RECOVERS, SAFETY_IS_CHECKED, Outcome, Verdict, judge
 from pytest_rmqha.errors import DiagnosedError, NoVerdict, RecordedNote, add_further_error, get_further_errors
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION
 from pytest_rmqha.execution.overload import CLOCKS
@@ -31,6 +33,8 @@ LATEST_STAGE: pytest.StashKey[Stage] = pytest.StashKey()
 """The stage that was last leased for the test, even if an interrupt has prevented its observation."""
 OBSERVED_SAFETY: pytest.StashKey[list[Verdict]] = pytest.StashKey()
 """The safety checks that did not pass in the experiments that the test observes."""
+UNEXPLAINED_BY_FAILURE = (ACCOUNTED_FOR, AT_RISK, CLOCKS)
+"""If one of these checks is undecided, that is not because a failure has ended the test or left a queue unreadable."""
 
 
 @contextlib.contextmanager
@@ -64,9 +68,9 @@ def _add_safety_failures(item: pytest.Item, error: BaseException) -> None:
     unreported = _find_unreported(item)
     failures = [verdict for verdict in unreported if verdict.outcome is Outcome.BROKEN]
     undecided = [verdict for verdict in unreported if verdict.outcome is Outcome.UNDECIDED]
-    if compares_failures(item.config) and classify(error) != SKIPPED and not _has_aborted_test(error):
+    if compares_failures(item.config) and classify(error) != SKIPPED:
         # The test's own result may be known, and must not hide a missing verdict.
-        add_verdicts(item, undecided)
+        add_verdicts(item, [_attribute_to_failure(verdict, error) for verdict in undecided])
     for verdict in undecided:
         error.add_note(RecordedNote(f"Also: {verdict}"))
     if classify(error) != FAILED:
@@ -76,11 +80,15 @@ def _add_safety_failures(item: pytest.Item, error: BaseException) -> None:
         error.add_note(RecordedNote(f"Also: {verdict}"))
 
 
-def _has_aborted_test(error: BaseException) -> bool:
-    """Return whether a failure has ended the test early, or left the stack unreadable.
+def _attribute_to_failure(verdict: Verdict, error: BaseException) -> Verdict:
+    """Rename an undecided check that the test's failure explains. The comparison then reports it as not guarded."""
+    if _has_aborted_test(error) and verdict.checker not in UNEXPLAINED_BY_FAILURE:
+        return replace(verdict, checker=SAFETY_IS_CHECKED)
+    return verdict
 
-    That failure explains an undecided safety check, and the comparison reports the rest of the test as not guarded.
-    """
+
+def _has_aborted_test(error: BaseException) -> bool:
+    """Return whether a failure has ended the test early, or left the stack unreadable."""
     if classify(error) != FAILED:
         return False
     return not isinstance(error, DiagnosedError) or (not error.verdicts and error.check in ("", RECOVERS))

@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, LOSS
 from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.manifests import validate
 
@@ -203,6 +204,21 @@ def test_known_failure_passes_a_merge_only_if_the_rest_of_its_test_was_judged(rm
 
     assert merged.code == code, merged.text
     assert "1 known" in unwrap(merged)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("check", "code"), [(LOSS, SAFE), (ACCOUNTED_FOR, NO_VERDICT)])
+def test_known_failure_that_ends_a_test_excuses_only_what_it_kept_from_being_read(rmqha, tmp_path, check, code):
+    suite = tmp_path / "suites/test_one.py"
+    marked = "@pytest.mark.rmq_safety_checks\ndef test_one(request)"
+    suite.write_text(suite.read_text().replace("def test_one()", marked))
+    entry = "{scenario: R9, check: the_test_finishes, owner: ops, reason: later, expires: 2099-01-01}"
+    (tmp_path / "agreement.yaml").write_text(f"known_failures: [{entry}]")
+
+    result = rmqha(["verify", "-v", *LISTED], PLANTED=plant_safety_check(check, "UNDECIDED") + "assert False")
+
+    assert result.code == code, result.text
+    assert "seen by the lease" in unwrap(result)
 
 
 STARVED = "judge(Verdict(Outcome.UNDECIDED, 'first', 'busy', unit='s', excused_value=20, blames_machine=True))\n"

@@ -2,13 +2,14 @@
 
 import contextlib
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.checkers.delivery import LOSS, PHANTOM
+from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, LOSS, PHANTOM
 from pytest_rmqha.checkers.logs import NOT_RESUMED, BrokerBugs, find_known_bugs
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import ONE_HOLDER, TRANSITION, one_holder_outside_transitions, vip_is_not_held_twice
@@ -26,6 +27,7 @@ from tests.support.doubles.fakes import FakeClient, FakeStack, World
 
 VIP = "198.18.40.46"
 BROKEN, UNDECIDED = Outcome.BROKEN, Outcome.UNDECIDED
+UNACCOUNTED = [(LOSS, UNDECIDED), (ACCOUNTED_FOR, UNDECIDED)]
 
 
 @pytest.fixture
@@ -118,15 +120,22 @@ def test_undrained_queue_is_undecided_and_deleted_queue_is_a_loss(stack):
 
 
 @pytest.mark.parametrize(
-    ("case", "outcome"),
-    [("lost", BROKEN), ("moved", UNDECIDED), ("unswept", UNDECIDED), ("other vhost", UNDECIDED), ("worn", UNDECIDED)],
+    ("case", "expected"),
+    [
+        ("lost", [(LOSS, BROKEN)]),
+        ("moved", UNACCOUNTED),
+        ("unswept", [(LOSS, UNDECIDED)]),
+        ("other vhost", UNACCOUNTED),
+        ("worn", UNACCOUNTED),
+    ],
 )
-def test_an_abort_does_not_hide_a_loss_from_a_queue_that_was_swept(stack, monkeypatch, case, outcome):
+def test_an_abort_does_not_hide_a_loss_from_a_queue_that_was_swept(stack, monkeypatch, case, expected):
     monkeypatch.setattr("pytest_rmqha.workload.workload.await_outstanding", lambda *_: ["q"])
     monkeypatch.setattr("pytest_rmqha.workload.workload.sweep", lambda *_: {"q"} if case == "unswept" else set())
 
     with contextlib.suppress(NoVerdict), lease(stack, "x", lambda: Chaos(stack.timeline)) as stage:
-        workload = stage.workload("q", holds=lambda names: case == "moved" and "dead-letters" in names)
+        filled_queue = {"moved": "dead-letters", "unswept": "q"}.get(case)
+        workload = stage.workload("q", holds=lambda names: filled_queue in names)
         monkeypatch.setattr(workload, "await_progress", lambda **_: None)
         with workload.running():
             workload.open(vhost=f"{stage.cluster.vhost}.next" if case == "other vhost" else None)
@@ -138,7 +147,7 @@ def test_an_abort_does_not_hide_a_loss_from_a_queue_that_was_swept(stack, monkey
     monkeypatch.setattr(type(stage.cluster.any_answering().api), "queues", lambda *_: queues)
     stack.needs_rebuild = case == "worn"
 
-    assert [(verdict.checker, verdict.outcome) for verdict in check_safety(stage)] == [(LOSS, outcome)]
+    assert [(verdict.checker, verdict.outcome) for verdict in check_safety(stage)] == expected
 
 
 def test_a_workload_that_is_never_collected_is_undecided(stack):
@@ -150,7 +159,19 @@ def test_messages_published_after_the_collection_are_undecided(stack):
 
 
 def test_a_check_that_crashes_is_undecided(stack):
-    assert run(stack, lambda stage: publish(stage, lost=1, holds=lambda _: 1 / 0)) == [(LOSS, UNDECIDED)]
+    assert run(stack, lambda stage: publish(stage, lost=1, holds=lambda _: 1 / 0)) == [(ACCOUNTED_FOR, UNDECIDED)]
+
+
+def test_a_tool_that_fails_in_a_check_may_be_the_fault_of_the_stack(stack):
+    holds = Mock(side_effect=ToolFailed("no broker answers"))
+
+    assert run(stack, lambda stage: publish(stage, lost=1, holds=holds)) == [(LOSS, UNDECIDED)]
+
+
+def test_queue_that_the_scenario_could_not_read_is_not_asked_again(stack, monkeypatch):
+    monkeypatch.setattr(type(stack.cluster), "holds_messages", lambda *_: False)
+
+    assert run(stack, lambda stage: publish(stage, lost=1).mark_unread(["q"])) == [(LOSS, UNDECIDED)]
 
 
 def split(timeline, start, end):

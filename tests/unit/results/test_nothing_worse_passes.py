@@ -1,6 +1,7 @@
 """The property of ``--fail-on-new``: a gate passes its own draft, and never with anything that no entry covers.
 
 Each example takes a stored gate and moves some of its waits around their limits, as chance does between two runs.
+Its tests run under a real lease. In one variant of each gate, failures also end some of them, or their leases.
 """
 
 import random
@@ -18,7 +19,7 @@ from pytest_rmqha.results.model import Deselected, Manifest, Setting, Shard
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.workload.history import History
 from tests.support.known_failures import append_draft
-from tests.support.stored_gates import GATES, LOAD, Wait, read_baseline, read_gate, replay
+from tests.support.stored_gates import GATES, GONE, LOAD, Ending, Wait, read_baseline, read_gate, replay
 
 SEEDS = range(6)
 SLOW_CHECK = "haproxy.slow-check"
@@ -38,9 +39,22 @@ IN_THE_TEST = {
 }
 IN_THE_LEASE = {
     "loss that the lease sees": nothing_confirmed_is_lost(LOSS),
-    "messages that are unaccounted for": nothing_confirmed_is_lost(LOSS.with_more_in(["invoices"])),
     "no message at risk": messages_were_at_risk(History(streams=(LOAD,), at_risk=0)),
 }
+IN_THE_QUEUE = {reason.name.lower(): reason for reason in GONE}
+VARIANTS = {"as stored": 0.0, "ended by failures": 0.6}
+"""The share of the tests that a further failure ends."""
+
+
+def read_variant(gate, variant):
+    """Return the tests of a gate. A test ends in the same way in each gate of one variant."""
+    tests = read_gate(gate)
+    for test in tests:
+        chance = random.Random(test.name)
+        if chance.random() < VARIANTS[variant]:
+            test.ending = chance.choice([Ending.RETURNS, Ending.FAILS_IN_WORKLOAD])
+            test.recovers = test.recovers and test.ending is not Ending.RETURNS and chance.random() < 0.5
+    return tests
 
 
 def move_waits(tests, chance):
@@ -78,21 +92,22 @@ def passes_in_any_way(records, baseline, chance):
     return passes_in_shards or any(get_exit_code(run) == SAFE for run in whole_runs)
 
 
-@pytest.fixture(params=GATES, scope="module")
+@pytest.fixture(params=list(zip(GATES, VARIANTS, strict=True)), ids=" ".join, scope="module")
 def adopted(request, tmp_path_factory):
-    """Return the name of a gate, and the baseline with the draft of that gate as it was stored."""
-    records = [replay(test) for test in read_gate(request.param)]
+    """Return the names of a gate and of a variant, and the baseline with their draft."""
+    gate, variant = request.param
+    records = [replay(test) for test in read_variant(gate, variant)]
     draft = draft_run(make_manifest(records, read_baseline()))
     terms = append_draft(tmp_path_factory.mktemp("adopted") / "agreement.yaml", draft)
-    return request.param, replace(read_baseline(), entries=terms.known_failures, made_for=terms.made_for)
+    return gate, variant, replace(read_baseline(), entries=terms.known_failures, made_for=terms.made_for)
 
 
 @pytest.mark.parametrize("gate", GATES)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_unchanged_stack_passes_either_draft_as_a_whole_and_in_shards(adopted, gate, seed):
-    _, baseline = adopted
+    _, variant, baseline = adopted
     chance = random.Random(seed)
-    tests = read_gate(gate)
+    tests = read_variant(gate, variant)
     move_waits(tests, chance)
     records = [replay(test) for test in tests]
     shards = split(records, baseline, chance)
@@ -102,11 +117,11 @@ def test_unchanged_stack_passes_either_draft_as_a_whole_and_in_shards(adopted, g
     assert get_exit_code(merge(shards, "merged")) == SAFE
 
 
-@pytest.mark.parametrize("addition", [*IN_THE_TEST, *IN_THE_LEASE])
+@pytest.mark.parametrize("addition", [*IN_THE_TEST, *IN_THE_LEASE, *IN_THE_QUEUE])
 def test_nothing_that_no_entry_covers_exits_with_0(adopted, addition):
-    gate, baseline = adopted
+    gate, variant, baseline = adopted
     chance = random.Random(f"{gate} {addition}")
-    tests = read_gate(gate)
+    tests = read_variant(gate, variant)
     move_waits(tests, chance)
     records = [replay(test) for test in tests]
     assert get_exit_code(make_manifest(records, baseline)) == SAFE
@@ -115,8 +130,10 @@ def test_nothing_that_no_entry_covers_exits_with_0(adopted, addition):
     for index, test in enumerate(tests):
         if addition in IN_THE_TEST:
             test.steps.append(IN_THE_TEST[addition])
-        else:
+        elif addition in IN_THE_LEASE:
             test.safety.append(IN_THE_LEASE[addition])
+        else:
+            test.missing = IN_THE_QUEUE[addition]
         worse = [*records[:index], replay(test), *records[index + 1 :]]
         if passes_in_any_way(worse, baseline, chance):
             passing.append(test.name)
@@ -135,9 +152,9 @@ WAITS_BEYOND_THE_SLOW_CHECK = {
 
 @pytest.mark.parametrize("wait", WAITS_BEYOND_THE_SLOW_CHECK.values(), ids=WAITS_BEYOND_THE_SLOW_CHECK)
 def test_no_wait_that_the_slow_check_does_not_explain_exits_with_0(adopted, wait):
-    gate, baseline = adopted
+    gate, variant, baseline = adopted
     chance = random.Random(gate)
-    tests = read_gate(gate)
+    tests = read_variant(gate, variant)
     records = [replay(test) for test in tests]
     with_effect = {entry.key.scenario for entry in baseline.entries if entry.key.check == WAITS}
 

@@ -177,8 +177,14 @@ def _use_fakes(test):
         FakeClock(stride=25).install(patch)
         patch.setattr(own_lease, "report_observation", lambda *_: None)
         patch.setattr(recorder, "collect_notes", lambda _: ())
-        patch.setattr(Cluster, "holds_messages", lambda *_: test.missing is Missing.IN_UNREADABLE_QUEUE)
+        patch.setattr(Cluster, "holds_messages", lambda *_: _is_unreadable_at_the_end(test))
         yield
+
+
+def _is_unreadable_at_the_end(test):
+    if test.missing is Missing.FROM_SWEPT_QUEUE:
+        return not test.recovers
+    return test.missing is Missing.IN_UNREADABLE_QUEUE
 
 
 def _run(test, stage, world):

@@ -168,6 +168,15 @@ def test_a_tool_that_fails_in_a_check_may_be_the_fault_of_the_stack(stack):
     assert run(stack, lambda stage: publish(stage, lost=1, holds=holds)) == [(LOSS, UNDECIDED)]
 
 
+@pytest.mark.parametrize(("has_messages", "expected"), [(True, [(LOSS, UNDECIDED)]), (False, UNACCOUNTED)])
+def test_standard_queue_is_asked_although_the_workload_has_its_own_probe(stack, monkeypatch, has_messages, expected):
+    monkeypatch.setattr(type(stack.cluster), "holds_messages", lambda *_: has_messages)
+    monkeypatch.setattr("pytest_rmqha.workload.workload.await_outstanding", lambda *_: ["q"])
+    stack.wire.undrained.add("q")
+
+    assert run(stack, lambda stage: publish(stage, lost=1, holds=lambda _: False)) == expected
+
+
 def test_queue_that_the_scenario_could_not_read_is_not_asked_again(stack, monkeypatch):
     monkeypatch.setattr(type(stack.cluster), "holds_messages", lambda *_: False)
 

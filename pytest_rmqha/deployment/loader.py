@@ -38,6 +38,7 @@ from pytest_rmqha.deployment.overrides import (
     read_overrides,
 )
 from pytest_rmqha.deployment.servers.archives import format_unpack_command
+from pytest_rmqha.deployment.servers.environments import explain_environments
 from pytest_rmqha.deployment.servers.importer import import_servers
 from pytest_rmqha.deployment.unsupported import explain_cluster
 from pytest_rmqha.errors import UserInputError
@@ -53,9 +54,11 @@ def _import_servers_or_manifests(source: Source) -> Deployment:
         return manifests
     try:
         servers = import_servers(source)
-    except UserInputError:
+    except UserInputError as error:
         if manifests := import_manifests(source):
             return manifests
+        if environments := explain_environments(source.folder, error):
+            raise environments from None
         raise
     names_brokers = len(servers.topology.brokers) > 1 or StatedRole.BROKER in source.overrides.roles.values()
     return servers if names_brokers else import_manifests(source) or servers

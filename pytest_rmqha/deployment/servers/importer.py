@@ -67,7 +67,7 @@ def import_servers(source: Source) -> Deployment:
     problems = Problems()
     notes = Notes()
     ignored = source.overrides.list_names(StatedRole.IGNORE)
-    layout = read_layout(list_folder(source.folder.resolve()), ignored, problems)
+    layout = read_layout(list_folder(source.folder.resolve()), source.overrides, problems)
     reject_templates(layout)
 
     draft = None
@@ -317,6 +317,11 @@ def _has_discovery(brokers: Sequence[DraftMember]) -> bool:
 def _note_defaults(members: Members, topology: Topology) -> None:
     """Note what the run chooses because the files do not state it."""
     notes = members.notes
+    for root, host_roots in members.layout.hosts_by_shared_root.items():
+        notes.assume(
+            f"{root} is no host, but holds shared files, because it completes {format_list(host_roots)}. "
+            f"If it is a host, state its role in {FILE_NAME}."
+        )
     if NGINX_IMAGE in dict(topology.images).values():
         notes.substitute(BalancerImageNote(f"nginx runs from the image {NGINX_IMAGE}."))
     unconfigured = ", ".join(broker.hostname for broker in members.brokers if not broker.has_settings)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.base.advice import (
@@ -19,6 +19,7 @@ from pytest_rmqha.base.advice import (
     verify_command,
 )
 from pytest_rmqha.deployment.listing import Listing, read_head
+from pytest_rmqha.deployment.overrides import Overrides, StatedRole
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.deployment.servers.main_files import (
     BROKER_KINDS,
@@ -32,6 +33,7 @@ from pytest_rmqha.deployment.servers.main_files import (
     MainFile,
     recognise_main_file,
 )
+from pytest_rmqha.deployment.servers.shared_folders import find_shared_folders
 from pytest_rmqha.errors import UserInputError
 
 _PROXY_HOST = "lb"  # the host names for files whose own names state only a number, or nothing
@@ -60,6 +62,8 @@ class Layout:
     """The copies of a host's ``/etc``, as prefixes such as ``mq1/etc/``."""
     shared: FileGroup = field(default_factory=lambda: FileGroup(roots=[_TOP_LEVEL]))
     hosts: dict[str, FileGroup] = field(default_factory=dict)
+    hosts_by_shared_root: dict[str, list[str]] = field(default_factory=dict)
+    """The roots that are taken to be shared for what they hold, and not for their names, with their hosts' roots."""
 
     @property
     def groups(self) -> list[FileGroup]:
@@ -90,7 +94,16 @@ class Layout:
         """Return the shared files and then the host's own. Without a host name, the second layer is empty."""
         own_group = self._find_group(host) if host else FileGroup()
         host_folders = tuple(f"{root}/" for group in self.hosts.values() for root in group.roots)
-        return [self._build_layer(self.shared, excluded=host_folders), self._build_layer(own_group, excluded=())]
+        # If the brokers and the balancers each have a shared folder, both may hold a file such as etc/hosts.
+        roots = sorted(self.shared.roots, key=lambda root: self._rank_shared_root(root, own_group))
+        shared_group = FileGroup(roots, self.shared.main)
+        return [self._build_layer(shared_group, excluded=host_folders), self._build_layer(own_group, excluded=())]
+
+    def _rank_shared_root(self, root: str, host_group: FileGroup) -> int:
+        """Rank a folder that completes the host above the other shared ones, and one for other hosts below them."""
+        if root not in self.hosts_by_shared_root:
+            return 0
+        return -1 if set(host_group.roots).isdisjoint(self.hosts_by_shared_root[root]) else 1
 
     def _find_group(self, host: str) -> FileGroup:
         if host in self.hosts:
@@ -130,11 +143,16 @@ class _Root:
         return PurePosixPath(self.path).name
 
 
-def read_layout(listing: Listing, ignored: Collection[str], problems: Problems) -> Layout:
-    """Assign each main file to a host or to all of them. ``ignored`` names the hosts to leave out."""
+def read_layout(listing: Listing, overrides: Overrides, problems: Problems) -> Layout:
+    """Assign each main file to a host or to all of them. A folder that rmqha.yaml names is a host's."""
     layout = Layout(listing, _find_etc_copies(listing))
-    for root in _list_roots(layout):
-        _add_root(layout, root, ignored, problems)
+    roots = _list_roots(layout)
+    possible_hosts = {root.path: root.files for root in roots if not root.is_shared}
+    layout.hosts_by_shared_root = find_shared_folders(listing, possible_hosts, {*overrides.roles, *overrides.hosts})
+    for root in roots:
+        if root.path in layout.hosts_by_shared_root:
+            root = replace(root, is_shared=True)
+        _add_root(layout, root, overrides.list_names(StatedRole.IGNORE), problems)
     _report_broken_links(listing, problems)
     return layout
 

@@ -10,6 +10,7 @@ from pytest_rmqha.backends.servers.programs import Program
 from pytest_rmqha.backends.servers.survey import Survey
 from pytest_rmqha.deployment.listing import list_folder
 from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.overrides import Overrides
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.deployment.servers.files import HostFiles
 from pytest_rmqha.deployment.servers.layout import read_layout
@@ -98,7 +99,7 @@ def test_accounts_drift_only_from_a_folder_that_has_collected_them(tmp_path, sto
 def test_account_is_absent_only_on_proof(tmp_path, files, name, is_group, answer):
     files = {"haproxy/haproxy.cfg": HAPROXY_CFG, **files}
     write_files(tmp_path, {f"lb1/etc/{path}": text for path, text in files.items()})
-    layout = read_layout(list_folder(tmp_path), [], Problems())
+    layout = read_layout(list_folder(tmp_path), Overrides(), Problems())
 
     assert HostFiles(layout, "lb1", set()).has_account(name, is_group=is_group) is answer
 

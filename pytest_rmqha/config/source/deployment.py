@@ -91,6 +91,8 @@ class Container:
     """The line that names its service."""
     has_hostname: bool
     is_in_swarm: bool
+    server: str = ""
+    """The machine that runs it, if each server runs Compose by itself."""
     overlaps_on_update: bool
     """Whether Swarm starts its successor before it stops."""
     sources: Mapping[str, str]
@@ -234,6 +236,8 @@ class Deployment:
     orchestration: Orchestration | None = None
     containers: Mapping[str, Container] = field(default_factory=dict)
     """The members of a Compose project, by service."""
+    separated_members: frozenset[str] = frozenset()
+    """The members that no Compose command can address alone: replicas, and those of projects on several servers."""
     unread_settings: Mapping[str, str] = field(default_factory=dict)
     """By broker, what may give it settings that were not read, such as "the image acme/mq"."""
     setup_commands: tuple[SourceLine, ...] = field(default=(), repr=False)

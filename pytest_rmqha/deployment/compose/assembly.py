@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from pytest_rmqha.config.source.config_file import Export
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.deployment.compose.absent_names import add_absent_names, find_absent_names
+from pytest_rmqha.deployment.compose.amendment import ORIGIN
 from pytest_rmqha.deployment.compose.candidate import Candidate
 from pytest_rmqha.deployment.compose.clustering import needs_cookie
 from pytest_rmqha.deployment.compose.containers import describe_containers, name_unread_settings
@@ -66,6 +67,7 @@ def build_deployment(context: ImportContext, services: ProjectServices, stack: I
         skipped_setup = list_skipped_setup(brokers.candidates, brokers.copies, not_run, context.project_files)
 
     image_notes = brokers.image_notes
+    members = [*brokers.candidates, *stack.proxies.list_copied()]
     return Deployment(
         folder=context.folder,
         topology=topology,
@@ -77,7 +79,8 @@ def build_deployment(context: ImportContext, services: ProjectServices, stack: I
         substitutions=image_notes.substitutions + context.notes.substitutions,
         ignored=tuple(f"service {service.name}" for service in ignored),
         skipped_setup=tuple(skipped_setup),
-        containers=describe_containers(context, [*brokers.candidates, *stack.proxies.list_copied()]),
+        containers=describe_containers(context, members),
+        separated_members=frozenset(member.name for member in members if ORIGIN in member.body),
         unread_settings={broker.name: name_unread_settings(broker) for broker in brokers.candidates},
         absent_names=absent_names,
         haproxy_version=read_haproxy_version(stack.proxies.candidates),

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 import yaml
 
@@ -13,6 +14,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import BROKER_HOME
 from pytest_rmqha.config.source.config_file import ConfigFile, SourceLine, find_file_at, read_file
 from pytest_rmqha.config.source.deployment import SCRIPTED_SETTINGS, Container
 from pytest_rmqha.config.source.yaml_reader import get_line, list_entries, parse_nodes
+from pytest_rmqha.deployment.compose.amendment import Origin, get_origin
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.compose.candidate import Candidate
 from pytest_rmqha.deployment.compose.container_settings import BITNAMI, SHIPPED_IMAGE_PREFIX, get_nested
@@ -29,19 +31,27 @@ _SETTINGS_FILE = re.compile(r"/etc/rabbitmq/(?:rabbitmq\.conf|advanced\.config|c
 _COOKIE_VARIABLE = "RABBITMQ_ERLANG_COOKIE"
 
 
+class _ServiceNode(NamedTuple):
+    file: ConfigFile
+    name: yaml.ScalarNode
+    body: yaml.Node
+
+
 def describe_containers(context: ImportContext, members: list[Candidate]) -> dict[str, Container]:
     """Return the containers by service. One with a shipped image exists only in a run, and is left out."""
-    lines = _locate_services(context)
-    depends_on_lines = _locate_key(context, "depends_on")
+    service_nodes = list(_list_service_nodes(context))
     main_file = read_file(context.compose_files[0].absolute(), target="")
     containers = {}
     for member in members:
         if member.image.startswith(SHIPPED_IMAGE_PREFIX):
             continue
+        origin = get_origin(member)
+        definitions = [node for node in service_nodes if _defines(node, origin)]
         containers[member.name] = Container(
-            line=lines.get(member.name, SourceLine(main_file, 0, member.name)),
-            depends_on_line=depends_on_lines.get(member.name),
-            has_hostname=bool(member.body.get("hostname")) or member.body.get("network_mode") == "host",
+            line=_locate_service(definitions) or SourceLine(main_file, 0, member.name),
+            depends_on_line=_locate_key(definitions, "depends_on"),
+            has_hostname=origin.has_hostname,
+            server=origin.server,
             is_in_swarm=not _SWARM_KEYS.isdisjoint(member.body.get("deploy") or ()),
             overlaps_on_update=get_nested(member.body, "deploy", "update_config", "order") == "start-first",
             data_target=DEFAULT_DATA if BITNAMI.search(member.replaced_image) else BROKER_HOME,
@@ -108,25 +118,28 @@ def _read_cookie(broker: Candidate) -> str | None:
     return None if may_be_mounted else ""
 
 
-def _locate_services(context: ImportContext) -> dict[str, SourceLine]:
-    """Return the line of each service's name, in the first file that has it."""
-    lines: dict[str, SourceLine] = {}
-    for file, name, _ in _list_service_nodes(context):
-        lines.setdefault(name.value, SourceLine(file, get_line(name), name.value))
-    return lines
+def _defines(node: _ServiceNode, origin: Origin) -> bool:
+    return node.name.value == origin.service and (not origin.files or str(node.file.origin) in origin.files)
 
 
-def _locate_key(context: ImportContext, wanted: str) -> dict[str, SourceLine]:
-    """Return the line of a key in each service that has it, in the first such file."""
-    lines: dict[str, SourceLine] = {}
-    for file, name, body in _list_service_nodes(context):
-        for key, _ in list_entries(body):
+def _locate_service(definitions: Sequence[_ServiceNode]) -> SourceLine | None:
+    """Return the line of a service's name, in the first file that has it."""
+    if not definitions:
+        return None
+    first = definitions[0]
+    return SourceLine(first.file, get_line(first.name), first.name.value)
+
+
+def _locate_key(definitions: Sequence[_ServiceNode], wanted: str) -> SourceLine | None:
+    """Return the line of a service's key, in the first file that has it."""
+    for definition in definitions:
+        for key, _ in list_entries(definition.body):
             if key.value == wanted:
-                lines.setdefault(name.value, SourceLine(file, get_line(key), wanted))
-    return lines
+                return SourceLine(definition.file, get_line(key), wanted)
+    return None
 
 
-def _list_service_nodes(context: ImportContext) -> Iterator[tuple[ConfigFile, yaml.ScalarNode, yaml.Node]]:
+def _list_service_nodes(context: ImportContext) -> Iterator[_ServiceNode]:
     """Yield the file, the name and the body of each service in each of the project's files."""
     for path in dict.fromkeys(context.project[FILES_READ]):
         file = read_file(Path(path), target="")
@@ -136,4 +149,4 @@ def _list_service_nodes(context: ImportContext) -> Iterator[tuple[ConfigFile, ya
             continue
         sections = {key.value: value for key, value in list_entries(root)}
         for name, body in list_entries(sections.get("services", root)):  # version 1 of the format has no such section
-            yield file, name, body
+            yield _ServiceNode(file, name, body)

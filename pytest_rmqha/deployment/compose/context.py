@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.deployment.compose.amendment import Amendment
 from pytest_rmqha.deployment.compose.reading.files import FOLDER
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import Overrides
@@ -15,7 +16,7 @@ from pytest_rmqha.deployment.problems import Problems
 
 @dataclass(frozen=True)
 class ImportContext:
-    """The input of one import, and the two collectors to which its steps report."""
+    """The input of one import, and the collectors to which its steps report."""
 
     folder: Path
     """The project's folder as the caller named it."""
@@ -29,6 +30,8 @@ class ImportContext:
     """The content of rmqha.yaml."""
     notes: Notes
     problems: Problems
+    amendments: list[Amendment] = field(default_factory=list)
+    """The changes that solve some of the problems. The import begins again with them."""
 
     @property
     def absolute_folder(self) -> Path:

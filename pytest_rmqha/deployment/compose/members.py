@@ -15,6 +15,7 @@ from pytest_rmqha.base.advice import (
     advise,
     quote_path,
 )
+from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.deployment import BrokerImageNote, Service
 from pytest_rmqha.deployment.compose.broker_image import BrokerImageChoice, choose_broker_image, read_version
 from pytest_rmqha.deployment.compose.brokers import enable_management, list_amqp_ports, name_broker_files
@@ -24,6 +25,7 @@ from pytest_rmqha.deployment.compose.dockerfile import list_missing_copies, repl
 from pytest_rmqha.deployment.compose.overlay import RESET, Overlay
 from pytest_rmqha.deployment.compose.own_image import find_installed_version
 from pytest_rmqha.deployment.compose.peers import (
+    list_all_peers,
     list_servers,
 )
 from pytest_rmqha.deployment.compose.proxies import (
@@ -111,7 +113,9 @@ def import_brokers(context: ImportContext, brokers: list[Candidate]) -> Imported
     if not image_choice.version:
         image_choice = image_choice._replace(version=_read_own_version(context, brokers[0], image_notes))
 
-    sharing = [broker for broker in brokers if len(brokers) > 1 and not _has_own_network(broker)]
+    sharing = [broker for broker in brokers if len(brokers) > 1 and not _can_be_separated(broker)]
+    if len(brokers) > 1:
+        _separate_hosts(context, [broker for broker in brokers if broker.body.get("network_mode") == "host"])
     if sharing:
         context.problems.add(_explain_shared_network(context, sharing))
 
@@ -133,8 +137,23 @@ def _read_own_version(context: ImportContext, broker: Candidate, notes: Notes) -
     return installed.version
 
 
-def _has_own_network(broker: Candidate) -> bool:
-    return broker.body.get("network_mode", "bridge") in ("bridge", "default")
+def _separate_hosts(context: ImportContext, brokers: Sequence[Candidate]) -> None:
+    """Note that these brokers leave their hosts' networks. Record a problem if they rely on sharing one host."""
+    node_hosts = [broker.environment.get("RABBITMQ_NODENAME", "").partition("@")[2] for broker in brokers]
+    named_hosts = [*node_hosts, *(peer.host for peer in list_all_peers(brokers))]
+    shared_hosts = [host for host in named_hosts if host.startswith(LOOPBACK) or (host and node_hosts.count(host) > 1)]
+    if shared_hosts:
+        what = f"node names of {join_names(brokers)}"
+        expected = "a host for each broker, so that it can be cut off from the others"
+        remedy = "in a copy of the project, name each node and peer after its service, as in rabbit@SERVICE"
+        context.problems.add(UserInputError(what, f"several nodes on {shared_hosts[0]}", expected, remedy))
+    for broker in brokers:
+        context.notes.substitute("a network of its own replaces the host's, so that it can be cut off.", broker.name)
+
+
+def _can_be_separated(broker: Candidate) -> bool:
+    """Return whether the broker needs no other container's network."""
+    return broker.body.get("network_mode", "bridge") in ("bridge", "default", "host")
 
 
 def _explain_shared_network(context: ImportContext, brokers: Sequence[Candidate]) -> UserInputError:
@@ -153,7 +172,8 @@ def _copy_broker(context: ImportContext, broker: Candidate, image: str) -> Servi
     service = _apply_broker_image(service, image)
     service = enable_management(broker, service, context.notes)
     if "hostname" not in broker.body:
-        context.notes.assume("the host name is the service name; Docker would use the container's id.", broker.name)
+        real_name = "the machine's name" if broker.body.get("network_mode") == "host" else "the container's id"
+        context.notes.assume(f"the host name is the service name; Docker would use {real_name}.", broker.name)
     return service
 
 
@@ -191,7 +211,7 @@ def import_proxies(context: ImportContext, services: Sequence[Candidate], broker
             copies[service.name] = copy
 
     with context.problems.collecting():
-        reject_replicas(context, proxies)
+        reject_replicas(context, proxies, services, are_brokers=False)
 
     image = ""  # after a problem, go on with the shipped image
     with context.problems.collecting():

@@ -16,7 +16,7 @@ from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.deployment.compose.brokers import name_broker_files
-from pytest_rmqha.deployment.compose.candidate import Candidate, join_text
+from pytest_rmqha.deployment.compose.candidate import Candidate, join_text, mentions
 from pytest_rmqha.deployment.compose.reading.interpolation import InterpolationError, interpolate
 from pytest_rmqha.deployment.discovery import (
     HOST_NAME,
@@ -133,6 +133,15 @@ def _list_haproxy_hosts(
             if section in amqp_sections or port in broker_ports:
                 hosts.append(host)
     return hosts
+
+
+def reaches_only_model(proxies: Sequence[Candidate], model: Candidate, hostnames: Sequence[str]) -> bool:
+    """Return whether a proxy names a service, but not each container that the service stands for."""
+    for proxy in proxies:
+        names_service = mentions(proxy.configuration, model.names)
+        if names_service and not all(mentions(proxy.configuration, [strip_domain(name)]) for name in hostnames):
+            return True
+    return False
 
 
 def is_called(host: str, names: Iterable[str]) -> bool:

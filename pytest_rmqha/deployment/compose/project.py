@@ -6,12 +6,15 @@ a run starts private copies. Most steps record their problem and go on, so that 
 
 from __future__ import annotations
 
+import copy
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from pytest_rmqha.base.advice import (
+    NewFile,
     advise,
     verify_command,
 )
@@ -44,11 +47,13 @@ from pytest_rmqha.deployment.compose.peers import (
     is_called,
     list_all_peers,
 )
+from pytest_rmqha.deployment.compose.per_server import combine_servers, repeat_for_each_server
 from pytest_rmqha.deployment.compose.proxies import find_vip
 from pytest_rmqha.deployment.compose.reading.files import FOLDER, read_project
 from pytest_rmqha.deployment.compose.reading.syntax import NAME_A_DEPLOYMENT
 from pytest_rmqha.deployment.compose.replicas import reject_replicas
 from pytest_rmqha.deployment.compose.roles import advise_broker_roles, find_brokers
+from pytest_rmqha.deployment.compose.selection.choices import SeparateServers
 from pytest_rmqha.deployment.compose.selection.related_files import add_related_files
 from pytest_rmqha.deployment.compose.selection.search import find_compose_files
 from pytest_rmqha.deployment.compose.stand_ins import ProjectServices, read_services
@@ -59,7 +64,7 @@ from pytest_rmqha.deployment.listing import list_near_top
 from pytest_rmqha.deployment.network import read_instances
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import Overrides, StatedRole, draft_roles
-from pytest_rmqha.deployment.problems import Problems
+from pytest_rmqha.deployment.problems import Problems, SeveralProblems
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import BY_OPERATOR
@@ -71,11 +76,25 @@ def import_compose_project(source: Source) -> Deployment | None:
     if source.file:
         files = _complete_project(source.file, source.overrides, notes)
     else:
-        files = find_compose_files(source.folder, source.overrides, notes)
+        try:
+            files = find_compose_files(source.folder, source.overrides, notes)
+        except SeparateServers as refusal:
+            return _import_separate_servers(source, refusal, notes)
     if not files:
         return None
     deployment = import_compose(source.folder, files, source.overrides, notes)
     return replace(deployment, main_file=files[-1], project_files=tuple(files))
+
+
+def _import_separate_servers(source: Source, refusal: SeparateServers, notes: Notes) -> Deployment:
+    project = combine_servers([outline.brokers[0] for outline in refusal.projects], source.overrides.roles)
+    if project is None:
+        raise refusal
+    names = format_list([outline.format_name(source.folder) for outline in refusal.projects])
+    notes.substitute(f"The copy runs the projects of the servers as one: {names}.")
+    files = [file for outline in refusal.projects for file in outline.files]
+    deployment = _import_amended(source.folder, files, project, source.overrides, notes, refusal=refusal)
+    return replace(deployment, project_files=tuple(files))
 
 
 def _complete_project(file: Path, overrides: Overrides, notes: Notes) -> tuple[Path, ...]:
@@ -102,19 +121,50 @@ def _complete_project(file: Path, overrides: Overrides, notes: Notes) -> tuple[P
 
 def import_compose(folder: Path, files: Sequence[Path], overrides: Overrides, notes: Notes | None = None) -> Deployment:
     """Return the private copy of the project's brokers and proxies. Raise UserInputError with all problems."""
+    return _import_amended(folder, files, read_project(files, strict=False), overrides, notes or Notes())
+
+
+def _import_amended(
+    folder: Path,
+    files: Sequence[Path],
+    project: Mapping[str, Any],
+    overrides: Overrides,
+    notes: Notes,
+    *,
+    refusal: UserInputError | None = None,
+) -> Deployment:
+    """Import a project, and begin again whenever a step offers to amend it.
+
+    ``refusal`` is the first one that an amendment has answered. Its advice makes the same change in a file, which the
+    user needs if a later problem takes a file too: that could not refer to services that exist only in memory.
+    """
     absolute_folder = os.path.normpath(folder.absolute())
     context = ImportContext(
         folder=folder,
         compose_files=files,
-        project={**read_project(files, strict=False), FOLDER: absolute_folder},
+        project={**project, FOLDER: absolute_folder},
         project_files=list(list_near_top(Path(absolute_folder))),
         overrides=overrides,
-        notes=notes or Notes(),
+        notes=copy.deepcopy(notes),
         problems=Problems(),
     )
     services = read_services(context)
-    stack = _import_stack(context, services)
+    try:
+        stack = _import_stack(context, services)
+    except UserInputError as error:
+        if not context.amendments:
+            if refusal and _advises_file(error):
+                raise refusal from None
+            raise
+        amended = context.amendments[0].apply(project, notes)
+        return _import_amended(folder, files, amended, overrides, notes, refusal=refusal or error)
     return build_deployment(context, services, stack)
+
+
+def _advises_file(error: UserInputError) -> bool:
+    errors = error.errors if isinstance(error, SeveralProblems) else [error]
+    alternatives = [advice for problem in errors for advice in problem.advice]
+    return any(isinstance(step, NewFile) for advice in alternatives for step in advice.steps)
 
 
 def _import_stack(context: ImportContext, services: ProjectServices) -> ImportedStack:
@@ -175,7 +225,7 @@ def _select_brokers(context: ImportContext, services: ProjectServices) -> list[C
     elif not active_brokers:
         context.problems.add(_explain_missing_brokers(context.folder, services.active), decisive=True)
 
-    reject_replicas(context, active_brokers or inactive_brokers, proxies=services.active)
+    reject_replicas(context, active_brokers or inactive_brokers, services.active, are_brokers=True)
     if not active_brokers:  # a misspelt name under roles in rmqha.yaml may be the cause
         _check_overrides(context, inactive_brokers, ImportedProxies(), references=[])
         context.problems.raise_if_any()
@@ -248,6 +298,7 @@ def _reject_unknown_hosts(
         if context.overrides.roles.get(service.name) == StatedRole.IGNORE:
             ignored_names += service.names
 
+    other_names = [name for service in other_services for name in service.names]
     unexpected_hosts = {}
     for host, place in place_by_host.items():
         if is_called(host, ignored_names):
@@ -255,6 +306,10 @@ def _reject_unknown_hosts(
         else:
             unexpected_hosts[host] = place
     if unexpected_hosts:
+        are_all_unexplained = not any(is_called(host, ignored_names + other_names) for host in place_by_host)
+        amendment = repeat_for_each_server(brokers.candidates, proxies, context.overrides.roles)
+        if amendment and are_all_unexplained:
+            context.amendments.append(amendment)
         raise explain_unknown_hosts(context, unexpected_hosts, brokers.candidates, proxies, other_services)
 
 

@@ -71,26 +71,6 @@ cases:
         cluster_formation.classic_config.nodes.2 = rabbit@elm
         cluster_formation.classic_config.nodes.3 = rabbit@ash
 
-  one-compose-file-per-server:
-    brokers: [alder, birch, cedar]
-    files:
-      .env: |
-        THIS_HOST=alder
-      compose.yaml: |
-        services:
-          bus:
-            image: rabbitmq:4.1-management
-            hostname: ${THIS_HOST}
-            environment: {RABBITMQ_ERLANG_COOKIE: sample-only-cookie}
-            extra_hosts: ["birch:198.18.7.12", "cedar:198.18.7.13"]
-            ports: ["5672:5672", "4369:4369", "25672:25672"]
-            volumes: [./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf:ro]
-      rabbitmq.conf: |
-        cluster_formation.peer_discovery_backend = classic_config
-        cluster_formation.classic_config.nodes.1 = rabbit@alder
-        cluster_formation.classic_config.nodes.2 = rabbit@birch
-        cluster_formation.classic_config.nodes.3 = rabbit@cedar
-
   cluster-in-second-file:
     brokers: [alder, birch, cedar]
     files:
@@ -519,25 +499,6 @@ cases:
             deploy: {mode: global, placement: {constraints: [node.labels.bus == true]}}
             volumes: [./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf]
 
-  replicated-proxy:
-    brokers: [mq1, mq2]
-    proxies: 2
-    files:
-      haproxy.cfg: *haproxy
-      compose.yaml: |
-        services:
-          mq1: {image: "rabbitmq:4.1"}
-          mq2: {image: "rabbitmq:4.1"}
-          lb: {image: "haproxy:3.0", scale: 2, volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg"]}
-
-  host-network:
-    brokers: [mq1, mq2]
-    files:
-      compose.yaml: |
-        services:
-          mq1: {image: "rabbitmq:4.1", network_mode: host}
-          mq2: {image: "rabbitmq:4.1", network_mode: host}
-
   inactive-profile:
     brokers: [mq1, mq2]
     files:
@@ -555,12 +516,6 @@ cases:
     brokers: [mq1, mq2]
     files:
       compose.yaml: "services: {mq1: {image: 'rabbitmq:4.1'}, mq2: {image: 'rabbitmq:4.1'}, lb: {image: 'haproxy:3.0'}}"
-
-  compose-folder-per-server:
-    brokers: [mq1, mq2]
-    files:
-      one/compose.yaml: "services: {mq1: {image: 'rabbitmq:4.1'}}"
-      two/compose.yaml: "services: {mq2: {image: 'rabbitmq:4.1', environment: {CLUSTER_WITH: mq1}}}"
 
   misspelt-role:
     brokers: [mq1]
@@ -798,7 +753,7 @@ cases:
         services:
           bus:
             image: rabbitmq:4.1-management
-            hostname: "{{.Service.Name}}.{{.Task.Slot}}"
+            hostname: bus
             deploy: {replicas: 2}
             environment: [RABBITMQ_USE_LONGNAME=true]
 

@@ -222,7 +222,7 @@ def test_choice_among_single_brokers_says_how_to_test_their_cluster(tmp_path):
 
 @pytest.mark.parametrize(("variables", "is_announced"), [("{RABBITMQ_NODENAME: $$NODE}", True), ("{}", False)])
 def test_problem_that_remains_after_the_advice_is_announced(tmp_path, variables, is_announced):
-    service = f"{{image: 'rabbitmq:4.1-management', deploy: {{replicas: 3}}, environment: {variables}}}"
+    service = f"{{image: 'rabbitmq:4.1-management', deploy: {{mode: global}}, environment: {variables}}}"
 
     message = str(refuse(tmp_path, {"compose.yaml": f"services: {{bus: {service}}}"}))
 

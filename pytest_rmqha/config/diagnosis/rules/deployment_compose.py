@@ -102,11 +102,11 @@ def find_changing_node_names(files: Configuration, _: Context) -> Iterator[Place
 
 def _group_by_volume(files: Configuration) -> list[list[str]]:
     """Return each group of brokers that keep their data in one volume. In a swarm, every host has its own."""
-    groups: dict[str, list[str]] = {}
+    groups: dict[tuple[str, str], list[str]] = {}
     for name, container in select_broker_containers(files).items():
         source = container.sources.get(find_data_mount(files, name).target)
         if source and not container.is_in_swarm:
-            groups.setdefault(source, []).append(name)
+            groups.setdefault((container.server, source), []).append(name)
     return [names for names in groups.values() if len(names) > 1]
 
 

@@ -22,6 +22,12 @@ from pytest_rmqha.model.notes import format_list
 COMBINED_FILE = "rmqha.cluster.yaml"
 
 
+class SeparateServers(UserInputError):
+    """The refusal of projects that are all single servers of one cluster. The caller may combine them instead."""
+
+    projects: Sequence[ProjectOutline]
+
+
 def explain_choices(projects: Sequence[ProjectOutline], folder: Path) -> UserInputError:
     """Return the error that offers each project, except those that are one server of a cluster."""
     servers = _select_single_servers(projects)
@@ -45,14 +51,12 @@ def explain_choices(projects: Sequence[ProjectOutline], folder: Path) -> UserInp
         draft = Draft({"compose": [os.path.relpath(file, folder) for file in choices[0].files]})
         notes.append(f"To keep a choice, or to merge other files, list them: {draft}")
     what = f"Compose projects with RabbitMQ in {folder}"
-    return UserInputError(
-        what,
-        f"{len(projects)} projects",
-        "one project",
-        alternatives,
-        note=join_lines(notes),
-        overridable=bool(choices),
-    )
+    got = f"{len(projects)} projects"
+    if choices:
+        return UserInputError(what, got, "one project", alternatives, note=join_lines(notes), overridable=True)
+    error = SeparateServers(what, got, "one project", alternatives)
+    error.projects = servers
+    return error
 
 
 def _advise_combining(servers: Sequence[ProjectOutline], folder: Path) -> Advice:

@@ -24,6 +24,7 @@ from pytest_rmqha.deployment.compose.reading.files import STANDARD_NAMES, add_ov
 from pytest_rmqha.deployment.compose.roles import is_keepalived
 from pytest_rmqha.deployment.listing import list_near_top
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import HAPROXY
 from pytest_rmqha.procedures.rollout.platforms.protocol import (
     DRAIN,
@@ -36,6 +37,7 @@ from pytest_rmqha.procedures.rollout.platforms.protocol import (
 )
 
 PLACE = "on the Docker host"
+BY_HAND = "Recreate this one container by hand, where it runs, and wait until it serves again."
 RELOAD_SIGNALS = {HAPROXY: "USR2", KEEPALIVED: "HUP"}
 
 
@@ -53,9 +55,13 @@ class ComposePlatform:
         self._configuration = configuration
         self._root = configuration.deployment.folder
         self._files = configuration.deployment.project_files
+        self._separated = configuration.deployment.separated_members
         self.working_folder = self._files[0].parent  # the files may use $PWD
 
     def import_definitions(self, files: Sequence[ConfigFile]) -> Instructions:
+        if not self._separated.isdisjoint(self._configuration.brokers):
+            names = format_list([self._quote(file.origin) for file in files])
+            return _leave_to_operator(f"In one broker's container, import {names} with rabbitmqctl import_definitions.")
         brokers = [self._get_service(name) for name in self._configuration.brokers]
         run = self._format_exec(brokers[0])
         commands = [f"{run} {IMPORT_FROM_INPUT} < {self._quote(file.origin)}" for file in files]
@@ -72,6 +78,8 @@ class ComposePlatform:
         return Instructions(commands=tuple(commands), place=PLACE, notes=tuple(notes))
 
     def change_proxy(self, change: MemberChange) -> Instructions:
+        if change.member in self._separated:
+            return self.start(change)
         remedies = {}
         for service, programs in self._list_containers(change.member):
             if change.readers and not set(programs).intersection(change.readers):
@@ -99,6 +107,9 @@ class ComposePlatform:
         )
 
     def change_broker(self, change: MemberChange) -> Instructions:
+        if change.member in self._separated:
+            drain = " && ".join(DRAIN)
+            return _leave_to_operator(f"Run '{drain}' in its container. {BY_HAND}", recreates=True)
         broker = self._get_service(change.member)
         remedy = max(self._choose_remedy(broker, change), Remedy.RESTART)
         run = self._format_exec(broker)
@@ -113,6 +124,8 @@ class ComposePlatform:
         )
 
     def start(self, change: MemberChange) -> Instructions:
+        if change.member in self._separated:
+            return _leave_to_operator(BY_HAND, recreates=True)
         remedies = {}
         for service, _ in self._list_containers(change.member):
             remedies[service.name] = max(self._choose_remedy(service, change), Remedy.RESTART)
@@ -206,6 +219,10 @@ class ComposePlatform:
 
     def _quote(self, path: Path) -> str:
         return quote_relative(path, self.working_folder, self._root)
+
+
+def _leave_to_operator(task: str, *, recreates: bool = False) -> Instructions:
+    return Instructions(commands=(f"# {task}",), place=PLACE, recreates=recreates)
 
 
 def _choose_for_file(service: Candidate, file: ConfigFile) -> Remedy:

@@ -71,7 +71,9 @@ class ScriptPlan:
 
     @property
     def is_compose_project(self) -> bool:
-        return bool(self.deployed.deployment.project_files)
+        """Whether one Compose project has a service for each broker."""
+        deployment = self.deployed.deployment
+        return bool(deployment.project_files) and deployment.separated_members.isdisjoint(self.deployed.brokers)
 
     @property
     def site_settings(self) -> list[str]:

@@ -311,7 +311,7 @@ sysctls: [net.core.somaxconn=9, kernel.x=1]}}"""
         ({"db": {"image": "postgres"}}, "got no broker among db.*roles:"),
         ({**brokers(), "c": {"image": "rabbitmq:4.1"}}, "official images of one release series"),
         (brokers(hostname="same"), "host name of a and b"),
-        (brokers(network_mode="host"), "network_mode of service a"),
+        (brokers(network_mode="service:vpn"), "network_mode of service a"),
         (brokers(env_file="absent.env"), "env_file of service a"),
         (brokers(networks={"n": {"ipv4_address": "none"}}), "address of service a"),
         (brokers(volumes=["./consul:/etc/rabbitmq/rabbitmq.conf"]), "peer discovery in .*consul:1"),

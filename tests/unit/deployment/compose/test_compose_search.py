@@ -228,9 +228,9 @@ def test_a_host_that_is_no_member_is_named(tmp_path, files):
     assert "is not run, so nothing answers there" in " ".join(follow_key(tmp_path, message, "roles").assumptions)
 
 
-def test_one_server_of_a_cluster_is_not_offered(tmp_path):
-    message = refuse(write(tmp_path, {"one/compose.yaml": compose("a"), "two/compose.yaml": compose("b", **JOINS)}))
-    assert "to combine the files of single servers" in message and not follow_commands(message)
+def test_servers_of_a_cluster_are_combined(tmp_path):
+    write(tmp_path, {"one/compose.yaml": compose("a"), "two/compose.yaml": compose("b", **JOINS)})
+    assert sorted(plan(tmp_path)) == ["a", "b"]
     write(tmp_path, {"all.yaml": "include: [one/compose.yaml, two/compose.yaml]"})
     assert sorted(plan(tmp_path / "all.yaml")) == sorted(plan(tmp_path)) == ["a", "b"]
 

@@ -169,9 +169,15 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, qu
     """With no fault, a user's classic queue needs 2 replicas in sync; a quorum queue or stream, 3 (2 on two nodes)."""
     baseline = rmq_observe(inspect_healthy_stack)
 
-    rmq_note(*baseline.notes)
+    rmq_note(*baseline.notes, *baseline.unjudged)
     require_testable(baseline.queues, "lossy_queues in the agreement matches every queue")
     judge(queues.check_replicas(baseline.queues, len(baseline.nodes)))
+    require_judged(baseline.unjudged)
+
+
+def require_judged(unjudged: Sequence[Note]) -> None:
+    reasons = [f"{format_list(note.names)} could not be judged: {note.text}" for note in unjudged]
+    require_testable(not unjudged, "; ".join(reasons))
 
 
 @pytest.mark.rmq_scenario(
@@ -470,6 +476,7 @@ def build_checkers_except_loss(budget: Budgets, diagnose: Diagnoser) -> list[Che
 
 
 def require_every_kind(kills: LeaderKills) -> None:
+    require_judged(kills.plan.unjudged)
     reason = f"{format_list(kills.skipped)} could not be loaded; the summary has the reasons"
     require_testable(not kills.plan.excess, reason)
     require(not kills.skipped, reason)

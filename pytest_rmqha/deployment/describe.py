@@ -11,7 +11,7 @@ from pytest_rmqha.base.text_layout import format_table, get_width, wrap
 from pytest_rmqha.config.loading.local_proxies import find_foreign_vip
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.deployment.manual_setup import NOT_APPLIED
+from pytest_rmqha.deployment.manual_setup import describe_skipped_setup
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, HostSpec
 
@@ -42,7 +42,7 @@ def describe(deployment: Deployment) -> Description:
 
     assumptions = list(deployment.assumptions)
     if skipped_setup := format_list(deployment.skipped_setup, MAX_IGNORED):
-        assumptions.insert(0, f"{skipped_setup}: {NOT_APPLIED}.")
+        assumptions.insert(0, f"{skipped_setup}: {describe_skipped_setup(deployment)}.")
 
     return Description(
         folder=str(deployment.folder),

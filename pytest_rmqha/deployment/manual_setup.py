@@ -16,20 +16,29 @@ NOT_APPLIED = (
     "may not hold for your queues. Run rabbitmqctl export_definitions, and name the file under 'definitions:' in "
     f"{FILE_NAME}"
 )
+_POLICIES_NOT_APPLIED = (
+    "the policies set there are MISSING from the run. If a queue needs one to keep its messages, the promises about "
+    "your queues are undecided. Run rabbitmqctl export_definitions, and name the file under 'definitions:' in "
+    f"{FILE_NAME}"
+)
 _SCRIPT_NAME = re.compile(
     r"(?i)makefile|justfile|vagrantfile|[^.]*(?:init|setup)[^.]*|setup.*\.ya?ml|.*\.(?:(?:ba)?sh|ps1|bat|cmd|py)"
 )
 """Matches ``Makefile``, ``init-cluster`` or ``policies.sh``: the files that someone may run after the start."""
 _INSTRUCTIONS_NAME = re.compile(r"(?i)readme.*")
 """Matches ``README.md``, which may tell the operator to set a policy by hand."""
-_SETUP_COMMAND = re.compile(
+_POLICY_COMMAND = re.compile(
     r"^(?![ \t]*#).*?"  # a line that is not a comment
-    r"(?:set_(?:operator_)?policy|import_definitions"  # rabbitmqctl set_policy
-    r"|rabbitmqadmin.*(?:import|declare.*policy)"  # rabbitmqadmin declare policy
+    r"(?:set_(?:operator_)?policy"  # rabbitmqctl set_policy
+    r"|rabbitmqadmin.*(?:declare.*policy|policies declare)"  # rabbitmqadmin declare policy
     r"|rabbitmq_policy:"  # Ansible's module
-    r"|api/(?:policies|definitions))",  # curl http://mq1:15672/api/definitions
+    r"|api/policies)",  # curl http://mq1:15672/api/policies/%2f/ha
     re.MULTILINE,
 )
+_IMPORT_COMMAND = re.compile(
+    r"^(?![ \t]*#).*?(?:import_definitions|rabbitmqadmin.*import|api/definitions)", re.MULTILINE
+)
+"""Matches ``rabbitmqctl import_definitions`` or ``curl http://mq1:15672/api/definitions``, unless it is a comment."""
 _SETTINGS_EDIT = re.compile(
     r"^[^#\n]*?(?:>[ \t]*|\b(?:tee|sed -i)[^\n|]*? )[\"']?"
     r"/etc/(?:rabbitmq/(?:rabbitmq|advanced|conf\.d/)|haproxy/haproxy\.cfg|keepalived/keepalived\.conf)",
@@ -54,6 +63,11 @@ _HOST_NETWORK_OR_CHECK = re.compile(r"""--net(?:work)?[= ]["']?host\b|\s-c(?: -[
 """Matches ``--network host``, and the option in ``haproxy -c -f FILE``, which only checks a file."""
 _CONTINUATION = re.compile(r"\\\r?\n")
 """Matches a backslash at the end of a line."""
+
+
+def describe_skipped_setup(deployment: Deployment) -> str:
+    """Return what follows from the deployment's ``skipped_setup``, and what to do."""
+    return _POLICIES_NOT_APPLIED if deployment.is_imported_by_setup else NOT_APPLIED
 
 
 def list_setup_commands(deployment: Deployment) -> Iterator[SourceLine]:
@@ -118,7 +132,15 @@ def find_settings_edits(files: Mapping[str, Path]) -> list[str]:
 
 def has_setup_command(text: str) -> bool:
     """Return whether the text has a command that sets a policy or imports definitions."""
-    return _SETUP_COMMAND.search(text) is not None
+    return has_policy_command(text) or has_import_command(text)
+
+
+def has_policy_command(text: str) -> bool:
+    return _POLICY_COMMAND.search(text) is not None
+
+
+def has_import_command(text: str) -> bool:
+    return _IMPORT_COMMAND.search(text) is not None
 
 
 def is_export(path: Path) -> bool:

@@ -194,6 +194,8 @@ class Deployment:
     """One entry per member. A service without ``build`` runs the image of its role."""
     imported: ConfigFile | None = None
     """The definitions to import once the cluster has formed."""
+    is_imported_by_setup: bool = False
+    """Whether the user's set-up adds ``imported`` to a new cluster. Unlike an export, it is not all that exists."""
     version: str = ""
     """The RabbitMQ version that the files state, if any."""
     is_image_assumed: bool = False

@@ -14,6 +14,7 @@ from pytest_rmqha.deployment.compose.candidate import Candidate
 from pytest_rmqha.deployment.compose.clustering import needs_cookie
 from pytest_rmqha.deployment.compose.containers import describe_containers, name_unread_settings
 from pytest_rmqha.deployment.compose.context import ImportContext
+from pytest_rmqha.deployment.compose.job_definitions import find_job_definitions
 from pytest_rmqha.deployment.compose.members import (
     ImportedBrokers,
     ImportedProxies,
@@ -22,13 +23,14 @@ from pytest_rmqha.deployment.compose.members import (
 from pytest_rmqha.deployment.compose.network import (
     ComposeNetwork,
 )
-from pytest_rmqha.deployment.compose.omissions import list_skipped_setup, note_omissions
+from pytest_rmqha.deployment.compose.omissions import find_skipped_setup, note_omissions
 from pytest_rmqha.deployment.compose.proxies import (
     guess_entry_port,
     read_haproxy_version,
 )
 from pytest_rmqha.deployment.compose.stand_ins import ProjectServices
 from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, Pairs, Topology
 
 _FILES_SUPPLIED_BY_RUN = ("/etc/hosts", "/etc/resolv.conf")
@@ -61,10 +63,10 @@ def build_deployment(context: ImportContext, services: ProjectServices, stack: I
     _note_stand_ins(services, ignored, context.notes)
     note_omissions(context.project, context.project_files, ignored, context.overrides, context.notes)
 
-    skipped_setup = []
-    if stack.definitions is None:
-        not_run = ignored + services.inactive
-        skipped_setup = list_skipped_setup(brokers.candidates, brokers.copies, not_run, context.project_files)
+    imported = stack.definitions
+    skipped_setup: list[str] = []
+    if imported is None:
+        imported, skipped_setup = _replace_setup(context, brokers, ignored + services.inactive)
 
     image_notes = brokers.image_notes
     members = [*brokers.candidates, *stack.proxies.list_copied()]
@@ -72,7 +74,8 @@ def build_deployment(context: ImportContext, services: ProjectServices, stack: I
         folder=context.folder,
         topology=topology,
         services=_build_services(stack, generates_cookie=generates_cookie),
-        imported=stack.definitions,
+        imported=imported,
+        is_imported_by_setup=imported is not stack.definitions,
         version=brokers.image_choice.version,
         needs_cookie=generates_cookie,
         assumptions=image_notes.assumptions + context.notes.assumptions,
@@ -85,6 +88,19 @@ def build_deployment(context: ImportContext, services: ProjectServices, stack: I
         absent_names=absent_names,
         haproxy_version=read_haproxy_version(stack.proxies.candidates),
     )
+
+
+def _replace_setup(
+    context: ImportContext, brokers: ImportedBrokers, not_run: Sequence[Candidate]
+) -> tuple[Export | None, list[str]]:
+    """Return the definitions that the run imports in place of the project's set-up, and what it lacks of that."""
+    setup = find_skipped_setup(brokers.candidates, brokers.copies, not_run, context.project_files)
+    definitions = find_job_definitions(context.absolute_folder, setup.text_by_source, setup.exports, not_run)
+    if definitions is None:
+        return None, [*setup.text_by_source, *setup.exports]
+    name = definitions.file.origin.relative_to(context.absolute_folder)
+    context.notes.substitute(f"The run imports {name}, in place of {format_list(definitions.importers)}.")
+    return definitions.file, definitions.skipped_setup
 
 
 def _list_ignored_services(services: ProjectServices, stack: ImportedStack) -> list[Candidate]:

@@ -6,7 +6,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path, PurePosixPath
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.config.source.config_file import MemberFiles
@@ -15,6 +15,7 @@ from pytest_rmqha.deployment.compose.candidate import Candidate, mentions
 from pytest_rmqha.deployment.compose.container_settings import get_nested
 from pytest_rmqha.deployment.compose.reading.files import FILES_READ, FOLDER, INACTIVE, INHERITED, UNSET
 from pytest_rmqha.deployment.compose.roles import is_keepalived
+from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.manual_setup import find_setup_files, has_setup_command, is_export
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import FILE_NAME, Overrides
@@ -60,31 +61,41 @@ def _list_unread_compose_files(files_read: Sequence[str], paths: Sequence[Path])
             yield path
 
 
-def list_skipped_setup(
+class SkippedSetup(NamedTuple):
+    """The policies and definitions that no broker applies by itself."""
+
+    text_by_source: dict[str, str]
+    """The commands of each job, hook and script."""
+    exports: list[str]
+
+
+def find_skipped_setup(
     brokers: Sequence[Candidate], services: Mapping[str, Service], not_run: Sequence[Candidate], paths: Sequence[Path]
-) -> list[str]:
-    """Return the jobs, hooks, scripts and exports whose policies or definitions no broker applies by itself."""
-    skipped = [f"service {service.name}" for service in not_run if _is_setup_job(service)]
+) -> SkippedSetup:
+    """Return the set-up that a run lacks. ``paths`` are the files in the project's folder."""
+    texts = {f"service {service.name}": _read_job(service) for service in not_run}
     for broker in brokers:
-        if has_setup_command(str(broker.body.get("post_start"))):
-            skipped.append(f"post_start of {broker.name}")
-    return skipped + _list_skipped_files(brokers, services, paths)
+        texts[f"post_start of {broker.name}"] = str(broker.body.get("post_start"))
+    text_by_source = {source: text for source, text in texts.items() if has_setup_command(text)}
+
+    files = _find_skipped_files(brokers, services, paths)
+    return SkippedSetup(text_by_source | files.text_by_source, files.exports)
 
 
-def _is_setup_job(service: Candidate) -> bool:
-    """Return whether the service's command, or a script among its inline configs, sets up the brokers."""
+def _read_job(service: Candidate) -> str:
+    """Return the service's command, and the scripts among its inline configs."""
     try:
         texts = [" ".join(service.command_words)]
     except UserInputError:  # a malformed command does no harm in a service that is not run
-        return False
+        return ""
     for config in service.body.get("configs", ()):
         texts.append(str(get_nested(service.project, "configs", config["source"], "content")))
-    return has_setup_command("\n".join(texts))
+    return "\n".join(texts)
 
 
-def _list_skipped_files(
+def _find_skipped_files(
     brokers: Sequence[Candidate], services: Mapping[str, Service], paths: Sequence[Path]
-) -> list[str]:
+) -> SkippedSetup:
     has_definitions = False
     used_paths = set()
     for broker in brokers:
@@ -98,7 +109,8 @@ def _list_skipped_files(
 
     folder = brokers[0].project[FOLDER]
     unused = {os.path.relpath(path, folder): path for path in paths if path not in used_paths}
-    skipped = find_setup_files(unused, has_definitions=has_definitions)
+    scripts = find_setup_files(unused, has_definitions=has_definitions)
+    exports = []
     if not has_definitions:
-        skipped += [name for name, path in unused.items() if path.suffix == ".json" and is_export(path)]
-    return skipped
+        exports = [name for name, path in unused.items() if path.suffix == ".json" and is_export(path)]
+    return SkippedSetup({name: read_head(unused[name]) for name in scripts}, exports)

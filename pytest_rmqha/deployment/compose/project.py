@@ -19,7 +19,7 @@ from pytest_rmqha.base.advice import (
     verify_command,
 )
 from pytest_rmqha.config.keepalived.parser import Statement
-from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, find_file, read_file
+from pytest_rmqha.config.source.config_file import Export, find_file
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.accounting import describe_unserved_brokers
 from pytest_rmqha.deployment.compose.assembly import ImportedStack, build_deployment
@@ -28,6 +28,7 @@ from pytest_rmqha.deployment.compose.brokers import list_amqp_ports
 from pytest_rmqha.deployment.compose.candidate import Candidate, join_names
 from pytest_rmqha.deployment.compose.clustering import find_join_method
 from pytest_rmqha.deployment.compose.context import ImportContext
+from pytest_rmqha.deployment.compose.job_definitions import read_export
 from pytest_rmqha.deployment.compose.members import ImportedBrokers, ImportedProxies, import_brokers, import_proxies
 from pytest_rmqha.deployment.compose.membership import reject_doubtful_brokers
 from pytest_rmqha.deployment.compose.network import (
@@ -270,9 +271,7 @@ def _read_definitions(context: ImportContext) -> Export | None:
     """Return the definitions that rmqha.yaml names, if any."""
     if not context.overrides.definitions:
         return None
-    name = "definitions.json"
-    file = read_file(context.folder / context.overrides.definitions, BROKER_TARGETS[name])
-    return Export(name=name, origin=file.origin, target=file.target, content=file.content, mode=file.mode)
+    return read_export(context.folder / context.overrides.definitions)
 
 
 def _list_known_addresses(overrides: Overrides, network: ComposeNetwork | None) -> list[str]:

@@ -80,7 +80,7 @@ def _import_alone(folder: Path) -> Deployment | None:
 def _is_separate_cluster(cluster: Deployment, path: Path, files_by_folder: Mapping[Path, Sequence[MainFile]]) -> bool:
     """Return whether the folder has several brokers, and no other folder is named after one or has one as a peer."""
     hostnames = {strip_domain(broker.hostname) for broker in cluster.topology.brokers}
-    other_names = set()
+    other_names: set[str] = set()
     for other_path, files in files_by_folder.items():
         if other_path != path:
             for file in files:

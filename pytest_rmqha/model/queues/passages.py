@@ -13,7 +13,7 @@ from itertools import chain
 
 from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note
 from pytest_rmqha.model.queues.plan import Inventory, Plan, Target, limits_in_reach
-from pytest_rmqha.model.queues.queue import LossyQueues, Queue, describe
+from pytest_rmqha.model.queues.queue import LossyQueues, Queue, UnjudgedQueues, describe, find_exemption
 from pytest_rmqha.model.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Route
 from pytest_rmqha.model.queues.shovel import Shovel
 from pytest_rmqha.model.queues.trails import ShovelNetwork, Trail
@@ -239,7 +239,10 @@ def _rank_passage(passage: Passage) -> tuple[bool, int]:
 def _find_queue_obstacle(queues: Sequence[Queue], lossy: Sequence[LossyQueues]) -> str:
     """Return why one of these queues need not keep the test messages, or an empty string."""
     for queue in queues:
-        if any(declared.matches(queue.vhost, queue.name) for declared in lossy):
+        exemption = find_exemption(lossy, queue)
+        if isinstance(exemption, UnjudgedQueues):
+            return f"the copy may lack a policy of {queue}"
+        if exemption:
             return f"{queue} is listed under lossy_queues"
         if not queue.durable or queue.type not in ("classic", "quorum"):
             return f"{queue} is not a durable classic or quorum queue"

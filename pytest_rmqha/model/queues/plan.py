@@ -15,7 +15,7 @@ from itertools import chain
 
 from pytest_rmqha.model.notes import ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
 from pytest_rmqha.model.objectives import RECONNECT, Objectives, delivery_after
-from pytest_rmqha.model.queues.queue import LossyQueues, Queue, describe
+from pytest_rmqha.model.queues.queue import LossyQueues, Queue, UnjudgedQueues, describe, find_exemption
 from pytest_rmqha.model.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Entry, Route, Router
 
 MAX_KINDS = 40
@@ -110,6 +110,8 @@ class Plan:
     excess: tuple[Target, ...]
     """The queues of the groups beyond ``MAX_KINDS``."""
     notes: tuple[Note, ...]
+    unjudged: tuple[Note, ...] = ()
+    """The queues that are not loaded because of what the copy lacks."""
 
     @property
     def targets(self) -> list[Target]:
@@ -159,9 +161,9 @@ def make_plan(inventory: Inventory, lossy: Sequence[LossyQueues] = ()) -> Plan:
     kinds: dict[str, list[Target]] = defaultdict(list)
     notes = []
     for queue in inventory.queues:
-        reasons = [declared.reason for declared in lossy if declared.matches(queue.vhost, queue.name)]
-        if reasons:
-            notes.append(Note(LOSS_BY_DESIGN, reasons[0], (str(queue),)))
+        if exemption := find_exemption(lossy, queue):
+            kind = NOT_TESTED if isinstance(exemption, UnjudgedQueues) else LOSS_BY_DESIGN
+            notes.append(Note(kind, exemption.reason, (str(queue),)))
             continue
 
         target = Target(queue, _choose_route(queue, routers[queue.vhost]), routers[queue.vhost])
@@ -175,7 +177,18 @@ def make_plan(inventory: Inventory, lossy: Sequence[LossyQueues] = ()) -> Plan:
     excess = tuple(chain.from_iterable(ranked[MAX_KINDS:]))
     for target in excess:
         notes.append(Note(NOT_TESTED, f"at most {MAX_KINDS} kinds of queue are loaded", (str(target.queue),)))
-    return Plan(inventory=inventory, kinds=chosen, excess=excess, notes=tuple(notes))
+    unjudged = note_unjudged(inventory.queues, lossy)
+    return Plan(inventory=inventory, kinds=chosen, excess=excess, notes=tuple(notes), unjudged=unjudged)
+
+
+def note_unjudged(queues: Iterable[Queue], lossy: Sequence[LossyQueues]) -> tuple[Note, ...]:
+    """Return a note for each reason for which the copy can say nothing about some of the queues."""
+    names_by_reason = defaultdict(list)
+    for queue in queues:
+        exemption = find_exemption(lossy, queue)
+        if isinstance(exemption, UnjudgedQueues):
+            names_by_reason[exemption.reason].append(str(queue))
+    return tuple(Note(NOT_TESTED, reason, tuple(names)) for reason, names in names_by_reason.items())
 
 
 def _link_kind(targets: Sequence[Target]) -> tuple[Target, ...]:

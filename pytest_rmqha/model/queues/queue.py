@@ -85,6 +85,16 @@ class LossyQueues:
 
 
 @dataclass(frozen=True)
+class UnjudgedQueues(LossyQueues):
+    """Queues that may lose messages in the copy, but not in the user's stack. They keep a promise from passing."""
+
+
+def find_exemption(exemptions: Iterable[LossyQueues], queue: Queue) -> LossyQueues | None:
+    """Return the first reason for which the queue need not keep its messages in the run."""
+    return next((exemption for exemption in exemptions if exemption.matches(queue.vhost, queue.name)), None)
+
+
+@dataclass(frozen=True)
 class RecoveryPoint(LossyQueues):
     """Queues that may lose the messages of the last ``seconds`` before a power cut, and no others."""
 

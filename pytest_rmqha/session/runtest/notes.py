@@ -16,7 +16,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import list_untested_files
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy, iter_policies
 from pytest_rmqha.config.source.deployment import UntestedPart
-from pytest_rmqha.deployment.manual_setup import NOT_APPLIED
+from pytest_rmqha.deployment.manual_setup import describe_skipped_setup
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.expectations.support import (
     describe_asked_patch,
@@ -202,7 +202,8 @@ def known_risks(configuration: Configuration, series: Series) -> list[Note]:
     """Return the risks that no scenario of the gate covers: an empty disk, skipped steps, and the races of mirrors."""
     risks = list_empty_disk_risks(configuration, series)
     if configuration.deployment.skipped_setup:
-        risks.append(Note(KNOWN_RISK, NOT_APPLIED, configuration.deployment.skipped_setup))
+        consequence = describe_skipped_setup(configuration.deployment)
+        risks.append(Note(KNOWN_RISK, consequence, configuration.deployment.skipped_setup))
     if configuration.deployment.orchestration:
         risks += configuration.deployment.orchestration.risks
     if not series.has_mirrors or len(configuration.brokers) < 3:  # both races take three brokers

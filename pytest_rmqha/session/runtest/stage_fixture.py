@@ -21,6 +21,7 @@ import pytest
 
 from pytest_rmqha.backends.protocol import ChangeControl, ManagedStack, Rebuildable, RolloutControl
 from pytest_rmqha.checkers.deferral import raise_at_once
+from pytest_rmqha.config.diagnosis.missing_policies import find_unjudged_queues
 from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, UnsupportedSetting, UserInputError
 from pytest_rmqha.execution.client_access import set_default_queue_type
 from pytest_rmqha.execution.companion import CompanionRun
@@ -347,6 +348,7 @@ def _open_stage_of(item: pytest.Item, stack: ManagedStack, name: str, *, is_load
     with open_stage(stack, config.stash[SETTINGS], name, marks.allowed_logs, is_loaded=is_loaded) as stage:
         item.stash[LATEST_STAGE] = stage
         _apply_agreement(config, stage)
+        stage.lossy_queues += find_unjudged_queues(stack.configuration, stack.series)
         stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
         if marks.vhost_like is not None:
             require_disposable(stack.disposable).copy_policies(marks.vhost_like, stage.cluster.vhost)

@@ -19,6 +19,7 @@ from pytest_rmqha.config.haproxy.binds import ListeningPorts, listens
 from pytest_rmqha.config.haproxy.parser import read_sections, split_words
 from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.model.protocols import ClientWire
+from pytest_rmqha.model.queues.plan import note_unjudged
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import (
     Balancer,
@@ -125,6 +126,7 @@ class HealthyStack:
     holders: tuple[str, ...] = ()  # the balancers that clients reach
     untried_standbys: tuple[Note, ...] = ()
     tls_ports: tuple[TlsPort, ...] = ()
+    unjudged: tuple[Note, ...] = ()  # the queues whose policies the copy may lack
 
     def describe_imbalance(self, busiest_share: int) -> tuple[str, ...]:
         """Describe each broker with too few or too many connections. ``busiest_share`` is the limit in per cent."""
@@ -171,6 +173,7 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
         unread=unread,
         not_ready=describe_unready(stage, [node for node in stage.cluster.nodes if not by_broker[node.name]]),
         notes=reported.notes,
+        unjudged=note_unjudged(reported.queues, stage.lossy_queues),
         holders=tuple(map(str, stage.find_serving_balancers())),
         untried_standbys=tuple(list_untried_standbys(stage, "the spread of clients")),
         tls_ports=read_tls_ports(stage.stack),

@@ -24,7 +24,7 @@ def choose_kinds(stage: Stage, declared: UserQueues, note: Callable[..., None]) 
     dropping = tuple(str(target.queue) for target in plan.targets if not keeps_backlog(target))
     if dropping:
         note(Note(NOT_TESTED, "a power cut, because its limits or timers would drop the backlog meanwhile", dropping))
-    note(*declared.notes)
+    note(*declared.notes, *plan.unjudged)
 
     kinds: list[Sequence[Target]] = []
     for kind in plan.kinds:

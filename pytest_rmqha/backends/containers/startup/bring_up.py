@@ -465,7 +465,9 @@ def _prepare_import(stack: Parts, file: ConfigFile) -> None:
     """Make the default user and the default vhost fit the definitions that are about to be imported."""
     __tracebackhide__ = True  # definitions hold passwords
     definitions = read_definitions(file)
-    if not stack.configuration.deployment.uses_reference_files and definitions.get("users"):
+    deployment = stack.configuration.deployment
+    lists_every_user = bool(definitions.get("users")) and not deployment.is_imported_by_setup
+    if lists_every_user and not deployment.uses_reference_files:
         _delete_guest(stack)
 
     entries = itertools.chain.from_iterable(definitions.values())

@@ -52,6 +52,11 @@ INTERFACE = re.compile(r"\w[\w.-]{0,14}", re.ASCII)
 """Matches ``ens192`` or ``bond0.100``. Linux allows 15 characters."""
 HAPROXY_VERSION = re.compile(r"[1-9]\.[0-9]{1,2}(?:\.[0-9]{1,3})?")
 """Matches ``2.8`` or ``2.8.14``."""
+_PRINTED_HAPROXY_VERSION = re.compile(
+    rf"(?:HA-?Proxy version |v)?(?P<version>{HAPROXY_VERSION.pattern}(?:[-+~][\w.+~-]+)?)(?: +\d{{4}}/\d\d/\d\d.*)?",
+    re.ASCII | re.IGNORECASE,
+)
+"""Matches ``v2.8``, and ``HAProxy version 2.8.5-1ubuntu3 2024/04/01 - https://haproxy.org/`` or its version alone."""
 _FLAG_NAME = re.compile(r"[a-z][a-z0-9_.]*")
 """Matches ``stream_filtering`` or ``rabbitmq_4.0.0``."""
 _PORT = re.compile(r"[0-9]{1,5}")
@@ -216,7 +221,7 @@ class _OverridesReader:
                 return normalise_version(self._read_text(node, key, normalise_version, expected))
             case "haproxy_version":
                 expected = "an HAProxy version such as 2.8 or 2.8.14, as 'haproxy -v' prints it"
-                return self._read_text(node, key, HAPROXY_VERSION.fullmatch, expected)
+                return _find_haproxy_version(self._read_text(node, key, _find_haproxy_version, expected))
             case "build" | "store":
                 choices = BUILDS if key == "build" else STORES
                 return self._read_choice(node, key, choices, " or ".join(choices))
@@ -338,6 +343,12 @@ def _find_intended_flag(name: str) -> str:
     completions = [flag for flag in KNOWN_FLAGS if flag.startswith(f"{name}_")]
     close_flags = difflib.get_close_matches(name, list(KNOWN_FLAGS), n=1, cutoff=MIN_FLAG_SIMILARITY)
     return next(iter(close_flags or completions), "")
+
+
+def _find_haproxy_version(text: str) -> str:
+    """Return the version with its package's revision, which tells the distribution, or "" if the text is none."""
+    printed = _PRINTED_HAPROXY_VERSION.fullmatch(text.strip())
+    return printed["version"] if printed else ""
 
 
 def _is_port(text: str) -> bool:

@@ -6,6 +6,9 @@ from pytest_rmqha.model.releases import PACKAGED, parse_version
 
 SERIES_BY_HAPROXY = {packages.haproxy: series for series, packages in PACKAGED.items()}
 """By HAProxy's series, the oldest first, the series of RabbitMQ whose balancer image has it."""
+NEWEST_PACKAGED = max(SERIES_BY_HAPROXY, key=parse_version)
+LATEST_RELEASE = "3.4"
+"""The series of the official image's tags ``latest`` and ``lts``, when they were last read. They only move forward."""
 
 
 def list_nearest(version: str) -> list[str]:

@@ -36,6 +36,7 @@ from pytest_rmqha.config.source.config_file import (
 )
 from pytest_rmqha.config.source.deployment import Container
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.balancer_system import BalancerSystem
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.objectives import HEARTBEAT
 from pytest_rmqha.model.queues.queue import Queue
@@ -65,6 +66,8 @@ class TopologyFacts:
     balancer_image: str = ""  # the deployment's own, if the copy runs it
     movable_brokers: frozenset[str] = frozenset()  # every name of those whose address can change
     haproxy_version: str = ""  # the user's, if the files state it
+    systems: Mapping[str, BalancerSystem] = field(default_factory=dict)  # the balancers', by address
+    has_balancer_on_server: bool = False  # and not in a container
 
     @classmethod
     def of_topology(cls, topology: Topology) -> TopologyFacts:
@@ -77,6 +80,8 @@ class TopologyFacts:
             balancer_image=dict(topology.images).get("balancer", ""),
             movable_brokers=_name_movable_brokers(topology),
             haproxy_version=topology.haproxy_version,
+            systems={balancer.address: balancer.system for balancer in topology.balancers},
+            has_balancer_on_server=any(balancer.server is not None for balancer in topology.balancers),
         )
 
 

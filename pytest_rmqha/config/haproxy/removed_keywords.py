@@ -19,6 +19,8 @@ class Removal(NamedTuple):
     remedy: str
     successor: str = ""
     """The words that have the same effect, if there are any. Otherwise a copy leaves the line out."""
+    answers_checks: bool = False
+    """Whether it makes HAProxy answer a check, which a copy without the line may then fail."""
 
 
 ADDRESS_IN_HEADING_SINCE = "1.6"
@@ -33,11 +35,12 @@ REMOVALS = (
     Removal("reqi?(add|allow|del|deny|pass|rep|tarpit)", "2.1", "use an http-request rule"),
     Removal("rspi?(add|del|deny|rep)", "2.1", "use an http-response rule"),
     Removal("debug", "2.3", _REMOVE),
-    Removal(r"mode\s+health", "2.3", "use 'mode http' with a monitor-uri"),
-    Removal("monitor-net", "2.3", "use a monitor-uri"),
+    Removal(r"mode\s+health", "2.3", "use 'mode http' with a monitor-uri", answers_checks=True),
+    Removal("monitor-net", "2.3", "use a monitor-uri", answers_checks=True),
     Removal("nbproc", "2.5", _REMOVE),
     Removal(r"option\s+(forceclose|http-tunnel|http_proxy)", "2.5", _REMOVE),
     Removal("bind-process", "2.7", _REMOVE),
+    Removal("program", "3.3", "start that program as a service of its own"),
 )
 
 

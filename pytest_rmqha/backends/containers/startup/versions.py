@@ -1,4 +1,4 @@
-"""Checks the running RabbitMQ version, and collects image tags and program versions for the manifest."""
+"""Checks the versions of the running programs, and collects image tags and program versions for the manifest."""
 
 from __future__ import annotations
 
@@ -11,15 +11,20 @@ from pytest_rmqha.backends.containers.adapters.engine_check import require_compo
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.model.expectations.series import SERIES, find_newest_series, find_series
-from pytest_rmqha.settings.image_spec import PACKAGED
+from pytest_rmqha.model.haproxy_series import SERIES_BY_HAPROXY
+from pytest_rmqha.model.notes import ASSUMPTION, Note
+from pytest_rmqha.model.releases import parse_version
+from pytest_rmqha.settings.image_spec import PACKAGED, find_haproxy_series
 from pytest_rmqha.settings.settings import Settings, image_overrides
 
 RELEASE_SERIES = re.compile(r"\d+\.\d+")
 """Matches ``4.1`` in ``4.1.2``."""
+_VERSION = re.compile(r"\d+(?:\.\d+)+")
+"""Matches ``2.2.7`` in ``Keepalived v2.2.7 (01/16,2022)``."""
 
 
 def check_running_version(stack: Parts, settings: Settings) -> None:
-    """Raise UserInputError unless every broker runs the selected release series.
+    """Raise UserInputError unless every broker runs the selected release series, and note an unexpected balancer.
 
     A user-supplied image of a known series may also be tested as the nearest packaged series, as in ``require_series``.
     """
@@ -38,6 +43,7 @@ def check_running_version(stack: Parts, settings: Settings) -> None:
         else:
             remedy = _advise_rebuild(image, settings)
         raise UserInputError("RabbitMQ version", f"{running} on {node.service} ({image})", f"{expected}.x", remedy)
+    stack.notes += _note_balancer_versions(stack)
 
 
 def _advise_on_user_image(running_series: str) -> str:
@@ -53,6 +59,41 @@ def _advise_rebuild(image: str, settings: Settings) -> str:
     return f"run {rebuild}"
 
 
+def _note_balancer_versions(stack: Parts) -> list[Note]:
+    """Return a note for each program of the balancers that is not of the series which the plan has named.
+
+    Debian's testing suite moves, and an image that is built on a shipped one keeps its tag.
+    """
+    if not stack.balancers:
+        return []
+    image = stack.images["balancer"]
+    planned = {"haproxy": stack.topology.haproxy_version}
+    if series := find_haproxy_series(image):
+        planned = {"haproxy": series, "keepalived": PACKAGED[SERIES_BY_HAPROXY[series]].keepalived}
+
+    notes = []
+    for program, banner in _read_balancer_banners(stack).items():
+        expected = planned.get(program, "")
+        running = _VERSION.search(banner)
+        if expected and running and parse_version(running[0]) != parse_version(expected):
+            name = "HAProxy" if program == "haproxy" else program
+            text = f"{name} {running[0]} runs in the image {image}, although the plan assumed {expected}"
+            notes.append(Note(ASSUMPTION, f"{text}. The results are those of {running[0]}"))
+    return notes
+
+
+def _read_balancer_banners(stack: Parts) -> dict[str, str]:
+    """Return the first line that HAProxy and keepalived print about their versions."""
+    if not stack.balancers:
+        return {}
+    service = stack.balancers[0].service
+    banners = {"haproxy": stack.engine.must(service, "haproxy", "-v").splitlines()[0]}
+    if stack.vip is not None:
+        result = stack.engine.exec(service, "keepalived", "--version")
+        banners["keepalived"] = (result.err or result.out).splitlines()[0]
+    return banners
+
+
 def image_tags(engine: Engine) -> Mapping[str, str]:
     """Return each service's image tag. The tags of images built by rmqha end with a digest of their sources."""
     return {service: str(container.attrs["Config"]["Image"]) for service, container in engine.members().items()}
@@ -65,12 +106,7 @@ def read_versions(stack: Parts) -> dict[str, str]:
         overview = stack.nodes[0].api.get("overview")
         versions["rabbitmq"] = str(overview["rabbitmq_version"])
         versions["erlang"] = str(overview["erlang_version"])
-    if stack.balancers:
-        balancer = stack.balancers[0]
-        versions["haproxy"] = stack.engine.must(balancer.service, "haproxy", "-v").splitlines()[0]
-        if stack.vip is not None:
-            result = stack.engine.exec(balancer.service, "keepalived", "--version")
-            versions["keepalived"] = (result.err or result.out).splitlines()[0]
+    versions |= _read_balancer_banners(stack)
     if stack.proxies is not None:
         versions["toxiproxy"] = stack.proxies.version()
     return versions | read_docker_versions(stack.engine) | read_machine_size(stack.engine)

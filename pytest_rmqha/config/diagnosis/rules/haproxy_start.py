@@ -9,12 +9,15 @@ from pytest_rmqha.config.diagnosis import certainty
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import haproxy as edits
 from pytest_rmqha.config.diagnosis.examples import SERVER_LINE, Example, FileTexts, haproxy_cfg, text_file
-from pytest_rmqha.config.diagnosis.rule import Certainty, Match, Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rule import FIRST, Certainty, Match, Place, always, finder_rule
+from pytest_rmqha.config.diagnosis.rules.characters import is_template
+from pytest_rmqha.config.haproxy.duplicate_names import find_duplicate_names
 from pytest_rmqha.config.haproxy.removed_keywords import (
     ADDRESS_IN_HEADING_SINCE,
     find_headings_with_address,
     find_removed_keywords,
 )
+from pytest_rmqha.model.haproxy_series import LATEST_RELEASE, NEWEST_PACKAGED
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.severity import Severity
 
@@ -43,18 +46,41 @@ def _describe_refusal(what: str, since: str, remedy: str, context: Context) -> s
     if parse_version(version) < parse_version(since):
         return ""
     program = image or f"HAProxy {version}"
-    return f"{program} rejects {what}, and does not start; {remedy}"
+    refusal = f"{program} rejects {what}, and does not start; {remedy}"
+    facts = context.stack.facts
+    may_be_moving_tag = version == LATEST_RELEASE and not image and facts and not facts.has_balancer_on_server
+    if may_be_moving_tag:
+        return f"{refusal}. If your image's tag is latest or lts, and it is older, state haproxy_version in rmqha.yaml"
+    return refusal
 
 
 def _fails_in_own_version(match: Match) -> bool:
     return bool(_find_own_version(match.context))
 
 
+def _is_wrong_today(match: Match) -> bool:
+    """Return whether the user's HAProxy refuses the line, or a shipped one does; see ``_limit_certainty``."""
+    return _fails_in_own_version(match) or match.at_most < Certainty.FATAL
+
+
+_REFUSED = {
+    Certainty.FATAL: _fails_in_own_version,
+    Certainty.DEFECT: _fails_in_own_version,
+    Certainty.RISK: always,
+    Certainty.WARNING: _is_wrong_today,
+}
+
+
+def _limit_certainty(since: str) -> Certainty:
+    """Return FATAL if no shipped HAProxy refuses this, so that a copy would start. Otherwise ``haproxy -c`` decides."""
+    return Certainty.FATAL if parse_version(since) > parse_version(NEWEST_PACKAGED) else Certainty.DEFECT
+
+
 @finder_rule(
     id="haproxy.removed-keyword",
     title="HAProxy no longer accepts a keyword",
     source="HAProxy changelog",
-    claims={Certainty.DEFECT: _fails_in_own_version, Certainty.RISK: always, Certainty.WARNING: always},
+    claims=_REFUSED,
     message="a later HAProxy rejects this keyword, and does not start",
     fix="Replace the keyword before you run an HAProxy that rejects it.",
     example=Example(before=haproxy_cfg("contimeout 3s"), after=haproxy_cfg("timeout connect 3s")),
@@ -64,7 +90,30 @@ def find_rejected_keywords(context: Context) -> Iterator[Place]:
         return
     for line, keyword, removal in find_removed_keywords(context.sections):
         if detail := _describe_refusal(keyword, removal.since, removal.remedy, context):
-            yield Place(file=context.haproxy, number=line.number, text=line.text, detail=detail)
+            at_most = _limit_certainty(removal.since)
+            yield Place(file=context.haproxy, number=line.number, text=line.text, detail=detail, at_most=at_most)
+
+
+@finder_rule(
+    id="haproxy.duplicate-name",
+    title="Two sections or servers of HAProxy have the same name",
+    rank=FIRST,
+    source="HAProxy changelog",
+    severity=Severity.NO_START,
+    claims=_REFUSED,
+    message="from 3.3 on, HAProxy does not start if two sections, or two servers of one section, have the same name",
+    fix="Rename one of them, also in the lines and scripts that refer to it.",
+    example=Example(
+        before=haproxy_cfg("server rmq1 rmq2:5672 check"), after=haproxy_cfg("server rmq2 rmq2:5672 check")
+    ),
+)
+def find_names_used_twice(context: Context) -> Iterator[Place]:
+    if context.haproxy is None or is_template(context.haproxy):
+        return
+    for number, description, since in find_duplicate_names(context.sections):
+        if detail := _describe_refusal(description, since, "rename one of them", context):
+            text = context.haproxy.lines[number - 1].strip()
+            yield Place(file=context.haproxy, number=number, text=text, detail=detail, at_most=_limit_certainty(since))
 
 
 @finder_rule(

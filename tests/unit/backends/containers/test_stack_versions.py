@@ -15,6 +15,7 @@ from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.startup import versions
 from pytest_rmqha.commands.verify import parse_settings
 from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.settings.image_spec import specify_balancer
 
 
 def container(service: str, tag: str) -> Any:
@@ -65,6 +66,7 @@ def start_stack(running: list[str], *options: str) -> None:
         for number, version in enumerate(running, 1)
     ]
     stack: Any = Mock(nodes=nodes, images={"broker": "broker:1"}, topology=SimpleNamespace(images=()), notes=[])
+    stack.balancers = []
     stack.tested.configuration.topology.balancers = ()
     Stack.start(stack, parse_settings(options))
 
@@ -99,3 +101,28 @@ def test_machine_size_is_recorded_if_the_engine_reports_it() -> None:
 
     engine.client.info = dict
     assert versions.read_machine_size(engine) == {}
+
+
+@pytest.mark.parametrize(
+    ("image", "haproxy", "keepalived", "differences"),
+    [
+        (specify_balancer("3.2").tag, "3.2.9-1", "2.3.4", []),
+        (specify_balancer("3.2").tag, "3.4.1-1", "2.4.3", [("HAProxy 3.4.1", "3.2"), ("keepalived 2.4.3", "2.3")]),
+        ("team/balancer:1", "2.8.5-1ubuntu3", "2.2.8", []),
+        ("team/balancer:1", "3.0.11", "2.2.8", [("HAProxy 3.0.11", "2.8")]),
+    ],
+)
+def test_run_notes_a_balancer_of_another_series_than_planned(
+    image: str, haproxy: str, keepalived: str, differences: list[tuple[str, str]]
+) -> None:
+    topology = SimpleNamespace(haproxy_version="2.8")
+    stack: Any = Mock(nodes=[], balancers=[Mock()], images={"broker": "", "balancer": image}, notes=[])
+    stack.topology = topology
+    stack.engine.must.return_value = f"HAProxy version {haproxy} 2026/01/01 - https://haproxy.org/\nStatus: stable\n"
+    stack.engine.exec.return_value = SimpleNamespace(out="", err=f"Keepalived v{keepalived} (01/16,2026)\n\n")
+
+    versions.check_running_version(stack, parse_settings([]))
+
+    assert [note.text.partition(". ")[0] for note in stack.notes] == [
+        f"{running} runs in the image {image}, although the plan assumed {planned}" for running, planned in differences
+    ]

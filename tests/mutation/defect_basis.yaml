@@ -161,6 +161,10 @@ haproxy.closed-server-port:
 haproxy.connect-only-check:
   mutants: [H02, H02c]
 
+haproxy.duplicate-name:
+  source: HAProxy 2.0 and 3.3, cfg_parse_listen and check_config_validity
+  note: A defect only if the user's version is known, and refuses it.
+
 haproxy.http-check-of-amqp:
   source: HAProxy 2.6 manual, option httpchk; RabbitMQ 3.10.8 and 4.3.5, rabbit_reader.erl
   note: The check needs status 2xx or 3xx, and the broker refuses with bad_header.
@@ -238,6 +242,10 @@ keepalived.broken-structure:
   source: keepalived 2.2.7, lib/parser.c
   note: It is a configuration error, so --config-test fails. The daemon itself goes on.
 
+keepalived.check-in-linked-folder:
+  source: keepalived 2.3.0 to 2.4.3, check_security in lib/notify.c
+  note: Reported only if the user's keepalived and distribution are known, and root runs the check.
+
 keepalived.check-never-passes:
   source: keepalived.conf(5), track_script; HAProxy 2.6 manual, monitor-uri
   note: A check that keeps failing holds its instance in FAULT, or its weight constant.
@@ -291,8 +299,16 @@ keepalived.peer-mismatch:
   source: keepalived 2.2.7, vrrp.c
   note: The router id was run. An advertisement of another version is refused too.
 
+keepalived.pidof-under-another-name:
+  source: keepalived 2.0.19 to 2.2.8, check_script_secure in lib/notify.c
+  note: Seen with Debian 12's 2.2.7. Reported only if the user's keepalived and distribution are known.
+
 keepalived.preemption:
   mutants: [K27, K27b]
+
+keepalived.process-never-found:
+  source: keepalived 2.4.3, read_procs in track_process.c, and vrrp_tprocess_end_handler
+  note: The text is compared with strcmp, to the process's name or to the first word of its command line.
 
 keepalived.process-only-command:
   mutants: [other-port-killall, K15b]

@@ -27,7 +27,10 @@ from pytest_rmqha.config.diagnosis.script_commands import (
 from pytest_rmqha.config.diagnosis.script_syntax import find_syntax_problem
 from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.config.diagnosis.tracked_checks import list_statements
+from pytest_rmqha.config.haproxy.removed_keywords import find_removed_keywords
+from pytest_rmqha.config.keepalived.fragile_commands import list_disabled_checks, list_pidof_checks
 from pytest_rmqha.config.keepalived.parser import ReadLine, Statement
+from pytest_rmqha.config.keepalived.processes import read_tracked_processes
 from pytest_rmqha.config.keepalived.vrrp import CHECK_BLOCKS, SCRIPT_ACCOUNT
 from pytest_rmqha.config.loading.accounts import list_named_accounts
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -51,6 +54,8 @@ class ScriptCall(NamedTuple):
     code: tuple[str, ...]
     check: TrackedCheck | None = None
     """None for a notify command."""
+    may_lack_answer: bool = False
+    """Whether the copy may have left out the old keyword with which the user's HAProxy answers it."""
 
 
 @dataclass(frozen=True)
@@ -65,6 +70,14 @@ class BalancerScripts:
         files = self.configuration
         stack = StackContext(list(files.members.values()), facts=TopologyFacts.of_topology(files.topology))
         return Context(stack, files.members[self.balancer.service])
+
+    @cached_property
+    def statements(self) -> list[Statement]:
+        return list_statements(self._context)
+
+    @cached_property
+    def disabled_checks(self) -> list[Statement]:
+        return list_disabled_checks(self.statements, self.balancer.system, self.balancer.has_script_account)
 
     @cached_property
     def checks(self) -> dict[str, ScriptCall]:
@@ -101,6 +114,7 @@ class BalancerScripts:
             is_executed=statement.command.startswith(program),
             code=tuple(list_code(statement.command, self._context)),
             check=check,
+            may_lack_answer=any(old.removal.answers_checks for old in find_removed_keywords(self._context.sections)),
         )
 
     def find_script(self, call: ScriptCall) -> ConfigFile | None:
@@ -137,6 +151,11 @@ class BalancerScripts:
 
     def proves_failure(self, call: ScriptCall) -> bool:
         """Return whether the files show that the call fails on the user's own host too."""
+        if call.check is not None and not call.program:  # it tracks a process, which needs neither file nor account
+            blocks = read_tracked_processes(self.statements)
+            return any(block.always_fails for block in blocks if block.name == call.check.name)
+        if self._is_broken_by_keepalived(call):
+            return True
         script = self.find_script(call)
         if script is not None:
             problem = find_syntax_problem(script.content)
@@ -151,6 +170,10 @@ class BalancerScripts:
         if call.check is None:
             return False
         return self._lacks_account() or find_fatal_request(call.code, self._context) is not None
+
+    def _is_broken_by_keepalived(self, call: ScriptCall) -> bool:
+        failing = list_pidof_checks(self.statements) if self.balancer.system.breaks_pidof else []
+        return any(check.line == call.line for check in (*failing, *self.disabled_checks))
 
     def lacks_script(self, call: ScriptCall) -> bool:
         """Return whether the call names a file that is not in the folder, and that no package would provide."""
@@ -176,7 +199,7 @@ class BalancerScripts:
     def list_assumed_script_accounts(self) -> list[Account]:
         """Return the accounts on which the checks depend, and of which the files do not show that they exist."""
         server = self.balancer.server
-        if server is None or not self.checks:
+        if server is None or not any(call.program for call in self.checks.values()):
             return []
         known = server.present_accounts | server.absent_accounts
         assumed = [account for account in self._list_script_accounts() if account not in known]
@@ -190,7 +213,7 @@ def needs_only_haproxy(call: ScriptCall) -> bool:
     if call.check is None or not call.code:
         return False
     asks_haproxy = call.check.observes_only_haproxy and any(list_requests(call.code))
-    return asks_haproxy or asks_nothing(call.code)
+    return (asks_haproxy and not call.may_lack_answer) or asks_nothing(call.code)
 
 
 def list_balancer_scripts(configuration: Configuration) -> list[BalancerScripts]:

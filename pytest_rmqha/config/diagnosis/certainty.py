@@ -169,4 +169,6 @@ def keeps_vip_without_haproxy(match: Match) -> bool:
 def keeps_vip_with_frozen_haproxy(match: Match) -> bool:
     """Return whether every check is known, and none of them waits for an answer."""
     checks = list(list_tracked_checks(match.context))
+    if any(check.may_always_fail and not check.weight for check in checks):  # it may never get the VIP
+        return False
     return bool(checks) and bool(match.context.haproxy) and not any(check.may_await_reply for check in checks)

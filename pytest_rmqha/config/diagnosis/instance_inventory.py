@@ -16,9 +16,11 @@ from pytest_rmqha.config.diagnosis.script_commands import (
     only_report,
 )
 from pytest_rmqha.config.diagnosis.script_syntax import find_syntax_problem
-from pytest_rmqha.config.diagnosis.tracked_checks import list_statements
+from pytest_rmqha.config.diagnosis.tracked_checks import get_system, list_statements
 from pytest_rmqha.config.haproxy.binds import list_bind_addresses, list_destinations
+from pytest_rmqha.config.keepalived.fragile_commands import list_pidof_checks
 from pytest_rmqha.config.keepalived.parser import Statement
+from pytest_rmqha.config.keepalived.processes import read_tracked_processes
 from pytest_rmqha.config.keepalived.vrrp import (
     CHECK_BLOCKS,
     SIGNED_NUMBER,
@@ -57,7 +59,7 @@ class TrackedCheck:
     may_await_reply: bool
     has_only_known_settings: bool
     may_always_fail: bool = field(compare=False)
-    """Whether HAProxy does not serve one of its requests, or a shell cannot parse it."""
+    """Whether HAProxy does not serve one of its requests, a shell cannot parse it, or keepalived defeats it."""
 
     @property
     def is_understood(self) -> bool:
@@ -142,8 +144,17 @@ def _describe_check(name: str, instance: VrrpInstance, tracking: Sequence[Statem
         observes_only_haproxy=observe_only_haproxy(code, _read_haproxy_ports(context)),
         may_await_reply=not code or may_await_reply(code),
         has_only_known_settings=all(_is_known_setting(words) for words in (*settings, *options)),
-        may_always_fail=has_syntax_error or any(find_unserved_requests(code, context)),
+        may_always_fail=has_syntax_error
+        or _is_never_true(definition, context)
+        or any(find_unserved_requests(code, context)),
     )
+
+
+def _is_never_true(definition: Sequence[Statement], context: Context) -> bool:
+    """Return whether the way in which keepalived carries out the check makes it fail."""
+    if get_system(context).breaks_pidof and list_pidof_checks(definition):
+        return True
+    return any(block.always_fails for block in read_tracked_processes(definition))
 
 
 def _is_known_setting(words: Words) -> bool:

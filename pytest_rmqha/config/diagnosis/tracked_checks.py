@@ -11,6 +11,7 @@ from pytest_rmqha.config.haproxy.parser import get_word
 from pytest_rmqha.config.keepalived.parser import ReadLine, Statement, parse_statements
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, list_sync_partners
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.model.balancer_system import BalancerSystem
 
 SENDS_A_REQUEST = re.compile(r"\b(?:curl|wget|socat)\b|\b(?:nc|ncat|netcat)\b(?!.*\s-\w*z)")  # curl URL, not nc -z
 _PATH = re.compile(r"/[^\s\"';|&]+")  # each of the two paths in: script "/bin/sh /etc/keepalived/check.sh"
@@ -36,6 +37,11 @@ class ScriptCheck:
 
 def list_statements(context: Context) -> list[Statement]:
     return list(parse_statements(context.keepalived.lines))
+
+
+def get_system(context: Context) -> BalancerSystem:
+    systems = context.stack.facts.systems if context.stack.facts else {}
+    return systems.get(context.member.address, BalancerSystem())
 
 
 def find_block(file: ConfigFile | None, number: int, context: Context) -> Statement | None:

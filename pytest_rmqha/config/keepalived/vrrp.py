@@ -404,14 +404,15 @@ def find_unused_check_lines(statements: Sequence[Statement]) -> frozenset[ReadLi
 def _find_undefined_checks(body: Iterable[Statement], statements: Iterable[Statement]) -> dict[str, ReadLine]:
     """Return the checks that ``body`` tracks before their definition (alloc_track_script in vrrp_track.c)."""
     body_ids = {id(statement) for statement in body}  # a file that is included twice yields equal statements
-    defined_names = set()
+    defined = set()  # track_script finds only scripts, and track_process only processes
     undefined = {}
     for statement in statements:
         if statement.outer_kind in CHECK_BLOCKS:
-            defined_names.add(statement.outer_name)
+            tracking_block = TRACKING_BLOCKS[CHECK_BLOCKS.index(statement.outer_kind)]
+            defined.add((tracking_block, statement.outer_name))
         elif id(statement) in body_ids and _tracks_check(statement):
             check = statement.words[0]
-            if check not in defined_names:
+            if (statement.inner_blocks[0], check) not in defined:
                 undefined[check] = statement.line
     return undefined
 

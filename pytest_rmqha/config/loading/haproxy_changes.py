@@ -32,6 +32,10 @@ UNLIMITED = -1
 SYSTEM_CIPHERS = "PROFILE=SYSTEM"
 _PACKAGED_ERROR_PAGE = re.compile(r"(?:/usr/local)?/etc/haproxy/errors/(?:40[038]|50[0234])\.http")
 """Matches ``/etc/haproxy/errors/503.http``, one of the pages that the shipped image has."""
+_ABSENT_ERROR_PAGE = (
+    "HAProxy's built-in error page replaces one that is not in the folder. If the server lacks that file too, HAProxy "
+    "does not start there"
+)
 
 
 def list_haproxy_changes(
@@ -51,7 +55,7 @@ def list_haproxy_changes(
     if series:
         changes += finder.find_old_syntax(series)
     runs_known_image = balancer.server is None and bool(balancer.haproxy_version)  # which is not Red Hat's build
-    if series and not runs_known_image:
+    if series and not runs_known_image and not balancer.system.is_debian_family:
         changes += finder.find_system_ciphers()
     if balancer.server is not None and not balancer.server.is_complete:
         changes += finder.find_absent_error_pages(files)
@@ -128,4 +132,4 @@ class _ChangeFinder:
             path = get_word(line.words, 2)  # errorfile CODE PATH
             is_present = find_file_at(files, path) is not None or _PACKAGED_ERROR_PAGE.fullmatch(path)
             if line.starts_with("errorfile") and not is_present:
-                yield self._change(line, "HAProxy's built-in error page replaces one that is not in the folder")
+                yield self._change(line, _ABSENT_ERROR_PAGE)

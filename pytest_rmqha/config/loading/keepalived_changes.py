@@ -2,34 +2,37 @@
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from pathlib import PurePosixPath
 
+from pytest_rmqha.config.keepalived.fragile_commands import (
+    BEFORE_LINKED_FOLDER,
+    BEFORE_PIDOF,
+    list_disabled_checks,
+    list_linked_commands,
+    list_pidof_checks,
+)
 from pytest_rmqha.config.keepalived.parser import ReadLine, Statement, parse_statements, read
-from pytest_rmqha.config.keepalived.rise_time import NUMBER
 from pytest_rmqha.config.keepalived.vrrp import CHECK_BLOCKS
+from pytest_rmqha.config.loading.process_checks import replace_process_tracking
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.line_changes import LineChange
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import BalancerSpec
 
 DEBIAN_12_HAPROXY = (2, 6)
-PROCESS_NAME_LENGTH = 15
-"""The kernel keeps only this many characters of a process's name."""
-_TRACK_PROCESS = re.compile(r"\b(vrrp_)?track_process\b")
-"""Matches the keyword in ``vrrp_track_process haproxy {`` and in ``track_process {``."""
 _WORD = re.compile(r"[^\s{}\"]+")
 """Matches ``eth1`` in ``track_interface { eth1 }``."""
-_IN_LINKED_FOLDER = re.compile(r"""^(?:script|notify\w*)\s+["']?(?=/s?bin/)""")
-"""Matches up to the path in ``script "/bin/bash check.sh"``."""
 _LINKED_FOLDER = (
     "the path is written with /usr, because keepalived 2.3 refuses a command below the links /bin and /sbin"
 )
-_ONE_NETWORK = "the copy has one network, so the interface of the clients' VIP takes the place of this one"
-_PROCESS_EVENTS = "vrrp_track_process needs a real host, so a check counts the processes of that name every second"
+_DISABLED_CHECK = "this check never objects, because your keepalived disables a command below the links /bin and /sbin"
+_ONE_NETWORK = (
+    "the copy has one network, so the interface of the clients' VIP takes the place of this one, which the server is "
+    "assumed to have ('ip link' shows it)"
+)
 _PIDOF = "pidof is run through env, because some builds of keepalived would run Debian's pidof under another name"
+_BROKEN_PIDOF = "this check always fails, because your keepalived runs pidof under another name"
 
 
 def list_keepalived_changes(
@@ -46,16 +49,31 @@ def list_keepalived_changes(
         changes += _resolve_linked_folders(statements)
     if balancer.server is not None:
         changes += _merge_interfaces(statements, dict(balancer.server.merged_interfaces))
-        changes += _replace_process_tracking(lines, statements)
-        if parse_version(balancer.haproxy_version) != DEBIAN_12_HAPROXY:  # there, it fails on the server too
-            changes += _wrap_pidof(statements)
+        changes += replace_process_tracking(lines, statements)
+    if balancer.server is not None or series:  # otherwise the user's own keepalived runs
+        changes += _imitate_own_keepalived(balancer, statements)
 
     for statement in statements:
         is_command = statement.outer_kind in CHECK_BLOCKS and statement.keyword in ("script", "process")
         if is_command and statement.outer_name in replaced_checks:
-            program = "false" if _is_reversed(statement.outer_name, statements) else "true"
-            changes.append(_change(statement.line, f'script "/usr/bin/env {program}"', "user root"))
+            changes.append(_change(statement.line, _never_object(statement, statements), "user root"))
     return changes
+
+
+def _imitate_own_keepalived(balancer: BalancerSpec, statements: Sequence[Statement]) -> Iterator[LineChange]:
+    """Yield the checks as the user's keepalived runs them, whichever the copy has. If that is not known, they work."""
+    for check in list_pidof_checks(statements):
+        if balancer.system.breaks_pidof:
+            yield _change(check.line, 'script "/usr/bin/env false"', reason=_BROKEN_PIDOF)
+        else:
+            yield _change(check.line, BEFORE_PIDOF.sub(r"\g<0>/usr/bin/env ", check.line.text), reason=_PIDOF)
+    for check in list_disabled_checks(statements, balancer.system, balancer.has_script_account):
+        yield _change(check.line, _never_object(check, statements), reason=_DISABLED_CHECK)
+
+
+def _never_object(check: Statement, statements: Sequence[Statement]) -> str:
+    program = "false" if _is_reversed(check.outer_name, statements) else "true"
+    return f'script "/usr/bin/env {program}"'
 
 
 def _is_reversed(check: str, statements: Sequence[Statement]) -> bool:
@@ -73,13 +91,10 @@ def refuses_linked_folders(series: str) -> bool:
     return parse_version(series) > DEBIAN_12_HAPROXY
 
 
-def list_linked_commands(statements: Sequence[Statement]) -> list[Statement]:
-    return [statement for statement in statements if _IN_LINKED_FOLDER.match(statement.line.text)]
-
-
 def _resolve_linked_folders(statements: Sequence[Statement]) -> Iterator[LineChange]:
     for statement in list_linked_commands(statements):
-        yield _change(statement.line, _IN_LINKED_FOLDER.sub(r"\g<0>/usr", statement.line.text), reason=_LINKED_FOLDER)
+        text = BEFORE_LINKED_FOLDER.sub(r"\g<0>/usr", statement.line.text)
+        yield _change(statement.line, text, reason=_LINKED_FOLDER)
 
 
 def _merge_interfaces(statements: Sequence[Statement], replacements: Mapping[str, str]) -> Iterator[LineChange]:
@@ -88,49 +103,3 @@ def _merge_interfaces(statements: Sequence[Statement], replacements: Mapping[str
         if names and statement.outer_kind not in (*CHECK_BLOCKS, "global_defs"):
             text = _WORD.sub(lambda word: replacements.get(word[0], word[0]), statement.line.text)
             yield _change(statement.line, text, reason=_ONE_NETWORK)
-
-
-def _replace_process_tracking(lines: Sequence[ReadLine], statements: Sequence[Statement]) -> Iterator[LineChange]:
-    """Turn each ``vrrp_track_process`` into a ``vrrp_script``. The kernel sends no process events to a container."""
-    for line in lines:
-        if keyword := _TRACK_PROCESS.match(line.text):
-            is_definition = keyword[1] is not None
-            heading = _TRACK_PROCESS.sub("vrrp_script" if is_definition else "track_script", line.text, count=1)
-            yield _change(line, heading, reason=_PROCESS_EVENTS if is_definition else "")
-
-    for statement in statements:
-        if statement.outer_kind == "vrrp_track_process" and statement.keyword != "weight":
-            yield _change(statement.line, *_translate_process_setting(statement, statements))
-
-
-def _count_processes(process: Statement, statements: Sequence[Statement]) -> str:
-    """Return a command that passes if as many processes run as the block of this ``process`` line demands."""
-    block = [statement for statement in statements if statement.heading == process.heading]
-    numbers = {statement.keyword: statement.argument for statement in block if statement.argument.isdecimal()}
-    name = PurePosixPath(process.argument.partition(" ")[0]).name[:PROCESS_NAME_LENGTH]
-    count = f"$(pgrep -c -x {name})"
-    least = numbers.get("quorum", "0" if numbers.get("quorum_max") == "0" else "1")
-    condition = f"{count} -ge {least}"
-    if "quorum_max" in numbers:
-        condition += f" -a {count} -le {numbers['quorum_max']}"
-    return f"/usr/bin/env sh -c 'test {condition}'"
-
-
-def _translate_process_setting(statement: Statement, statements: Sequence[Statement]) -> list[str]:
-    if statement.keyword == "process":
-        return [f'script "{_count_processes(statement, statements)}"', "user root", "interval 1"]
-    if statement.keyword in ("delay", "terminate_delay") and NUMBER.fullmatch(statement.argument):
-        return [f"fall {math.ceil(float(statement.argument)) + 1}"]
-    return []
-
-
-def list_pidof_checks(statements: Sequence[Statement]) -> list[Statement]:
-    """Return the checks that keepalived 2.2.7 breaks on Debian: it follows the link from pidof to killall5."""
-    commands = [statement for statement in statements if statement.keyword == "script"]
-    return [statement for statement in commands if PurePosixPath(statement.command.partition(" ")[0]).name == "pidof"]
-
-
-def _wrap_pidof(statements: Sequence[Statement]) -> Iterator[LineChange]:
-    for statement in list_pidof_checks(statements):
-        _, _, arguments = statement.command.partition(" ")
-        yield _change(statement.line, f'script "/usr/bin/env pidof {arguments}"', reason=_PIDOF)

@@ -96,6 +96,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "HAProxy 不再接受某个关键字",
         "在运行拒绝该关键字的 HAProxy 之前，先替换它。",
     ),
+    "haproxy.duplicate-name": (
+        "HAProxy 的两个配置段或服务器同名",
+        "重命名其中一个，并同时修改引用它的配置行和脚本。",
+    ),
     "haproxy.address-in-heading": ("HAProxy 配置段的地址写在了标题行中", "将地址移到标题行下方的 bind 行中。"),
     "haproxy.name-resolved-once": (
         "节点地址改变后，HAProxy 找不到该节点",
@@ -147,6 +151,12 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "提供被包含的文件且不赋予其执行权限，或者修正或删除该 include。",
     ),
     "keepalived.duplicate-instance": ("两个 VRRP 实例同名", "为每个实例使用不同的名称。"),
+    "keepalived.process-never-found": (
+        "keepalived 跟踪了一个永远找不到的进程",
+        "使用 'ps -e -o comm' 输出的名称写成 'process NAME'，并删除 param_match。",
+    ),
+    "keepalived.pidof-under-another-name": ("keepalived 把 pidof 当作另一个程序运行", "在命令开头加上 /usr/bin/env。"),
+    "keepalived.check-in-linked-folder": ("keepalived 禁用了位于 /bin 或 /sbin 的健康检查", "在路径开头加上 /usr。"),
     "keepalived.check-never-passes": (
         "keepalived 的健康检查永远无法通过",
         "在健康检查和 haproxy.cfg 中使用相同的地址、端口和路径。",

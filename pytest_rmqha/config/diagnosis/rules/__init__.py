@@ -25,6 +25,7 @@ from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
     haproxy_traffic,
     ignored_text,
     keepalived_addresses,
+    keepalived_commands,
     keepalived_failing_checks,
     keepalived_notify,
     keepalived_takeover,

@@ -28,12 +28,14 @@ from pytest_rmqha.config.diagnosis.suspects import find_matches, find_suspects, 
 from pytest_rmqha.config.loading.folder import load_member_files
 from pytest_rmqha.config.source.config_file import MemberFiles, read_file
 from pytest_rmqha.config.source.findings import UNCHECKED, Finding
+from pytest_rmqha.model.balancer_system import BalancerSystem
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
 from tests.support.static_checks import check_members
 
 BALANCER_ADDRESSES = {"lb1": LB1_ADDRESS, "lb2": LB2_ADDRESS}
-FACTS = TopologyFacts(BALANCER_ADDRESSES, VIP, movable_brokers=frozenset(BROKERS))
+SYSTEMS = {LB1_ADDRESS: BalancerSystem("Debian 12", "2.2.7"), LB2_ADDRESS: BalancerSystem("Debian 13", "2.3.3")}
+FACTS = TopologyFacts(BALANCER_ADDRESSES, VIP, movable_brokers=frozenset(BROKERS), systems=SYSTEMS)
 BY_ID = {rule.id: rule for rule in ALL_RULES}
 MEMBER_RULES = [rule for rule in ALL_RULES if rule.program != "deployment"]  # test_deployment_rules.py has the others
 each_rule = pytest.mark.parametrize("rule", MEMBER_RULES, ids=lambda rule: rule.id)

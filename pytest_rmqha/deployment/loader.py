@@ -21,6 +21,7 @@ from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment import collected
 from pytest_rmqha.deployment.accounting import account_for_files
+from pytest_rmqha.deployment.balancer_versions import add_balancer_versions
 from pytest_rmqha.deployment.cluster_state import apply_stated_state
 from pytest_rmqha.deployment.completion import complete_advice
 from pytest_rmqha.deployment.compose.project import import_compose_project
@@ -78,6 +79,7 @@ def import_source(source: Source) -> Deployment:
     """Return the deployment, with what was collected or stated about it. Raise UserInputError if it is unusable."""
     attempts = (importer(source) for importer in IMPORTERS)
     deployment = next(attempt for attempt in attempts if attempt is not None)
+    record = None
     if source.file is None:
         if record := collected.read_collected(source.folder):
             deployment = _add_collected(deployment, record)
@@ -90,9 +92,7 @@ def import_source(source: Source) -> Deployment:
             setup_commands=tuple(list_setup_commands(deployment)),
             isolated_haproxy_file=find_isolated_haproxy(deployment),
         )
-    if source.overrides.haproxy_version:
-        deployment = replace(deployment, haproxy_version=source.overrides.haproxy_version)
-    deployment = _change_balancers(deployment, lambda spec: replace(spec, haproxy_version=deployment.haproxy_version))
+    deployment = add_balancer_versions(deployment, source.overrides.haproxy_version, record)
     return apply_stated_state(deployment, source.overrides)
 
 

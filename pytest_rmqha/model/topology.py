@@ -12,6 +12,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import NamedTuple
 
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.balancer_system import BalancerSystem
 
 Pairs = tuple[tuple[str, str], ...]
 HAPROXY = "haproxy"
@@ -108,6 +109,7 @@ class BalancerSpec:
     """Set if it runs on a server, and not in a container."""
     haproxy_version: str = field(default="", repr=False, compare=False)
     """The version of the user's own HAProxy, if the files state it."""
+    system: BalancerSystem = field(default_factory=BalancerSystem, repr=False, compare=False)
 
 
 @dataclass(frozen=True)

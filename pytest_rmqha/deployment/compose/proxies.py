@@ -27,7 +27,7 @@ from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import HAPROXY_VERSION, Overrides, StatedRole, draft_roles
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import parse_version
-from pytest_rmqha.model.haproxy_series import SERIES_BY_HAPROXY
+from pytest_rmqha.model.haproxy_series import LATEST_RELEASE, NEWEST_PACKAGED
 from pytest_rmqha.model.topology import AMQP, HAPROXY
 
 AMQPS_PORT = 5671
@@ -41,8 +41,10 @@ NEARBY_PORT_DISTANCE = 100
 _IMAGES_WITHOUT_CONFIG = (HAPROXY, "rmqha/balancer")
 _HAPROXY_IMAGES = (HAPROXY, "haproxy-alpine", "haproxy-debian", "haproxy-ubuntu")
 """The images whose tag is HAProxy's version. That of another image may be the version of anything."""
-_FLOATING_TAG = re.compile(r"(latest|lts|alpine[\d.]*|bullseye|bookworm|trixie)?")
-"""The tags that follow a current release of HAProxy. No tag means ``latest``."""
+_MOVING_TAG = re.compile(r"(latest|lts|(lts-)?(alpine|trixie))?")
+"""Matches the tags that follow the current release of HAProxy, such as ``lts-alpine``. No tag means ``latest``."""
+_FORMERLY_MOVING_TAG = re.compile(r"(lts-)?(alpine[\d.]+|bullseye|bookworm)")
+"""Matches ``lts-alpine3.21``, which stays at some release once its base image is no longer used."""
 _DEFAULT_CONFIG_PATHS = ("/usr/local/etc/haproxy/haproxy.cfg", BALANCER_TARGETS["haproxy.cfg"])
 _PLAIN_COMMAND = re.compile(r"(?:exec )?(?P<command>(?:\S*/)?haproxy(?: [\w./-]+)*)")
 """Matches ``exec haproxy -f /etc/haproxy.cfg``: a shell command that works just as well without the shell."""
@@ -288,8 +290,10 @@ def read_haproxy_version(proxies: Sequence[Candidate]) -> str:
             continue
         if HAPROXY_VERSION.fullmatch(version):
             versions.append(version)
-        elif _FLOATING_TAG.fullmatch(version):  # the newest packaged series is the nearest
-            versions.append(max(SERIES_BY_HAPROXY, key=parse_version))
+        elif _MOVING_TAG.fullmatch(image.tag):
+            versions.append(LATEST_RELEASE)
+        elif _FORMERLY_MOVING_TAG.fullmatch(image.tag):
+            versions.append(NEWEST_PACKAGED)
     return min(versions, key=parse_version, default="")
 
 

@@ -50,14 +50,17 @@ CONTROL = len(CHECKS)
 """The number of an instance without a check, which takes its VIP after all others have had their time."""
 
 # A container gets no process events, so keepalived's subscription would fail before it has looked at any process.
-# With sendto answering 0, it goes on to its own scan of /proc, which decides until a process starts or ends.
+# If that call returns 0, it goes on to its own scan of /proc, which decides until a process starts or ends.
 WITHOUT_SUBSCRIPTION = """\
-import ctypes, os, sys
+import ctypes, os, struct, sys
 ALLOW, RETURN_ZERO = 0x7FFF0000, 0x00050000
+LENGTH_ARGUMENT, EQUALS, SUBSCRIPTION_LENGTH = 2, 4, 40
+is_subscription = struct.pack("IIQQ", LENGTH_ARGUMENT, EQUALS, SUBSCRIPTION_LENGTH, 0)
 seccomp = ctypes.CDLL("libseccomp.so.2")
 seccomp.seccomp_init.restype = ctypes.c_void_p
 rules = ctypes.c_void_p(seccomp.seccomp_init(ALLOW))
-assert seccomp.seccomp_rule_add(rules, RETURN_ZERO, seccomp.seccomp_syscall_resolve_name(b"sendto"), 0) == 0
+sendto = seccomp.seccomp_syscall_resolve_name(b"sendto")
+assert seccomp.seccomp_rule_add_array(rules, RETURN_ZERO, sendto, 1, is_subscription) == 0
 assert seccomp.seccomp_load(rules) == 0
 os.execvp(sys.argv[1], sys.argv[1:])
 """
@@ -114,7 +117,7 @@ def await_success(engine, host, command):
 def list_passing_checks(engine, host):
     """Run keepalived until it has decided, and return the checks whose instance holds its VIP."""
     wrapper = ["python3", "-c", WITHOUT_SUBSCRIPTION] if host == REAL else []
-    in_background = ["sh", "-c", 'setsid "$@" >/tmp/keepalived.log 2>&1 &', "sh"]
+    in_background = ["sh", "-c", 'setsid "$@" >/dev/null 2>&1 &', "sh"]
     engine.must(host, *in_background, *wrapper, "keepalived", "--dont-fork", "--log-console", "-f", CONF)
     try:
         await_success(engine, host, f"ip addr | grep -F ' {format_vip(CONTROL)}/'")

@@ -19,6 +19,7 @@ from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.config.source.findings import Finding
 from pytest_rmqha.deployment.describe import Description
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.notes import Note
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
@@ -304,6 +305,9 @@ class Backend(Protocol):
 
     def describe_deployment(self, deployment: Deployment, settings: Settings, /) -> Description:
         """Describe a deployment with what the back end assumes about it and replaces in it."""
+
+    def list_assumptions(self, files: Configuration, settings: Settings, /) -> list[Assumption]:
+        """Return what the back end supplies, translates or lacks for these files."""
 
     def describe_brokers(self, settings: Settings, topology: Topology, /) -> Iterable[str]:
         """Return sentences on what stands in for the brokers of a configuration folder."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.queues.changes import QueueChange
 
 PLACEHOLDER = "TODO"
@@ -137,6 +138,10 @@ class Baseline:
     """The names of the stack's bound dead-letter routes that the list does not record."""
     queue_changes: tuple[QueueChange, ...] = ()
     """What changes in effect for the queues, if the deployed files were at hand."""
+    new_assumptions: tuple[Assumption, ...] = ()
+    """What the copy assumes for the changed files, and not for the deployed ones, if those were named."""
+    has_confirmations: bool = False
+    """Whether the list has an entry that confirms an assumption."""
     parts: tuple[str, ...] = ()
     """All that a defect could have as its ``part``."""
     members: tuple[MemberNames, ...] = ()
@@ -148,3 +153,8 @@ class Baseline:
     """Their measured defects, for entries that accept a defect without stating its value."""
     untested_parts: tuple[str, ...] = ()
     """The ports and VIPs other than those through which the load's clients connect."""
+
+    @property
+    def unconfirmed(self) -> list[Assumption]:
+        """The assumptions that leave ``--fail-on-new`` undecided."""
+        return [assumption for assumption in self.new_assumptions if assumption.is_blocking]

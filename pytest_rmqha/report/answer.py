@@ -6,8 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.known_failures import MADE_FOR
 from pytest_rmqha.model.queues.changes import QueueChange
+from pytest_rmqha.report.assumptions import AssumptionList, describe_assumptions
 from pytest_rmqha.report.causes import CauseText, QuotedLine, describe_cause
 from pytest_rmqha.report.known_failures import (
     ComparedCause,
@@ -16,6 +18,7 @@ from pytest_rmqha.report.known_failures import (
     explain_item,
     find_title,
     group_items,
+    list_new_assumptions,
     locate_item,
     name_answer,
     state_answer,
@@ -41,6 +44,8 @@ class Answer:
     headline: str
     causes: list[CauseText]
     """What keeps the check from passing, worst first."""
+    assumptions: list[AssumptionList]
+    """What only the changed files assume."""
     queue_changes: list[str]
     """What changes in effect for the queues."""
     to_remove: dict[Standing, list[ComparedCause]]
@@ -50,15 +55,20 @@ class Answer:
 
 
 def answer_plan(
-    words: Words, items: Sequence[ComparedFailure], exit_code: int, queue_changes: Sequence[QueueChange] = ()
+    words: Words,
+    items: Sequence[ComparedFailure],
+    exit_code: int,
+    queue_changes: Sequence[QueueChange] = (),
+    assumptions: Sequence[Assumption] = (),
 ) -> Answer:
     worse = group_items(items).get(Standing.NEW, {})
     return Answer(
-        headline=words(f"plan_{name_answer(exit_code)}"),
+        headline=words(f"plan_{name_answer(exit_code, assumptions)}"),
         causes=[_describe_items(words, cause, its_items) for cause, its_items in worse.items()],
+        assumptions=describe_assumptions(words, assumptions),
         queue_changes=describe_queue_changes(words, queue_changes),
         to_remove=_list_to_remove(words, items),
-        result=state_result(words, items, exit_code),
+        result=state_result(words, items, exit_code, assumptions),
     )
 
 
@@ -88,6 +98,7 @@ def answer_run(words: Words, manifest: Manifest) -> Answer:
     return Answer(
         headline=state_answer(words, manifest),
         causes=texts,
+        assumptions=describe_assumptions(words, list_new_assumptions(manifest)),
         queue_changes=describe_queue_changes(words, manifest.baseline.queue_changes if manifest.baseline else ()),
         to_remove=_list_to_remove(words, items),
         result=state_run_result(words, manifest),

@@ -11,8 +11,11 @@ from pathlib import Path
 
 import yaml
 
+from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.config.agreement.form import KNOWN_FAILURES, SAME_SUBJECTS
+from pytest_rmqha.model.assumptions import CONFIRMED, Assumption, group_assumptions
 from pytest_rmqha.model.known_failures import BOUND_ROUTES, MADE_FOR, PLACEHOLDER, Baseline, Extent, FailureKey
+from pytest_rmqha.report.assumptions import name_hosts
 from pytest_rmqha.report.known_failures import find_title
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.results.known.comparison import compare_run
@@ -46,9 +49,18 @@ def format_draft(baseline: Baseline, items: Sequence[ComparedFailure]) -> str:
         if baseline.made_for:
             comment += f" (replaces the earlier {MADE_FOR})"
         entries.insert(0, _format_entry(comment, {MADE_FOR: baseline.size}))
-    if entries and not baseline.entries and not baseline.made_for:
+    confirmable = [assumption for assumption in baseline.unconfirmed if not assumption.remedy]
+    entries += map(_format_confirmation, group_assumptions(confirmable))
+    has_list = baseline.entries or baseline.made_for or baseline.has_confirmations
+    if entries and not has_list:
         entries.insert(0, f"{KNOWN_FAILURES}:\n")
     return "".join(entries)
+
+
+def _format_confirmation(group: Sequence[Assumption]) -> str:
+    comment = sanitise(f"This command has succeeded on {name_hosts(group)}: {group[0].command}")
+    names = list(dict.fromkeys(assumption.name for assumption in group))
+    return _format_entry(comment, {CONFIRMED: names, "owner": PLACEHOLDER})
 
 
 def _format_cause(baseline: Baseline, cause: str, drafted: DraftedCause) -> str:

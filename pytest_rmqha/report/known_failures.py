@@ -10,9 +10,10 @@ from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.short_paths import shorten_path
 from pytest_rmqha.base.text_layout import wrap
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.known_failures import MADE_FOR, Baseline, Extent, KnownFailure
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
-from pytest_rmqha.results.exit_code import SAFE, UNSAFE, get_exit_code
+from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import FAILING, NO_START, ComparedFailure, Standing
 from pytest_rmqha.results.model import Manifest, Setting
@@ -146,7 +147,9 @@ def _describe_extent(words: Words, extent: Extent, unit: str) -> str:
     return " ".join(parts) or words("known_everywhere")
 
 
-def state_result(words: Words, items: Sequence[ComparedFailure], exit_code: int | None) -> str:
+def state_result(
+    words: Words, items: Sequence[ComparedFailure], exit_code: int | None, assumptions: Sequence[Assumption] = ()
+) -> str:
     """Return the numbers of causes and, given the exit code under ``--fail-on-new``, what it means."""
     groups = group_items(items)
     counts = []
@@ -157,12 +160,23 @@ def state_result(words: Words, items: Sequence[ComparedFailure], exit_code: int 
     if exit_code is None:
         return sentence
     meaning = {SAFE: "known_passes", UNSAFE: "known_fails"}.get(exit_code, "known_open")
+    if is_unconfirmed(exit_code, assumptions):
+        meaning = "known_unconfirmed"
     return f"{sentence} {words(meaning)}"
+
+
+def is_unconfirmed(exit_code: int, assumptions: Sequence[Assumption]) -> bool:
+    """Return whether ``--fail-on-new`` is undecided, and an assumption of the change is a reason."""
+    return exit_code == NO_VERDICT and any(assumption.is_blocking for assumption in assumptions)
+
+
+def list_new_assumptions(manifest: Manifest) -> tuple[Assumption, ...]:
+    return manifest.baseline.new_assumptions if manifest.baseline else ()
 
 
 def state_run_result(words: Words, manifest: Manifest) -> str:
     exit_code = get_exit_code(manifest) if manifest.setting("fail_on_new") else None
-    return state_result(words, compare_run(manifest), exit_code)
+    return state_result(words, compare_run(manifest), exit_code, list_new_assumptions(manifest))
 
 
 def state_answer(words: Words, manifest: Manifest) -> str:
@@ -170,11 +184,13 @@ def state_answer(words: Words, manifest: Manifest) -> str:
     if manifest.refused:
         return words("answer_refused")
     asked = manifest.model_copy(update={"settings": {**manifest.settings, "fail_on_new": Setting(True)}})
-    return words(name_answer(get_exit_code(asked)))
+    return words(name_answer(get_exit_code(asked), list_new_assumptions(manifest)))
 
 
-def name_answer(exit_code: int) -> str:
+def name_answer(exit_code: int, assumptions: Sequence[Assumption] = ()) -> str:
     """Return the key of the answer's text."""
+    if is_unconfirmed(exit_code, assumptions):
+        return "answer_unconfirmed"
     return {SAFE: "answer_no_worse", UNSAFE: "answer_worse"}.get(exit_code, "answer_open")
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from pytest_rmqha.base.short_paths import shorten_path
 from pytest_rmqha.model.queues.changes import (
     DEAD_LETTERS,
+    UNROUTABLE,
     CitedLine,
     QueueChange,
     QueueEvent,
@@ -43,6 +44,8 @@ def _describe_change(words: Words, change: QueueChange) -> str:
 
 
 def _describe_setting(words: Words, change: SettingChange) -> str:
+    if change.cuts_route and change.setting == UNROUTABLE:
+        return words("queue_no_unroutable", exchanges=change.before)
     if change.cuts_route:
         return words("queue_no_dead_letters" if change.setting == DEAD_LETTERS else "queue_no_source")
     none = words("queue_no_value")

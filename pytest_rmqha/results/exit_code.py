@@ -26,6 +26,7 @@ def get_exit_code(manifest: Manifest) -> int:
     a campaign or replay without a failure.
 
     With ``--fail-on-new``, only a new defect or failure counts, and whatever else leaves the run open still does.
+    So does an assumption that only the changed files need, until it is confirmed.
     """
     result = overall_result(manifest)
     open_reasons = {item.why for item in result.open}
@@ -34,7 +35,7 @@ def get_exit_code(manifest: Manifest) -> int:
         if has_new(compared):
             return UNSAFE
         open_reasons.discard(OpenReason.UNDECIDED)
-        if any(item.standing is Standing.UNDECIDED for item in compared):
+        if manifest.baseline.unconfirmed or any(item.standing is Standing.UNDECIDED for item in compared):
             open_reasons.add(OpenReason.UNDECIDED)
     elif result.state == RunState.FAILED:
         return UNSAFE

@@ -1,4 +1,4 @@
-"""Asks the deployed files of ``--rmq-config-base`` what a change does to the queues, and which findings are old."""
+"""Asks the deployed files of ``--rmq-config-base`` what a change does to the queues, and what in it is old."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 import pytest
 
+from pytest_rmqha.backends.choice import get_backend
+from pytest_rmqha.config.changes.assumptions import AssumedStack, apply_confirmations, select_new_assumptions
 from pytest_rmqha.config.changes.cut_routes import find_cut_routes
 from pytest_rmqha.config.changes.effective_queues import EffectiveQueues
 from pytest_rmqha.config.changes.lines import ChangedLines
@@ -15,12 +17,14 @@ from pytest_rmqha.config.diagnosis.stack_findings import list_bound_routes, list
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import Finding, FindingKind
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.assumptions import Assumption, AssumptionKind
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, SETTINGS
 
 DEPLOYED: pytest.StashKey[Configuration | None] = pytest.StashKey()
+_UNREADABLE = "The deployed files cannot be read, so they vouch for nothing"
 
 
 class _FindingId(NamedTuple):
@@ -42,6 +46,24 @@ def list_formerly_bound_routes(config: pytest.Config) -> frozenset[str]:
 def list_queue_changes(config: pytest.Config) -> tuple[QueueChange, ...]:
     stacks = _resolve_queues(config)
     return compare_queues(*stacks) if stacks else ()
+
+
+def list_new_assumptions(config: pytest.Config) -> tuple[Assumption, ...]:
+    """Return what the copy assumes only for the changed files, with the agreement's confirmations."""
+    settings = config.stash[SETTINGS]
+    if settings.config_base is None:
+        return ()
+    backend = get_backend(settings)
+    files = config.stash[CONFIGURATION]
+    tested = AssumedStack(files.topology, backend.list_assumptions(files, settings))
+
+    if deployed := get_deployed(config):
+        old_assumptions = backend.list_assumptions(deployed, settings)
+        assumptions = select_new_assumptions(AssumedStack(deployed.topology, old_assumptions), tested)
+    else:
+        assumptions = [Assumption(kind=AssumptionKind.OTHER, subject=_UNREADABLE, text=_UNREADABLE)]
+        assumptions += [assumption for assumption in tested.assumptions if assumption.is_essential]
+    return tuple(apply_confirmations(assumptions, config.stash[AGREEMENT].confirmations))
 
 
 def list_cut_routes(config: pytest.Config) -> list[Finding]:

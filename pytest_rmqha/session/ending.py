@@ -10,6 +10,7 @@ import pytest
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.known_draft import write_draft
+from pytest_rmqha.results.exit_code import SAFE
 from pytest_rmqha.results.known.comparison import compare_run, has_new
 from pytest_rmqha.results.model import SUCCESSFUL, WITHHELD, Manifest
 from pytest_rmqha.results.runs import manifest
@@ -18,7 +19,7 @@ from pytest_rmqha.results.runs.manifest import newest_first, read_manifest
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.collection import resumed_run
 from pytest_rmqha.session.collection.uncollected import list_collection_errors
-from pytest_rmqha.session.known_failures import fails_plan
+from pytest_rmqha.session.known_failures import judge_plan
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.runtest import recorder
 from pytest_rmqha.session.stash import (
@@ -91,8 +92,12 @@ def _finish_run(session: pytest.Session, selected_nodeids: list[str]) -> None:
     _write_manifest(session)
     _write_document(config, run.folder)
     _write_allure_verdict(config)
-    if config.stash[SETTINGS].fail_on_new and has_new(compare_run(config.stash[MANIFEST])):
-        fail_if_successful(session)  # a new defect need not fail any test
+    if config.stash[SETTINGS].fail_on_new and _has_new_or_unconfirmed(config.stash[MANIFEST]):
+        fail_if_successful(session)  # neither need fail any test
+
+
+def _has_new_or_unconfirmed(result: Manifest) -> bool:
+    return has_new(compare_run(result)) or bool(result.baseline and result.baseline.unconfirmed)
 
 
 def _write_manifest(session: pytest.Session) -> None:
@@ -124,7 +129,7 @@ def _check_planned_files(session: pytest.Session) -> None:
     stash[DEFECTS] = plan.list_defects(session.config, findings)
     if settings.plan and plan.predict_refusal(findings, settings):
         session.exitstatus = pytest.ExitCode.USAGE_ERROR
-    elif fails_plan(session.config):
+    elif judge_plan(session.config) != SAFE:
         fail_if_successful(session)
 
 

@@ -12,15 +12,15 @@ from pytest_rmqha.base.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.config.agreement.baseline import build_baseline
 from pytest_rmqha.config.source.findings import Finding, FindingKind
 from pytest_rmqha.model.known_failures import Baseline
-from pytest_rmqha.model.queues.changes import QueueChange
 from pytest_rmqha.report.answer import answer_plan
+from pytest_rmqha.report.assumptions import describe_assumptions
 from pytest_rmqha.report.known_draft import format_draft
 from pytest_rmqha.report.known_failures import format_items, state_result
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.queue_changes import describe_queue_changes
-from pytest_rmqha.report.terminal.answer import format_answer, format_queue_changes
+from pytest_rmqha.report.terminal.answer import format_answer, format_assumptions, format_queue_changes
 from pytest_rmqha.report.terminal.summary import join_blocks
-from pytest_rmqha.results.exit_code import SAFE, UNSAFE
+from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE
 from pytest_rmqha.results.known.comparison import compare, has_new
 from pytest_rmqha.results.known.defects import Defects
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Entries, Standing
@@ -28,7 +28,12 @@ from pytest_rmqha.results.model import Check, ScenarioRecord, worst
 from pytest_rmqha.scenarios.catalogue import PROMISE, find_only_id
 from pytest_rmqha.session import redundancy
 from pytest_rmqha.session.agreement import compares_failures
-from pytest_rmqha.session.deployed import get_deployed, list_formerly_bound_routes, list_queue_changes
+from pytest_rmqha.session.deployed import (
+    get_deployed,
+    list_formerly_bound_routes,
+    list_new_assumptions,
+    list_queue_changes,
+)
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.runtest.recorder import to_check
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, RUN, SETTINGS, is_dry_run
@@ -52,10 +57,10 @@ def _build_baseline(config: pytest.Config, findings: Sequence[Finding]) -> Basel
     files = stash[CONFIGURATION]
     series = stash[SETTINGS].series
     baseline = build_baseline(files, series, findings, stash[AGREEMENT], day, routes, get_deployed(config))
-    return replace(baseline, queue_changes=list_queue_changes(config))
+    return replace(baseline, queue_changes=list_queue_changes(config), new_assumptions=list_new_assumptions(config))
 
 
-def _get_plan_baseline(config: pytest.Config) -> Baseline:
+def get_plan_baseline(config: pytest.Config) -> Baseline:
     if PLAN_BASELINE not in config.stash:
         findings = config.stash[DEFECTS]
         config.stash[PLAN_BASELINE] = _build_baseline(config, findings)
@@ -66,7 +71,7 @@ def make_is_new(config: pytest.Config) -> Callable[[Finding], bool]:
     """Return a function that says whether a finding of the plan fails ``--fail-on-new``."""
     if not compares_failures(config):
         return lambda finding: finding.kind is FindingKind.DEFECT
-    baseline = _get_plan_baseline(config)
+    baseline = get_plan_baseline(config)
     defects = Defects(baseline, Entries(baseline))
     failing = set()
     for defect in baseline.defects:
@@ -89,24 +94,29 @@ def compare_plan(config: pytest.Config) -> list[ComparedFailure]:
             ids=(name,), nodeid=name, kind=PROMISE, outcome=outcome, seconds=0, checks=tuple(checks)
         )
         records.append(record)
-    items = compare(_get_plan_baseline(config), records)
+    items = compare(get_plan_baseline(config), records)
     return [item for item in items if item.key.rule or item.standing not in (Standing.UNCHECKED, Standing.UNDECIDED)]
 
 
-def fails_plan(config: pytest.Config) -> bool:
-    """Return whether the session is a plan that ``--fail-on-new`` rejects."""
+def judge_plan(config: pytest.Config) -> int:
+    """Return the exit code that ``--fail-on-new`` gives a plan. Any other session gets SAFE."""
     if DEFECTS not in config.stash:
-        return False
+        return SAFE
     settings = config.stash[SETTINGS]
-    return settings.plan and settings.fail_on_new and has_new(compare_plan(config))
+    if not (settings.plan and settings.fail_on_new):
+        return SAFE
+    if has_new(compare_plan(config)):
+        return UNSAFE
+    return NO_VERDICT if get_plan_baseline(config).unconfirmed else SAFE
+
+
+def fails_plan(config: pytest.Config) -> bool:
+    """Return whether the session is a plan that has something new or worse."""
+    return judge_plan(config) == UNSAFE
 
 
 def draft_plan(config: pytest.Config) -> str:
-    return format_draft(_get_plan_baseline(config), compare_plan(config))
-
-
-def get_plan_queue_changes(config: pytest.Config) -> tuple[QueueChange, ...]:
-    return _get_plan_baseline(config).queue_changes
+    return format_draft(get_plan_baseline(config), compare_plan(config))
 
 
 def format_plan_comparison(config: pytest.Config) -> list[str]:
@@ -114,26 +124,26 @@ def format_plan_comparison(config: pytest.Config) -> list[str]:
     if not compares_failures(config):
         return []
     items = compare_plan(config)
-    baseline = _get_plan_baseline(config)
+    baseline = get_plan_baseline(config)
     lines = ["", *format_items(baseline, items, get_width())]
+    lines += format_assumptions(describe_assumptions(ENGLISH, baseline.new_assumptions), get_width())
     lines += format_queue_changes(describe_queue_changes(ENGLISH, baseline.queue_changes), get_width())
     if draft := _format_plan_draft(baseline, items):
         if lines[-1]:
             lines.append("")
         lines += [*draft, ""]
 
-    exit_code = None
-    if config.stash[SETTINGS].fail_on_new:
-        exit_code = UNSAFE if has_new(items) else SAFE
-    return lines + wrap(state_result(ENGLISH, items, exit_code), get_width())
+    exit_code = judge_plan(config) if config.stash[SETTINGS].fail_on_new else None
+    return lines + wrap(state_result(ENGLISH, items, exit_code, baseline.new_assumptions), get_width())
 
 
 def format_plan_answer(config: pytest.Config, remarks: Sequence[str]) -> list[str]:
     """Return a whole plan for a pull request. It ends with the ``remarks``."""
     items = compare_plan(config)
-    answer = answer_plan(ENGLISH, items, UNSAFE if has_new(items) else SAFE, get_plan_queue_changes(config))
+    baseline = get_plan_baseline(config)
+    answer = answer_plan(ENGLISH, items, judge_plan(config), baseline.queue_changes, baseline.new_assumptions)
     blocks = format_answer(answer, get_width())
-    blocks.append(_format_plan_draft(_get_plan_baseline(config), items))
+    blocks.append(_format_plan_draft(baseline, items))
     blocks.append(wrap_all([answer.result, *remarks], get_width()))
     return join_blocks(blocks)
 

@@ -25,7 +25,7 @@ from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, le
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, Engine
 from pytest_rmqha.backends.containers.addresses import allocate
 from pytest_rmqha.backends.containers.images import store as image_store
-from pytest_rmqha.backends.containers.substitutions import describe_as_run
+from pytest_rmqha.backends.containers.substitutions import describe_as_run, list_assumptions_as_run
 from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.timeline import Timeline
@@ -37,6 +37,7 @@ from pytest_rmqha.deployment.cluster_state import has_stock_brokers, refuse_unkn
 from pytest_rmqha.deployment.describe import Description
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
+from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.expectations.series import find_series, is_patch_release, remove_patch
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.runs.folder import refuse_unwritable
@@ -233,6 +234,10 @@ def warn_if_busy(settings: Settings, say: Callable[[str], None]) -> None:
 
 def describe_deployment(deployment: Deployment, settings: Settings) -> Description:
     return describe_as_run(deployment, settings)
+
+
+def list_assumptions(files: Configuration, settings: Settings) -> list[Assumption]:
+    return list_assumptions_as_run(files, settings)
 
 
 def describe_brokers(settings: Settings, topology: Topology) -> Iterable[str]:

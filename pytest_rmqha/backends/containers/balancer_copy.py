@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Collection, Sequence
 
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
+from pytest_rmqha.config.diagnosis.script_programs import PROGRAM_PATH
 from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT, read_vrrp
 from pytest_rmqha.config.loading.accounts import list_named_accounts
 from pytest_rmqha.config.loading.haproxy_changes import list_haproxy_changes
@@ -26,8 +27,6 @@ GROUP = "/etc/group"
 FIRST_SUPPLIED_ID = 60001
 _ACCOUNT_NAME = re.compile(r"[\w.@-]+")
 """Matches ``keepalived_script``. Any other text cannot be an entry of /etc/passwd."""
-_PROGRAM_PATH = re.compile(r".*/s?bin/[^/]+")
-"""Matches ``/usr/local/haproxy/sbin/haproxy``."""
 
 
 def list_changes(
@@ -57,7 +56,7 @@ def list_host_files(
     absent_accounts = balancer.server.absent_accounts if balancer.server else frozenset()
     host_files = _change_accounts(list_supplied_accounts(balancer, files), absent_accounts, read)
     if behaves_like_server(balancer, image):
-        paths = [path for file in files for path in find_paths(file.bare_text) if _PROGRAM_PATH.fullmatch(path)]
+        paths = [path for file in files for path in find_paths(file.bare_text) if PROGRAM_PATH.fullmatch(path)]
         listing = "".join(f"{path}\n" for path in dict.fromkeys(paths))
         host_files.append(FileToPut(SERVER_FILE, listing.encode()))
     return host_files

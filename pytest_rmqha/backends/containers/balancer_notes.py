@@ -1,22 +1,21 @@
-"""Foresees from the files how the copy of the balancers will differ, what it assumes, and what it will lack."""
+"""Words for the plan how the copy of the balancers will differ, what it assumes, and what it will lack."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from pytest_rmqha.backends.containers.balancer_copy import list_changes, list_supplied_accounts
+from pytest_rmqha.backends.containers.assumptions import PACKAGED_ACCOUNTS, ask_for_account, list_balancer_assumptions
 from pytest_rmqha.backends.containers.balancer_versions import describe_version_risks
 from pytest_rmqha.config.diagnosis.balancer_scripts import BalancerScripts, list_balancer_scripts
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import StandIn
 from pytest_rmqha.config.source.line_changes import LineChange
+from pytest_rmqha.model.assumptions import Assumption, AssumptionKind
 from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, Note, format_list, merge_notes
 from pytest_rmqha.model.topology import Account
 from pytest_rmqha.settings.image_spec import find_haproxy_series
 
-USUAL_OPEN_FILES = 20_000
-"""A plan cannot ask the engine for its limit. It names the settings that need more than this, the lowest one seen."""
-_PACKAGED_ACCOUNTS = (Account("haproxy"), Account("haproxy", is_group=True), Account("nobody"))
+_GAPS = (AssumptionKind.SCRIPT, AssumptionKind.PERMISSION)
 _SERVER = (
     "The balancers' servers have the ordinary programs, systemctl, the accounts and folders that the files name, and "
     "neighbours that answer a ping."
@@ -25,16 +24,14 @@ _SERVER = (
 
 def describe_changes(files: Configuration, image: str) -> list[str]:
     """Return a sentence for each kind of line that the copy changes, or may have to."""
-    certain: list[LineChange] = []
-    possible: list[LineChange] = []
-    for balancer in files.topology.balancers:
-        own_files = files.members[balancer.service]
-        certain += list_changes(balancer, own_files, image, open_files=None)
-        possible += list_changes(balancer, own_files, image, USUAL_OPEN_FILES)
-    conditional = [change for change in possible if change not in certain]
+    assumptions = []
+    for scripts in list_balancer_scripts(files):
+        assumptions += list_balancer_assumptions(scripts, image)
 
-    sentences = [f"{format_list(note.names)}: {note.text}." for note in note_changes(certain)]
-    sentences += [f"{format_list(note.names)}: if necessary, {note.text}." for note in note_changes(conditional)]
+    notes = []
+    for kind in (AssumptionKind.TRANSLATION, AssumptionKind.LIMIT):
+        notes += [Note(ASSUMPTION, change.text, (change.position,)) for change in assumptions if change.kind is kind]
+    sentences = [f"{format_list(note.names)}: {note.text}." for note in merge_notes(notes)]
     return sentences + list(_describe_ulimits(files))
 
 
@@ -50,40 +47,31 @@ def _describe_ulimits(files: Configuration) -> Iterator[str]:
 
 def describe_hosts(files: Configuration, image: str) -> list[str]:
     """Return what is assumed about the balancers' servers, and the gaps that the files already show."""
-    sentences: list[str] = []
-    own_accounts: list[Account] = []
+    sentences = []
+    assumptions = []
     for scripts in list_balancer_scripts(files):
-        balancer = scripts.balancer
-        if balancer.server is None:
+        if scripts.balancer.server is None:
             continue
         if find_haproxy_series(image):
             sentences.append(_SERVER)
-        supplied = list_supplied_accounts(balancer, files.members[balancer.service])
-        known = (*_PACKAGED_ACCOUNTS, *balancer.server.present_accounts)
-        own_accounts += [account for account in supplied if account not in known]
-        sentences += _foresee_gaps(scripts)
+        assumptions += list_balancer_assumptions(scripts, image)
 
-    for account in dict.fromkeys(own_accounts):
-        kind = "group" if account.is_group else "user"
-        sentences.append(f"The balancers have the {kind} {account.name}. To confirm it, run '{_ask_for(account)}'.")
+    sentences += [_describe_gap(assumption) for assumption in assumptions if assumption.kind in _GAPS]
+    for assumption in filter(_is_own_account, assumptions):
+        account = f"the {assumption.kind} {assumption.subject}"
+        sentences.append(f"The balancers have {account}. To confirm it, run '{assumption.command}'.")
     return list(dict.fromkeys(sentences))
 
 
-def _ask_for(account: Account) -> str:
-    return f"getent {'group' if account.is_group else 'passwd'} {account.name}"
+def _is_own_account(assumption: Assumption) -> bool:
+    if assumption.kind not in (AssumptionKind.USER, AssumptionKind.GROUP):
+        return False
+    return Account(assumption.subject, assumption.kind is AssumptionKind.GROUP) not in PACKAGED_ACCOUNTS
 
 
-def _foresee_gaps(scripts: BalancerScripts) -> Iterator[str]:
+def _describe_gap(gap: Assumption) -> str:
     effect = "so a failure of HAProxy cannot be judged, and the run is INCOMPLETE at best"
-    for call in scripts.calls:
-        if scripts.proves_failure(call):
-            continue
-        position = call.line.file.short_position(call.line.number)
-        script = scripts.find_script(call)
-        if scripts.lacks_script(call):
-            yield f"{position}: {call.program} is not in the folder, {effect}. Copy it from the server."
-        elif script is not None and call.is_executed and not script.is_executable:
-            yield f"{position}: {call.program} is not executable, {effect}. If it is on the server, run chmod +x."
+    return f"{gap.position}: {gap.text}, {effect}. {gap.remedy or 'Copy it from the server.'}"
 
 
 def list_host_risks(files: Configuration) -> list[Note]:
@@ -98,10 +86,10 @@ def list_host_risks(files: Configuration) -> list[Note]:
 def _describe_risks(scripts: BalancerScripts) -> Iterator[str]:
     balancer = scripts.balancer
     for account in scripts.list_assumed_script_accounts():
-        if account not in _PACKAGED_ACCOUNTS:
+        if account not in PACKAGED_ACCOUNTS:
             yield (
                 f"keepalived disables its checks if the server lacks the account {account.name}, which the copy only "
-                f"assumes. To confirm it, run '{_ask_for(account)}' there"
+                f"assumes. To confirm it, run '{ask_for_account(account)}' there"
             )
 
     yield from describe_version_risks(scripts)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
+from pytest_rmqha.backends.containers.assumptions import list_assumptions
 from pytest_rmqha.backends.containers.balancer_notes import describe_changes, describe_hosts
 from pytest_rmqha.backends.containers.balancer_versions import describe_programs
 from pytest_rmqha.backends.containers.broker_image import describe_broker_image
@@ -23,9 +24,11 @@ from pytest_rmqha.config.source.deployment import (
 )
 from pytest_rmqha.deployment.compose.broker_image import is_official
 from pytest_rmqha.deployment.describe import Description, describe
+from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.expectations.series import parse_version
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import BY_SCRIPT, HAPROXY
+from pytest_rmqha.settings.image_spec import ImageSpec
 from pytest_rmqha.settings.settings import Settings, list_image_specs
 
 MAX_LEFTOVERS = 10
@@ -50,7 +53,7 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
         substitutions.append(f"RabbitMQ {series} replaces the deployment's version, {deployment.version}.")
 
     files = Configuration.of_deployment(deployment)
-    balancer = next(spec for spec in list_image_specs(settings, deployment.topology) if spec.role == "balancer")
+    balancer = _specify_balancer(deployment, settings)
     assumptions += describe_hosts(files, balancer.tag)
     substitutions += _describe_leftovers(files, series)
     substitutions += _describe_images(deployment, settings)
@@ -64,6 +67,14 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
         assumptions=tuple(assumptions),
         substitutions=tuple(substitutions),
     )
+
+
+def list_assumptions_as_run(files: Configuration, settings: Settings) -> list[Assumption]:
+    return list_assumptions(files, _specify_balancer(files.deployment, settings).tag)
+
+
+def _specify_balancer(deployment: Deployment, settings: Settings) -> ImageSpec:
+    return next(spec for spec in list_image_specs(settings, deployment.topology) if spec.role == "balancer")
 
 
 def _describe_leftovers(files: Configuration, series: str) -> Iterator[str]:

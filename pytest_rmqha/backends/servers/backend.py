@@ -32,6 +32,7 @@ from pytest_rmqha.deployment.describe import Description, describe
 from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.expectations.series import find_series
 from pytest_rmqha.model.topology import HAPROXY, Topology
 from pytest_rmqha.results.model import ServerChange
@@ -237,6 +238,11 @@ def warn_if_busy(_settings: Settings, _say: Callable[[str], None]) -> None:
 def describe_deployment(deployment: Deployment, _settings: Settings) -> Description:
     """Describe the servers. They run as they are, so nothing is replaced, and the import has guessed no target."""
     return replace(describe(deployment), substitutions=(), assumptions=())
+
+
+def list_assumptions(_files: Configuration, _settings: Settings) -> list[Assumption]:
+    """Return nothing: no copy stands in for the servers."""
+    return []
 
 
 def describe_brokers(_settings: Settings, _topology: Topology) -> list[str]:

@@ -18,8 +18,9 @@ from pytest_rmqha.commands.output.spelling import spell_options
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.source.findings import WARNING, Finding, FindingKind, select_errors
 from pytest_rmqha.deployment.describe import COLUMNS
+from pytest_rmqha.model.assumptions import Assumption
+from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.model.notes import CLIENT_LIMIT
-from pytest_rmqha.model.queues.changes import QueueChange
 from pytest_rmqha.procedures.upgrade.blockers import UpgradeBlocker
 from pytest_rmqha.report.causes import describe_cause
 from pytest_rmqha.report.known_draft import draft_run
@@ -39,7 +40,7 @@ from pytest_rmqha.results.untested import collect_notes, collect_untested
 from pytest_rmqha.session.agreement import compares_failures
 from pytest_rmqha.session.capacity import state_client_limit
 from pytest_rmqha.session.deployed import find_causing_lines, select_old_findings
-from pytest_rmqha.session.known_failures import compare_plan, draft_plan, get_plan_queue_changes, make_is_new
+from pytest_rmqha.session.known_failures import compare_plan, draft_plan, get_plan_baseline, make_is_new
 from pytest_rmqha.session.output.findings import count_findings, get_promise_title
 from pytest_rmqha.session.output.outlook import expect_verdict
 from pytest_rmqha.session.output.summary import predict_problems
@@ -58,7 +59,7 @@ def format_document(
     if config is not None and result is not None:
         document |= describe_result(result, config.stash[RUN].folder, get_command(config))
         if result.baseline:
-            document |= _describe_comparison(compare_run(result), draft_run(result), result.baseline.queue_changes)
+            document |= _describe_comparison(compare_run(result), draft_run(result), result.baseline)
         has_failed_afterwards = exit_code != SAFE and get_exit_code(result) == SAFE
         if has_failed_afterwards and not overall_result(result).failed:
             document |= {"verdict": ENGLISH(f"verdict_{RunVerdict.INCOMPLETE}"), "summary": ENDED_ABNORMALLY}
@@ -67,7 +68,7 @@ def format_document(
         document["findings"] = [str(finding) for finding in config.stash.get(FINDINGS, [])]
         document["defects"] = _describe_defects(config)
         if compares_failures(config):
-            document |= _describe_comparison(compare_plan(config), draft_plan(config), get_plan_queue_changes(config))
+            document |= _describe_comparison(compare_plan(config), draft_plan(config), get_plan_baseline(config))
         defects = config.stash.get(DEFECTS, [])
         counts = count_findings(defects)
         document["counts"] = {f"{kind}s": counts[kind] for kind in (*FindingKind, WARNING)}
@@ -101,12 +102,17 @@ def _describe_plan(plan: RunPlan) -> Document:
     }
 
 
-def _describe_comparison(items: Sequence[ComparedFailure], draft: str, changes: Sequence[QueueChange]) -> Document:
+def _describe_comparison(items: Sequence[ComparedFailure], draft: str, baseline: Baseline) -> Document:
     return {
         "known_failures": [asdict(item) for item in items],
         "draft": draft,
-        "queue_changes": [asdict(change) for change in changes],
+        "queue_changes": [asdict(change) for change in baseline.queue_changes],
+        "new_assumptions": [_describe_assumption(assumption) for assumption in baseline.new_assumptions],
     }
+
+
+def _describe_assumption(assumption: Assumption) -> Document:
+    return asdict(assumption) | {"is_blocking": assumption.is_blocking}
 
 
 def _describe_defects(config: pytest.Config) -> list[Document]:

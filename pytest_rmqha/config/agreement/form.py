@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from pytest_rmqha.model.assumptions import CONFIRMED
 from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.known_failures import BOUND_ROUTES, MADE_FOR
 from pytest_rmqha.model.objectives import SITUATIONS
@@ -50,6 +51,7 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
         "effects": "the checks that fail because of it",
         MADE_FOR: "what the stack had when the list was made; a stack that has less fails the check",
         BOUND_ROUTES: "the dead-letter routes that led to a queue, and their queues; cutting one fails the check",
+        CONFIRMED: "the assumptions of a change that the owner has checked on the hosts, as the draft names them",
         "rule": "id of the rule that finds the defect in the files",
         "scenario": "id of the scenario that fails",
         "test": "one test of that scenario; without it, all of them",
@@ -62,6 +64,7 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
     },
 }
 """The fields of each list's entries, with their descriptions."""
+CONFIRMATION_FIELDS = {CONFIRMED: FIELDS[KNOWN_FAILURES][CONFIRMED], "owner": "who has checked them"}
 HOSTS = "how many hosts have it; without this field, all of them"
 SUBJECT_FIELDS = {
     "subject": "the queue, port, VIP or role, as the draft names it",
@@ -186,8 +189,9 @@ def _build_known_schema() -> dict[str, Any]:
         subjects={"type": "array", "items": {"anyOf": [TEXT, subject]}},
         effects={"type": "array", "items": effect},
         bound_routes={"type": "array", "items": TEXT},
+        confirmed={"type": "array", "items": TEXT},
     )
-    forms = [[MADE_FOR], [BOUND_ROUTES], ["cause", "subjects"], ["cause", "effects"]]
+    forms = [[MADE_FOR], [BOUND_ROUTES], list(CONFIRMATION_FIELDS), ["cause", "subjects"], ["cause", "effects"]]
     forms += [[*form, *KNOWN_FAILURE_TERMS] for form in KNOWN_FAILURE_FORMS]
     return entry | {"anyOf": [{"required": form} for form in forms]}
 

@@ -11,6 +11,7 @@ import yaml
 from pytest_rmqha.config.agreement.field_reader import FieldReader, Fields
 from pytest_rmqha.config.agreement.form import (
     CAUSE_FIELDS,
+    CONFIRMATION_FIELDS,
     EFFECT_FIELDS,
     FIELDS,
     KNOWN_FAILURE_FORMS,
@@ -23,6 +24,7 @@ from pytest_rmqha.config.agreement.form import (
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.source.quantities import advise_on_comma
 from pytest_rmqha.config.source.yaml_reader import get_line
+from pytest_rmqha.model.assumptions import CONFIRMED
 from pytest_rmqha.model.known_failures import (
     BOUND_ROUTES,
     MADE_FOR,
@@ -52,7 +54,7 @@ class KnownFailuresReader(FieldReader):
                 made_for = self._read_size(self._read_mapping(node, [MADE_FOR], WHAT)[MADE_FOR])
             elif "cause" in entry:
                 nodes_by_cause.setdefault(self._read_cause_id(entry["cause"]), []).append(node)
-            elif BOUND_ROUTES not in entry:
+            elif BOUND_ROUTES not in entry and CONFIRMED not in entry:
                 singles.append(node)
 
         failures = self._read_singles(singles)
@@ -68,6 +70,17 @@ class KnownFailuresReader(FieldReader):
                 entry = self._read_mapping(node, [BOUND_ROUTES], WHAT)
                 names.update(self._read_text(name, "route") for name in self._read_list(entry, BOUND_ROUTES))
         return frozenset(names)
+
+    def read_confirmations(self, sections: Fields) -> dict[str, str]:
+        """Return who has confirmed each assumption."""
+        owners = {}
+        for node in self._read_list(sections, KNOWN_FAILURES):
+            if CONFIRMED in self._read_mapping(node, FIELDS[KNOWN_FAILURES], WHAT):
+                entry = self._read_fields(node, KNOWN_FAILURES, CONFIRMATION_FIELDS, CONFIRMATION_FIELDS)
+                owner = self._read_filled_in(entry, "owner")
+                for name in self._read_list(entry, CONFIRMED):
+                    owners[self._read_text(name, "assumption")] = owner
+        return owners
 
     def _read_size(self, node: yaml.Node) -> dict[str, int]:
         if not isinstance(node, yaml.MappingNode) or not node.value:

@@ -73,6 +73,7 @@ class _AgreementReader(FieldReader):
             known_failures=known_failures,
             made_for=made_for,
             bound_routes=known_reader.read_bound_routes(sections),
+            confirmations=known_reader.read_confirmations(sections),
         )
 
     def read_load(self, file: Path) -> Load | None:

@@ -46,6 +46,8 @@ class AgreementTerms:
     known_failures: tuple[KnownFailure, ...] = ()
     made_for: Mapping[str, int] = field(default_factory=dict)
     bound_routes: frozenset[str] = frozenset()
+    confirmations: Mapping[str, str] = field(default_factory=dict)
+    """Who has confirmed each assumption, by its name."""
 
     def covering(self, scenario: str, measure: str) -> Deviation | None:
         """Return the deviation for this metric of a scenario, even if it has expired."""

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from functools import cached_property
 
+from pytest_rmqha.config.changes.alternate_exchanges import Alternate, find_alternates
 from pytest_rmqha.config.diagnosis.stack_check import list_searched_members
 from pytest_rmqha.config.diagnosis.stack_context import StackContext
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -14,7 +15,7 @@ from pytest_rmqha.config.rabbitmq.dead_letter_routes import EXCHANGE, ROUTING_KE
 from pytest_rmqha.config.rabbitmq.declared_queues import DeclaredQueue
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.notes import format_list
-from pytest_rmqha.model.queues.changes import DEAD_LETTERS, REPLICAS, SOURCE, TYPE
+from pytest_rmqha.model.queues.changes import DEAD_LETTERS, REPLICAS, SOURCE, TYPE, UNROUTABLE
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS
 from pytest_rmqha.model.queues.queue import Queue, quote_name
 from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE, Reach, Route
@@ -45,6 +46,8 @@ class EffectiveQueues:
         else:
             settings[DEAD_LETTERS] = self.describe_dead_letters(queue)
             settings |= self._describe_limits(queue)
+        exchanges = sorted(quote_name(alternate.exchange) for alternate in self.list_alternates(queue))
+        settings[UNROUTABLE] = format_list(exchanges, len(exchanges))
         settings[SOURCE] = self._describe_source(queue)
         settings["policy"] = _describe_doubt(declared)
         return {name: value for name, value in settings.items() if value}
@@ -117,6 +120,22 @@ class EffectiveQueues:
             return "dead letters"
         is_bound = self.stack.routers[queue.vhost].is_bound(queue)
         return "an internal exchange that nothing is known to feed" if is_bound else ""
+
+    def list_alternates(self, queue: Queue) -> list[Alternate]:
+        """Return the exchanges whose unroutable messages can reach this stack's queue of that name."""
+        return [alternate for alternate in self._alternates if queue in alternate.receivers]
+
+    def is_fed_besides(self, queue: Queue, exchanges: Collection[str]) -> bool:
+        """Return whether anything is known to feed the queue, except clients that publish to these exchanges."""
+        if self.list_alternates(queue) or queue in self._dead_letter_receivers:
+            return True
+        router = self.stack.routers[queue.vhost]
+        routes = [route for route in router.list_routes() if route.exchange not in (DEFAULT_EXCHANGE, *exchanges)]
+        return any(queue in router.reach(route).queues for route in routes)
+
+    @cached_property
+    def _alternates(self) -> list[Alternate]:
+        return list(find_alternates(self.stack.definitions))
 
     @cached_property
     def unbound_routes(self) -> dict[Queue, str]:

@@ -13,7 +13,7 @@ from pytest_rmqha.config.loading.site_settings import QUORUM_SIZE_KEY
 from pytest_rmqha.config.rabbitmq.declared_queues import get_name
 from pytest_rmqha.config.rabbitmq.definitions import Definitions, Entry, find_entry_line, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.model.queues.changes import DEAD_LETTERS, REPLICAS, SOURCE, TYPE, CitedLine
+from pytest_rmqha.model.queues.changes import DEAD_LETTERS, REPLICAS, SOURCE, TYPE, UNROUTABLE, CitedLine
 from pytest_rmqha.model.queues.queue import Queue
 
 SECTIONS = ("vhosts", "queues", "exchanges", "policies", "parameters", "bindings")
@@ -61,11 +61,13 @@ class QueueLines:
         """Return the lines that change these settings of a queue that both stacks have."""
         entry_ids: list[_EntryId] = []
         for stack in (self._deployed, self._tested):
-            if set(settings) != {SOURCE}:
+            if not set(settings) <= {SOURCE, UNROUTABLE}:
                 entry_ids += _list_setting_entries(stack, queue)
             if DEAD_LETTERS in settings:
                 entry_ids += self._list_dead_letter_entries(stack, queue)
-        if SOURCE in settings:
+            if UNROUTABLE in settings:
+                entry_ids += _list_alternate_entries(stack, queue)
+        if SOURCE in settings or UNROUTABLE in settings:
             bindings = self._bindings_by_queue[_identify_queue(queue)]
             entry_ids += [_identify("bindings", binding) for binding in bindings]
         if TYPE in settings:
@@ -111,6 +113,12 @@ def _list_setting_entries(stack: EffectiveQueues, queue: Queue) -> list[_EntryId
     declared = stack.declared[queue]
     entry_ids = [_identify_queue(queue), _EntryId("parameters", queue.vhost, declared.operator_policy)]
     return entry_ids + [_identify("policies", policy) for policy in declared.candidates]
+
+
+def _list_alternate_entries(stack: EffectiveQueues, queue: Queue) -> Iterator[_EntryId]:
+    for alternate in stack.list_alternates(queue):
+        yield _EntryId("exchanges", queue.vhost, alternate.exchange)
+        yield from (_identify("policies", policy) for policy in alternate.policies)
 
 
 def _identify_queue(queue: Queue) -> _EntryId:

@@ -9,12 +9,14 @@ from pytest_rmqha.config.changes.effective_queues import EffectiveQueues
 from pytest_rmqha.config.changes.queue_lines import QueueLines
 from pytest_rmqha.model.queues.changes import (
     DEAD_LETTERS,
+    SOURCE,
     CitedLine,
     QueueChange,
     QueueEvent,
     QueueName,
     SettingChange,
 )
+from pytest_rmqha.model.queues.queue import Queue
 
 _Effect = tuple[QueueEvent, tuple[SettingChange, ...]]
 
@@ -32,7 +34,7 @@ def compare_queues(deployed: EffectiveQueues, tested: EffectiveQueues) -> tuple[
         elif queue not in deployed.declared:
             effect = (QueueEvent.ADDED, tuple(_compare_settings({}, tested.describe(queue))))
             cited = differences.cite_declaration(queue)
-        elif settings := tuple(_compare_settings(deployed.describe(queue), tested.describe(queue))):
+        elif settings := tuple(_compare_queue(deployed, tested, queue)):
             effect = (QueueEvent.CHANGED, settings)
             cited = differences.cite_settings(queue, [change.setting for change in settings])
         else:
@@ -46,6 +48,17 @@ def compare_queues(deployed: EffectiveQueues, tested: EffectiveQueues) -> tuple[
         cited = sorted(lines[effect])
         changes.append(QueueChange(event=event, queues=tuple(queues), settings=settings, lines=tuple(cited)))
     return tuple(sorted(changes, key=_rank))
+
+
+def _compare_queue(deployed: EffectiveQueues, tested: EffectiveQueues, queue: Queue) -> Iterator[SettingChange]:
+    before = deployed.describe(queue)
+    after = tested.describe(queue)
+    # The bindings of a former alternate exchange remain, but clients hardly publish to it.
+    former_targets = [alternate.target for alternate in deployed.list_alternates(queue)]
+    if former_targets and SOURCE in after and not tested.is_fed_besides(queue, former_targets):
+        before[SOURCE] = "unroutable messages"
+        after[SOURCE] = "nothing that the files show"
+    return _compare_settings(before, after)
 
 
 def _compare_settings(before: Mapping[str, str], after: Mapping[str, str]) -> Iterator[SettingChange]:

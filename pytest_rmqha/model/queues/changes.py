@@ -10,6 +10,7 @@ TYPE = "type"
 REPLICAS = "replicas"
 DEAD_LETTERS = "dead letters"
 SOURCE = "fed by"
+UNROUTABLE = "unroutable messages of"
 
 
 class QueueEvent(StrEnum):
@@ -36,7 +37,7 @@ class SettingChange:
 
     @property
     def cuts_route(self) -> bool:
-        return self.setting in (DEAD_LETTERS, SOURCE) and not self.after
+        return self.setting in (DEAD_LETTERS, SOURCE, UNROUTABLE) and not self.after
 
 
 @dataclass(frozen=True, order=True)

@@ -12,8 +12,11 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.model.assumptions import Assumption, group_assumptions
 from pytest_rmqha.procedures.fix.patch import find_base
 from pytest_rmqha.procedures.upgrade.findings import STEP_RAN
+from pytest_rmqha.report.assumptions import describe_assumption
+from pytest_rmqha.report.known_failures import list_new_assumptions
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.report.upgrade import format_finding
@@ -155,10 +158,25 @@ def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation
         title = _format_title(key, groups[key])
         text = _format_text(groups[key])
         annotations.append(Annotation(level=key.level, title=title, text=text, file=key.file, line=key.line))
+    annotations += dict.fromkeys(annotate_assumptions(list_new_assumptions(manifest), checkout.find))
+    annotations.sort(key=lambda annotation: list(AnnotationLevel).index(annotation.level))
 
     lines = list_untested_lines(ENGLISH, collect_untested(manifest), MOST_NAMES)
     untested = "\n".join(sanitise(line) for line in lines)
     return [*annotations, Annotation(level=AnnotationLevel.NOTICE, title=NOT_TESTED, text=untested)]
+
+
+def annotate_assumptions(assumptions: Sequence[Assumption], find_file: Callable[[str], str]) -> Iterator[Annotation]:
+    """Yield an annotation at each line that has a new assumption. One that blocks the check is an error."""
+    for group in group_assumptions(assumptions):
+        is_blocking = group[0].is_blocking
+        level = AnnotationLevel.ERROR if is_blocking else AnnotationLevel.NOTICE
+        title = "unconfirmed assumption" if is_blocking else "new assumption"
+        for name, line in dict.fromkeys((assumption.file, assumption.line) for assumption in group):
+            file = find_file(name) if name else ""
+            described = describe_assumption(ENGLISH, group, with_places=not file)
+            text = f"{described.statement}\n{described.command}".rstrip()
+            yield Annotation(level=level, title=title, text=text, file=file, line=(line or 1) if file else 0)
 
 
 def _list_entries(manifest: Manifest, checkout: Checkout) -> Iterator[_Entry]:

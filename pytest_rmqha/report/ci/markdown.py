@@ -9,12 +9,13 @@ from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.procedures.upgrade.findings import ReleaseNote
 from pytest_rmqha.report.answer import TO_REMOVE, Answer, answer_plan, answer_run
+from pytest_rmqha.report.assumptions import AssumptionList
 from pytest_rmqha.report.causes import CauseText
 from pytest_rmqha.report.caveats import list_assumptions, list_note_lines, list_substitutions
 from pytest_rmqha.report.ci.saved_plan import SavedPlan
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.known_draft import DRAFT, draft_run, is_partial
-from pytest_rmqha.report.known_failures import ComparedCause, describe_groups, select_details
+from pytest_rmqha.report.known_failures import ComparedCause, describe_groups, is_unconfirmed, select_details
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.report.ordinary import list_client_rows
 from pytest_rmqha.report.terminal.final_line import format_final_lines
@@ -75,8 +76,8 @@ def format_markdown(doc: Document) -> str:
 def format_plan_markdown(words: Words, plan: SavedPlan) -> str:
     """Return the answer of a plan. One without known failures has every defect as new."""
     items = plan.list_compared()
-    answer = answer_plan(words, items, plan.exit_code, plan.queue_changes)
-    if plan.exit_code not in (SAFE, UNSAFE):
+    answer = answer_plan(words, items, plan.exit_code, plan.queue_changes, plan.new_assumptions)
+    if plan.exit_code not in (SAFE, UNSAFE) and not is_unconfirmed(plan.exit_code, plan.new_assumptions):
         messages = [*(error.message for error in plan.errors), *plan.obstacles]
         paragraphs = [f"## {answer.headline}", *map(_escape, messages), *_format_causes(words, answer.causes)]
     elif plan.known_failures is None:
@@ -92,11 +93,24 @@ def format_plan_markdown(words: Words, plan: SavedPlan) -> str:
 def _format_answer(words: Words, answer: Answer) -> Iterator[str]:
     yield f"## {answer.headline}"
     yield from _format_causes(words, answer.causes)
+    for listed in answer.assumptions:
+        yield from _format_assumptions(listed)
     if answer.queue_changes:
         yield "### " + words("queue_changes")
         yield "\n".join(f"- {_format_code(text)}" for text in answer.queue_changes)
     yield from _format_groups(words, answer.to_remove)
     yield _escape(answer.result)
+
+
+def _format_assumptions(listed: AssumptionList) -> Iterator[str]:
+    yield f"### {_escape(listed.heading)}"
+    lines = []
+    for item in listed.items:
+        command = f" {_format_code(item.command)}" if item.command else ""
+        lines.append(f"- {_escape(item.statement)}{command}")
+    yield "\n".join(lines)
+    if listed.advice:
+        yield _escape(listed.advice)
 
 
 def _format_draft(words: Words, draft: str, *, otherwise: str) -> Iterator[str]:

@@ -10,7 +10,7 @@ from pytest_rmqha.config.source.findings import ERROR, WARNING, FindingKind, des
 from pytest_rmqha.model.known_failures import MADE_FOR
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.queues.changes import CitedLine
-from pytest_rmqha.report.ci.annotations import Annotation, AnnotationLevel, Checkout
+from pytest_rmqha.report.ci.annotations import Annotation, AnnotationLevel, Checkout, annotate_assumptions
 from pytest_rmqha.report.ci.saved_plan import PlanFinding, SavedPlan
 from pytest_rmqha.report.locales.translator import ENGLISH
 
@@ -24,6 +24,7 @@ def build_plan_annotations(plan: SavedPlan, checkout: Checkout) -> list[Annotati
     """Return the annotations by level, and within a level in the plan's order. A failed plan always gets an error."""
     findings = [finding for finding in (*plan.errors, *plan.defects) if not _is_known(finding)]
     annotations = list(_annotate_findings(findings, checkout))
+    annotations += annotate_assumptions(plan.new_assumptions, checkout.make_relative)
     if missing := [sanitise(item.message) for item in plan.known_failures or () if MADE_FOR in item.causes]:
         annotations.append(Annotation(AnnotationLevel.ERROR, ENGLISH("known_smaller"), "\n".join(missing)))
     has_error = any(annotation.level is AnnotationLevel.ERROR for annotation in annotations)

@@ -8,6 +8,7 @@ from pydantic import BaseModel, ValidationError
 
 from pytest_rmqha.config.source.findings import FindingKind
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.known_failures import FailureKey
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing, find_cause
@@ -46,6 +47,7 @@ class SavedPlan(BaseModel):
     """None if the plan was not asked to compare."""
     draft: str = ""
     queue_changes: tuple[QueueChange, ...] = ()
+    new_assumptions: tuple[Assumption, ...] = ()
     verdict: None = None
     """Only a run has one. Its JSON must not be taken for a plan without defects."""
 

@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from pytest_rmqha.report import known_failures
+from pytest_rmqha.report.assumptions import describe_assumptions
 from pytest_rmqha.report.at_risk import explain_at_risk, list_risk_rows
 from pytest_rmqha.report.campaign import sum_coverage
 from pytest_rmqha.report.caveats import list_assumptions, list_substitutions
@@ -49,6 +50,7 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
         content=content,
         known_failures=known_failures,
         compared=compare_run(manifest),
+        new_assumptions=describe_assumptions(doc.words, known_failures.list_new_assumptions(manifest)),
         step_heads=STEP_HEADS,
         link=lambda name: quote_path((way_to_folder / name).as_posix()),
     )

@@ -247,6 +247,18 @@ TEXTS: Mapping[str, str] = {
     "plan_answer_no_worse": "✓ The files show nothing that is new or worse",
     "plan_answer_worse": "✕ The files show something that is new, worse or no longer accepted",
     "plan_answer_open": "? The plan could not be made",
+    "answer_unconfirmed": "? The change relies on something that is not confirmed",
+    "plan_answer_unconfirmed": "? The change relies on something that is not confirmed",
+    "known_unconfirmed": "--fail-on-new is undecided, because the change relies on something that is not confirmed.",
+    "cover_unconfirmed": "The change is undecided: it relies on something that is not confirmed for your hosts.",
+    "assumptions_blocking": "Not confirmed, although HAProxy's start or a tracked check depends on it",
+    "assumptions_shown": "New assumptions that do not block the check",
+    "assumptions_advice": (
+        "If a command fails, correct the line or the host. If it succeeds on each host, append the draft to the "
+        "agreement, in place of any 'known_failures: []', and write your name as the owner."
+    ),
+    "assumption_command": "To confirm it, run this on {hosts}:",
+    "assumption_confirmed": "Confirmed by {owner}.",
     "plan_only_files": "Nothing was started, so only a run can show that the change is harmless.",
     "queue_changes": "What changes for the queues",
     "queues_in_vhost": "{names} in vhost {vhost}",
@@ -255,6 +267,7 @@ TEXTS: Mapping[str, str] = {
     "queue_removed": "no longer declared as a durable queue",
     "queue_no_dead_letters": "dead letters are now dropped",
     "queue_no_source": "no longer receives messages, unless they are published to it by name",
+    "queue_no_unroutable": "no longer receives the messages that {exchanges} cannot route",
     "queue_no_value": "none",
     "known_partial_draft": "The draft is partial, because the run has ended early. To adopt the gate, run all of it.",
     "summary_notes": "What was assumed, substituted or not tested",

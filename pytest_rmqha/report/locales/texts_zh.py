@@ -238,6 +238,18 @@ TEXTS: Mapping[str, str] = {
     "plan_answer_no_worse": "✓ 文件中没有新增或恶化的问题",
     "plan_answer_worse": "✕ 文件中存在新增、恶化或不再被接受的问题",
     "plan_answer_open": "? 无法生成计划",
+    "answer_unconfirmed": "? 该变更依赖尚未确认的假设",
+    "plan_answer_unconfirmed": "? 该变更依赖尚未确认的假设",
+    "known_unconfirmed": "该变更依赖尚未确认的假设，--fail-on-new 无法判定。",
+    "cover_unconfirmed": "该变更无法判定：它依赖的假设尚未在您的主机上确认。",
+    "assumptions_blocking": "尚未确认，但 HAProxy 的启动或被跟踪的检查依赖于此",
+    "assumptions_shown": "不阻止检查通过的新假设",
+    "assumptions_advice": (
+        "如果命令失败，请修正该行或主机。如果在每台主机上都成功，请将草稿追加到协议文件中"
+        "（如有 'known_failures: []' 则替换该行），并在 owner 中填写您的姓名。"
+    ),
+    "assumption_command": "如需确认，请在 {hosts} 上运行：",
+    "assumption_confirmed": "已由 {owner} 确认。",
     "plan_only_files": "未启动任何服务，只有实际运行才能证明该变更无害。",
     "queue_changes": "队列的实际变化",
     "queues_in_vhost": "虚拟主机 {vhost} 中的 {names}",
@@ -246,6 +258,7 @@ TEXTS: Mapping[str, str] = {
     "queue_removed": "不再声明为持久队列",
     "queue_no_dead_letters": "死信将被丢弃",
     "queue_no_source": "不再收到消息，除非按队列名直接发布",
+    "queue_no_unroutable": "不再收到 {exchanges} 无法路由的消息",
     "queue_no_value": "无",
     "known_partial_draft": "本次运行提前结束，草稿不完整。如需启用门禁，请完整运行一次。",
     "summary_notes": "假设、替代和未测试的内容",

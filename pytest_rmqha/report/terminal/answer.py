@@ -7,18 +7,33 @@ from collections.abc import Sequence
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text_layout import wrap
 from pytest_rmqha.report.answer import Answer
+from pytest_rmqha.report.assumptions import AssumptionList
 from pytest_rmqha.report.known_failures import format_groups
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.causes import format_cause
 
 
 def format_answer(answer: Answer, width: int) -> list[list[str]]:
-    """Return the headline, each cause, the changes of the queues, and the entries to remove, as blocks of lines."""
+    """Return the headline, each cause, what else changes, and the entries to remove, as blocks of lines."""
     blocks = [wrap(answer.headline, width)]
     blocks += [format_cause(number, cause, width) for number, cause in enumerate(answer.causes, 1)]
+    blocks += [format_assumptions([listed], width) for listed in answer.assumptions]
     blocks.append(format_queue_changes(answer.queue_changes, width))
     blocks.append(format_groups(answer.to_remove, width))
     return blocks
+
+
+def format_assumptions(lists: Sequence[AssumptionList], width: int) -> list[str]:
+    lines = []
+    for listed in lists:
+        lines += wrap(f"{listed.heading}:", width)
+        for item in listed.items:
+            lines += wrap(item.statement, width, first="  ", rest="    ")
+            if item.command:
+                lines.append(f"      {item.command}")
+        if listed.advice:
+            lines += wrap(listed.advice, width)
+    return lines
 
 
 def format_queue_changes(texts: Sequence[str], width: int) -> list[str]:

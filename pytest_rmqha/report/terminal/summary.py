@@ -15,6 +15,7 @@ from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, forma
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.waits import Precision
 from pytest_rmqha.report.answer import answer_run
+from pytest_rmqha.report.assumptions import describe_assumptions
 from pytest_rmqha.report.at_risk import explain_at_risk
 from pytest_rmqha.report.campaign import sum_coverage
 from pytest_rmqha.report.causes import describe_cause_briefly, name_scenario
@@ -28,7 +29,7 @@ from pytest_rmqha.report.ordinary import list_client_rows
 from pytest_rmqha.report.overview import NO_FIGURE, advise, list_fault_rows
 from pytest_rmqha.report.queue_changes import describe_queue_changes
 from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
-from pytest_rmqha.report.terminal.answer import format_answer, format_queue_changes
+from pytest_rmqha.report.terminal.answer import format_answer, format_assumptions, format_queue_changes
 from pytest_rmqha.report.terminal.causes import format_cause
 from pytest_rmqha.report.terminal.final_line import (
     describe_worst_cause,
@@ -156,6 +157,7 @@ def _format_known_failures(manifest: Manifest, document: Path | None, width: int
     if manifest.baseline is None:
         return []
     lines = format_items(manifest.baseline, compare_run(manifest), width)
+    lines += format_assumptions(describe_assumptions(ENGLISH, manifest.baseline.new_assumptions), width)
     lines += format_queue_changes(describe_queue_changes(ENGLISH, manifest.baseline.queue_changes), width)
     return lines + _format_draft(manifest, document, width) + wrap(state_run_result(ENGLISH, manifest), width)
 

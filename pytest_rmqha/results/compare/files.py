@@ -27,6 +27,8 @@ GONE = "gone"
 SILENT = "only in passwords, comments, blanks or the order of keys"
 NOT_SAVED = "its text is not in both runs' folders"
 NOT_SHOWN = "its lines are not shown, because secrets in this file cannot be masked reliably"
+NOW_EXECUTABLE = "it is now executable"
+NO_LONGER_EXECUTABLE = "it is no longer executable"
 
 DIFF_HEADER_LINES = 2
 
@@ -76,7 +78,17 @@ def deployed_changes(base: Configuration, now: Configuration, mask: Callable[[st
         old_text = masked(old_files[key], mask) if key in old_files else ""
         new_text = masked(new_files[key], mask) if key in new_files else ""
         changes.append(_add_lines(change, old_text, new_text, why_no_text=NOT_SHOWN))
-    return changes
+    return changes + _compare_modes(old_files, new_files)
+
+
+def _compare_modes(old: Mapping[_FileKey, ConfigFile], new: Mapping[_FileKey, ConfigFile]) -> list[FileChange]:
+    """Return a change for each script that has gained or lost the permission to execute."""
+    groups: dict[tuple[str, str], list[str]] = {}
+    for key in sorted(old.keys() & new.keys()):
+        if new[key].is_script and old[key].is_executable != new[key].is_executable:
+            note = NOW_EXECUTABLE if new[key].is_executable else NO_LONGER_EXECUTABLE
+            groups.setdefault((key.name, note), []).append(key.member)
+    return [FileChange(name, tuple(members), CHANGED, note=note) for (name, note), members in groups.items()]
 
 
 def _collect_checksums(manifest: Manifest) -> dict[_FileKey, str]:

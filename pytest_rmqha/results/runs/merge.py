@@ -19,6 +19,8 @@ from itertools import combinations
 from typing import Any
 
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.assumptions import Assumption
+from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.results.model import (
     ACCEPTED,
@@ -80,7 +82,7 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
     }
     baselines = [manifest.baseline for manifest in manifests if manifest.baseline]
     if len(baselines) == len(manifests):
-        fields["baseline"] = max(baselines, key=lambda baseline: baseline.day)
+        fields["baseline"] = _merge_baselines(baselines)
         fields["displaced"] = list_displaced(manifests, records_of_stacks, records)
     if missing_parts:
         fields["missing_parts"] = list(dict.fromkeys(missing_parts))
@@ -88,6 +90,17 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
     if server_reports:
         fields["servers"] = _merge_servers(server_reports, needs_cleaning=needs_cleaning)
     return Manifest.model_validate(fields)
+
+
+def _merge_baselines(baselines: Sequence[Baseline]) -> Baseline:
+    """Return the latest one. A run that had no deployed files must not hide the assumptions that another has found."""
+    assumptions: dict[object, Assumption] = {}
+    for baseline in baselines:
+        for assumption in baseline.new_assumptions:
+            # Each runner may have its checkout in another folder.
+            assumptions.setdefault(replace(assumption, file=""), assumption)
+    latest = max(baselines, key=lambda baseline: baseline.day)
+    return replace(latest, new_assumptions=tuple(assumptions.values()))
 
 
 def _choose_attempts(manifests: Sequence[Manifest]) -> list[ScenarioRecord]:

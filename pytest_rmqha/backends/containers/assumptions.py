@@ -1,0 +1,298 @@
+"""Lists from the files what their copy will supply, translate or lack.
+
+The plan words these records, and ``--fail-on-new`` compares them with those of the deployed files. A further kind
+needs a value of ``AssumptionKind``, and a function here that ``list_balancer_assumptions`` calls.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import PurePosixPath
+
+from pytest_rmqha.backends.containers.balancer_copy import list_changes, list_supplied_accounts
+from pytest_rmqha.backends.containers.balancer_versions import describe_version_risks
+from pytest_rmqha.base.short_paths import shorten_paths
+from pytest_rmqha.config.diagnosis.balancer_scripts import (
+    SCRIPT_SUFFIXES,
+    BalancerScripts,
+    ScriptCall,
+    list_balancer_scripts,
+)
+from pytest_rmqha.config.diagnosis.script_programs import ProgramUse, list_called_scripts, list_programs
+from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT
+from pytest_rmqha.config.loading.accounts import list_named_accounts
+from pytest_rmqha.config.loading.certificates import find_certificates_without_key, find_missing_certificates
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, get_member, is_drop_in
+from pytest_rmqha.config.source.deployment import StandIn
+from pytest_rmqha.config.source.line_changes import LineChange
+from pytest_rmqha.config.source.references import find_paths
+from pytest_rmqha.deployment.describe import describe
+from pytest_rmqha.model.assumptions import Assumption, AssumptionKind
+from pytest_rmqha.model.topology import HAPROXY, Account, BalancerSpec
+
+USUAL_OPEN_FILES = 20_000
+"""A plan cannot ask the engine for its limit. It names the settings that need more than this, the lowest one seen."""
+PACKAGED_ACCOUNTS = (Account("haproxy"), Account("haproxy", is_group=True), Account("nobody"))
+PACKAGED_FOLDERS = ("/var/lib/haproxy",)
+"""Every distribution has these accounts and folders once HAProxy is installed. Only some have /run/haproxy."""
+_WORD = re.compile(r"""[^\s{}"']+""")
+"""Matches ``eth1`` in ``track_interface { eth1 }``."""
+_LINE_NUMBER = re.compile(r"(?<=[A-Za-z]):\d+\b")
+"""Matches the end of ``haproxy.cfg:12``."""
+
+
+def list_assumptions(files: Configuration, image: str) -> list[Assumption]:
+    """Return all assumptions of a copy whose balancers run this image."""
+    assumptions = []
+    for scripts in list_balancer_scripts(files):
+        assumptions += list_balancer_assumptions(scripts, image)
+    for member in files.topology.members:
+        mount_points = [target for _, target in member.mounts]
+        certificates = _list_certificates(files.members[member.service], mount_points)
+        assumptions += [replace(certificate, host=member.service) for certificate in certificates]
+    return assumptions + list(_list_guesses(files))
+
+
+def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assumption]:
+    assumptions = [
+        *_list_accounts(scripts),
+        *_list_folders(scripts),
+        *_list_script_needs(scripts),
+        *_list_translations(scripts, image),
+        *(Assumption(kind=AssumptionKind.OTHER, subject=text, text=text) for text in describe_version_risks(scripts)),
+    ]
+    return [replace(assumption, host=scripts.balancer.service) for assumption in dict.fromkeys(assumptions)]
+
+
+def _locate(assumption: Assumption, file: ConfigFile, line: int) -> Assumption:
+    source, number = file.place(line)
+    return replace(assumption, file=str(source.origin), line=number, position=file.short_position(line))
+
+
+def _get_files(scripts: BalancerScripts) -> list[ConfigFile]:
+    return scripts.configuration.members[scripts.balancer.service]
+
+
+def ask_for_account(account: Account) -> str:
+    return f"getent {'group' if account.is_group else 'passwd'} {account.name}"
+
+
+def _list_accounts(scripts: BalancerScripts) -> Iterator[Assumption]:
+    balancer = scripts.balancer
+    if balancer.server is None:
+        return
+    proven = set(balancer.server.present_accounts)
+    if balancer.has_script_account:
+        proven.add(Account(SCRIPT_ACCOUNT))
+    named_accounts = list_named_accounts(_get_files(scripts))
+    accounts_of_checks = scripts.list_assumed_script_accounts()
+
+    for account in list_supplied_accounts(balancer, _get_files(scripts)):
+        if account in proven:
+            continue
+        mentions = [named for named in named_accounts if Account(named.name, named.is_group) == account]
+        is_needed = account in accounts_of_checks or any(named.program == HAPROXY for named in mentions)
+        kind = AssumptionKind.GROUP if account.is_group else AssumptionKind.USER
+        assumption = Assumption(
+            kind=kind,
+            subject=account.name,
+            text=f"the copy assumes that the {kind} {account.name} exists",
+            is_essential=is_needed and account not in PACKAGED_ACCOUNTS,
+            command=ask_for_account(account),
+        )
+        if mentions:
+            yield _locate(assumption, mentions[0].file, mentions[0].line)
+        elif scripts.calls:  # keepalived's default user, as which this command runs
+            yield _locate(assumption, scripts.calls[0].line.file, scripts.calls[0].line.number)
+        else:
+            yield assumption
+
+
+def _list_folders(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield the folders that the importer has made for HAProxy and the scripts."""
+    files = _get_files(scripts)
+    own_files = [file for file in files if not file.is_generated]
+    check_scripts = [script for call in scripts.checks.values() for script in list_called_scripts(call, files)]
+    essential_files = [*filter(_is_haproxy_file, own_files), *check_scripts]
+
+    for generated in files:
+        is_folder = generated.is_generated and generated.target.endswith("/")
+        if not is_folder or any(file.target.startswith(generated.target) for file in own_files):
+            continue
+        folder = generated.target.rstrip("/")
+        file, line = _find_folder_mention(folder, [*essential_files, *own_files]) or (find_haproxy_config(files), 0)
+        assumption = Assumption(
+            kind=AssumptionKind.FOLDER,
+            subject=folder,
+            text=f"the copy assumes that the folder {folder} exists",
+            is_essential=(file in essential_files or not line) and folder not in PACKAGED_FOLDERS,
+            command=shlex.join(["ls", "-d", generated.target]),
+        )
+        yield _locate(assumption, file, line) if file else assumption
+
+
+def _is_haproxy_file(file: ConfigFile) -> bool:
+    return file.name == "haproxy.cfg" or is_drop_in(file, "balancer")
+
+
+def _find_folder_mention(folder: str, files: Sequence[ConfigFile]) -> tuple[ConfigFile, int] | None:
+    spellings = {PurePosixPath(folder), PurePosixPath(f"/var{folder}")}  # /var/run is a link to /run
+    for file in files:
+        for number, text in file.bare_lines:
+            paths = map(PurePosixPath, find_paths(text.replace("unix@", "")))
+            if any(path in spellings or path.parent in spellings for path in paths):
+                return file, number
+    return None
+
+
+def _list_script_needs(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield the scripts and the programs that keepalived runs, unless the copy has the user's own image."""
+    is_server = scripts.balancer.server is not None
+    stand_ins = scripts.configuration.deployment.services[scripts.balancer.service].stand_ins
+    if not is_server and StandIn.BALANCER_IMAGE not in stand_ins:
+        return
+
+    for call in scripts.calls:
+        if is_server and (gap := _find_script_gap(scripts, call)):
+            yield gap
+        for use in list_programs(call, _get_files(scripts)):
+            is_absent_script = is_server and use.program == call.program and scripts.lacks_script(call)
+            is_in_own_image = not is_server and use.program.endswith("curl") and StandIn.CURL not in stand_ins
+            if not is_absent_script and not is_in_own_image:
+                yield _describe_program(use, is_essential=call.check is not None)
+
+
+def _find_script_gap(scripts: BalancerScripts, call: ScriptCall) -> Assumption | None:
+    if scripts.proves_failure(call):
+        return None
+    script = scripts.find_script(call)
+    if scripts.lacks_script(call):
+        gap = Assumption(kind=AssumptionKind.SCRIPT, subject=call.program, text=f"{call.program} is not in the folder")
+        if call.program.endswith(SCRIPT_SUFFIXES):
+            gap = replace(gap, remedy="Correct the path, or add the script to that host's folder.")
+        else:  # it may be a compiled program, which no folder holds
+            gap = replace(gap, command=shlex.join(["command", "-v", call.program]))
+    elif script is not None and call.is_executed and not script.is_executable:
+        gap = Assumption(
+            kind=AssumptionKind.PERMISSION,
+            subject=call.program,
+            text=f"{call.program} is not executable",
+            remedy="Run chmod +x on each script that is executable on the server.",
+        )
+    else:
+        return None
+    return _locate(replace(gap, is_essential=call.check is not None), call.line.file, call.line.number)
+
+
+def _describe_program(use: ProgramUse, *, is_essential: bool) -> Assumption:
+    caller = "a check" if is_essential else "a notify command"
+    assumption = Assumption(
+        kind=AssumptionKind.PROGRAM,
+        subject=use.program,
+        text=f"{caller} runs {use.program}, and the files do not show that the host has it",
+        is_essential=is_essential,
+        command=shlex.join(["command", "-v", use.program]),
+    )
+    return _locate(assumption, use.file, use.line)
+
+
+def _list_translations(scripts: BalancerScripts, image: str) -> Iterator[Assumption]:
+    files = _get_files(scripts)
+    certain = list_changes(scripts.balancer, files, image, open_files=None)
+    for change in list_changes(scripts.balancer, files, image, USUAL_OPEN_FILES):
+        if not change.reason:
+            continue
+        words = _list_replaced_words(change)
+        assumption = Assumption(kind=AssumptionKind.TRANSLATION, subject=" ".join(words), text=change.reason)
+        if change not in certain:
+            subject = " ".join(_list_words(change))
+            assumption = Assumption(kind=AssumptionKind.LIMIT, subject=subject, text=f"if necessary, {change.reason}")
+        elif _is_haproxy_file(change.file):
+            assumption = _add_haproxy_confirmation(assumption, files)
+        else:
+            assumption = _add_keepalived_confirmation(assumption, scripts, change)
+        yield _locate(assumption, change.file, change.number)
+
+
+def _list_words(change: LineChange) -> list[str]:
+    return _WORD.findall(dict(change.file.bare_lines).get(change.number, ""))
+
+
+def _list_replaced_words(change: LineChange) -> list[str]:
+    """Return the words that the copy does not keep, so that another edit of the line makes no new assumption."""
+    kept = _WORD.findall(" ".join(change.replacement))
+    words = _list_words(change)
+    return [word for word in words if word not in kept] or words[:2]
+
+
+def _add_haproxy_confirmation(assumption: Assumption, files: Sequence[ConfigFile]) -> Assumption:
+    if assumption.subject == "quiet":  # every HAProxy accepts it
+        return assumption
+    drop_ins = " -f conf.d" if any(is_drop_in(file, "balancer") for file in files) else ""
+    return replace(
+        assumption,
+        is_essential=True,
+        command=f"haproxy -c -f haproxy.cfg{drop_ins}",
+        precondition="as root, in a folder with the changed files",
+    )
+
+
+def _add_keepalived_confirmation(assumption: Assumption, scripts: BalancerScripts, change: LineChange) -> Assumption:
+    balancer = scripts.balancer
+    for name, call in scripts.checks.items():
+        if call.program and (call.line.file, call.line.number) == (change.file, change.number):
+            command = f"{_read_log(balancer)} | grep -F {shlex.quote(f'VRRP_Script({name}) succeeded')}"
+            precondition = "just after keepalived has started with the change, while the host does not hold the VIP"
+            return replace(assumption, is_essential=True, command=command, precondition=precondition)
+
+    if " ".join(_list_words(change)).startswith(("script", "notify")):  # a command that no instance tracks
+        return assumption
+    if balancer.server is not None and assumption.subject in dict(balancer.server.merged_interfaces):
+        return replace(assumption, is_essential=True, command=shlex.join(["ip", "link", "show", assumption.subject]))
+    return replace(
+        assumption,
+        is_essential=True,
+        command='keepalived --config-test -f "$PWD/keepalived.conf"',
+        precondition="as root, in a folder with the changed files",
+    )
+
+
+def _read_log(balancer: BalancerSpec) -> str:
+    if balancer.server is None:
+        return "docker compose logs --since 5m"
+    return "journalctl -u keepalived --since=-5min"
+
+
+def _list_certificates(files: Sequence[ConfigFile], mount_points: Sequence[str]) -> Iterator[Assumption]:
+    for missing in find_missing_certificates(files, mount_points, get_member(files).environment):
+        assumption = Assumption(
+            kind=AssumptionKind.CERTIFICATE,
+            subject=missing.path,
+            text=f"{missing.path} is not in the folder, so the run generates it unless the image has it",
+            command=shlex.join(["ls", missing.path]),
+            precondition="as root",
+        )
+        yield _locate(assumption, missing.file, missing.line)
+
+    for keyless in find_certificates_without_key(files):
+        target = keyless.certificate.target
+        assumption = Assumption(
+            kind=AssumptionKind.KEY,
+            subject=target,
+            text=f"the key of {target} is not in the folder, so the run generates one unless the image has it",
+            command=shlex.join(["ls", keyless.key_path]),
+            precondition="as root",
+        )
+        yield _locate(assumption, keyless.file, keyless.line)
+
+
+def _list_guesses(files: Configuration) -> Iterator[Assumption]:
+    """Yield the importer's assumptions. They exist only as sentences, so each is its own subject."""
+    for sentence in describe(files.deployment).assumptions:
+        text = shorten_paths(sentence, files.deployment.folder).removesuffix(".")
+        subject = _LINE_NUMBER.sub("", sentence.replace(str(files.deployment.folder), ""))
+        yield Assumption(kind=AssumptionKind.OTHER, subject=subject, text=text)

@@ -90,7 +90,17 @@ class Document:
 
     @property
     def sign(self) -> str:
-        return SIGNS[self.verdict]
+        return SIGNS[self.signed_as]
+
+    @property
+    def is_change_unconfirmed(self) -> bool:
+        return bool(self.manifest.baseline and self.manifest.baseline.unconfirmed)
+
+    @property
+    def signed_as(self) -> RunVerdict:
+        """The verdict whose sign and colour are shown. A copy that passes on an unconfirmed assumption gets no tick."""
+        has_passed = self.verdict in (RunVerdict.SAFE, RunVerdict.CONDITIONS)
+        return RunVerdict.UNDECIDED if has_passed and self.is_change_unconfirmed else self.verdict
 
     @cached_property
     def problems(self) -> list[RunProblem]:

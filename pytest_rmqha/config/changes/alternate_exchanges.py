@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.config.rabbitmq.declared_queues import get_object, get_priority, match_policies, resolve_routers
-from pytest_rmqha.config.rabbitmq.definitions import Definitions, Entry
+from pytest_rmqha.config.rabbitmq.declared_queues import get_object, match_policies, resolve_routers
+from pytest_rmqha.config.rabbitmq.definitions import Definitions, Entry, get_priority
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.routing import UNBOUND_KEY, Route
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.diagnosis.balancer_scripts import NOTIFY_KEYWORDS, ScriptCall
 from pytest_rmqha.config.diagnosis.script_commands import is_known_program
 from pytest_rmqha.config.keepalived.parser import parse_statements
@@ -21,7 +22,7 @@ _PROGRAM = re.compile(r"[a-z][\w.+-]*|/[\w.+@/-]+")
 _BEFORE_PROGRAM = re.compile(
     r"(?:(?:while|until|do|!|time|command|sudo"  # keywords
     r"|(?:\S*/)?(?:timeout|env|nice|nohup|setsid|xargs|sudo)"  # programs that run another
-    r"|-u \S+|-\S+|[\d.]+[smh]?|[A-Z]+|\w+=\S*) )*"  # their arguments
+    r"|-u \S+|-\S+|\d[\d.]*[smh]?|[A-Z]+|\w+=\S*) )*"  # their arguments
 )
 """Matches ``timeout -s KILL 2 `` before ``curl``."""
 _SUDO = re.compile(r"(?<![\w./-])sudo(?=\s)")
@@ -84,9 +85,15 @@ def list_programs(call: ScriptCall, files: Sequence[ConfigFile]) -> list[Program
     first_uses: dict[str, ProgramUse] = {}
     for use in uses:
         is_provided = use.program in functions or find_file_at(files, use.program) is not None
-        if not is_provided and not _is_on_every_host(use.program):
+        if not is_provided and not _is_on_every_host(use.program) and not _is_part_of_secret(use):
             first_uses.setdefault(use.program, use)
     return list(first_uses.values())
+
+
+def _is_part_of_secret(use: ProgramUse) -> bool:
+    """Return whether it is the rest of an unquoted password with an ampersand, which the shell takes for a command."""
+    line = dict(use.file.bare_lines).get(use.line, "")
+    return f"&{use.program}" in line and f"&{use.program}" not in clean(line)
 
 
 def _is_on_every_host(program: str) -> bool:

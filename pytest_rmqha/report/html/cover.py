@@ -114,7 +114,7 @@ def build_cover(doc: Document) -> Cover:
     sentences = list(_list_sentences(doc))
     lists = [candidate for candidate in _build_lists(doc) if candidate.texts]
     warnings = warn_of_mirrors(doc.words, doc.manifest, doc.overall)
-    if doc.manifest.baseline and doc.manifest.baseline.unconfirmed:
+    if doc.is_change_unconfirmed:
         warnings = [*warnings, doc.words("cover_unconfirmed")]
     next_step = advise(doc.words, doc.manifest, doc.overall)
     client_rows = list_longer_waits(doc.words, doc.manifest)

@@ -215,3 +215,24 @@ def test_dead_letters_that_no_longer_reach_any_queue_have_lost_their_route(chang
     assert [(finding.rule, finding.subject) for finding in find_cut_routes(*stacks)] == [
         (LOST, "queue work in vhost /")
     ]
+
+
+@pytest.mark.parametrize("is_argument", [True, False])
+@pytest.mark.parametrize("has_other_binding", [True, False])
+def test_queue_behind_a_former_alternate_exchange_is_shown(is_argument, has_other_binding, change):
+    alternate = {"alternate-exchange": "rest"}
+    events = {"vhost": "/", "name": "events", "type": "topic", "durable": True}
+    exchanges = [*EXPORT["exchanges"], events | {"name": "rest", "type": "fanout"}]
+    bindings = [TO_FAILED, TO_MAIL, build_binding("rest", "work.a", "")]
+    if has_other_binding:
+        bindings.append(build_binding("amq.direct", "work.a", "a"))
+    deployed = {"exchanges": [*exchanges, events | {"arguments": alternate}], "bindings": bindings}
+    if not is_argument:
+        deployed["exchanges"] = [*exchanges, events]
+        deployed["policies"] = [POLICY, build_policy("rest", "^events$", alternate)]
+
+    stacks = change({"exchanges": [*exchanges, events], "policies": [POLICY]}, deployed)
+
+    (text,) = describe(stacks)
+    assert text.startswith("work.a in vhost /: no longer receives the messages that events cannot route")
+    assert text.endswith("→ nothing that the files show") != has_other_binding

@@ -23,6 +23,8 @@ class AssumptionKind(StrEnum):
     LIMIT = "limit"
     CERTIFICATE = "certificate"
     KEY = "key of"
+    ABSENCE = "absence of"
+    """The folder shows that the host lacks it too, so it is no gap of the copy."""
     OTHER = "other"
 
 

@@ -60,6 +60,7 @@ def list_assumptions(files: Configuration, image: str) -> list[Assumption]:
 def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assumption]:
     assumptions = [
         *_list_accounts(scripts),
+        *_list_absent_accounts(scripts),
         *_list_folders(scripts),
         *_list_script_needs(scripts),
         *_list_translations(scripts, image),
@@ -110,6 +111,26 @@ def _list_accounts(scripts: BalancerScripts) -> Iterator[Assumption]:
             yield _locate(assumption, scripts.calls[0].line.file, scripts.calls[0].line.number)
         else:
             yield assumption
+
+
+def _list_absent_accounts(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield the accounts that the host is known to lack. A run fails for them, but no rule lets a plan do so."""
+    server = scripts.balancer.server
+    for named in list_named_accounts(_get_files(scripts)):
+        if server is None or Account(named.name, named.is_group) not in server.absent_accounts:
+            continue
+        listing = "etc/group" if named.is_group else "etc/passwd"
+        is_for_notify = any(
+            call.line.file == named.file and call.line.number == named.line for call in scripts.notify_commands
+        )
+        assumption = Assumption(
+            kind=AssumptionKind.ABSENCE,
+            subject=f"{named.name} in {listing}",
+            text=f"the host's {listing} shows that it lacks {named.name}",
+            is_essential=not is_for_notify,
+            remedy="Correct the name, or create the account and add it to that file.",
+        )
+        yield _locate(assumption, named.file, named.line)
 
 
 def _list_folders(scripts: BalancerScripts) -> Iterator[Assumption]:
@@ -167,8 +188,6 @@ def _list_script_needs(scripts: BalancerScripts) -> Iterator[Assumption]:
 
 
 def _find_script_gap(scripts: BalancerScripts, call: ScriptCall) -> Assumption | None:
-    if scripts.proves_failure(call):
-        return None
     script = scripts.find_script(call)
     if scripts.lacks_script(call):
         gap = Assumption(kind=AssumptionKind.SCRIPT, subject=call.program, text=f"{call.program} is not in the folder")
@@ -185,6 +204,8 @@ def _find_script_gap(scripts: BalancerScripts, call: ScriptCall) -> Assumption |
         )
     else:
         return None
+    if scripts.proves_failure(call) and gap.remedy:  # a run fails for it, but no rule lets a plan do so
+        gap = replace(gap, kind=AssumptionKind.ABSENCE)
     return _locate(replace(gap, is_essential=call.check is not None), call.line.file, call.line.number)
 
 

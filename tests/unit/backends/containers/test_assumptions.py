@@ -167,11 +167,24 @@ def test_what_the_folder_proves_needs_no_confirmation(find_new):
     passwd = ("east/etc/passwd", "", "root:x:0:0::/root:/bin/sh\nmonitor:x:900:900::/:/bin/false\n")
 
     assert find_new(AS_MONITOR, passwd) == []
-    assert find_new(with_check("/opt/probe.sh"), COLLECTED, deployed=[COLLECTED]) == []
 
 
-def test_script_that_has_lost_its_mode_blocks(tmp_path):
-    changes = with_script("#!/bin/sh\nexit 0\n")
+@pytest.mark.parametrize(
+    "changes",
+    [
+        [AS_MONITOR, ("east/etc/passwd", "", "root:x:0:0::/root:/bin/sh\n")],
+        [with_check("/opt/probe.sh"), COLLECTED],
+    ],
+)
+def test_what_the_host_is_known_to_lack_cannot_be_confirmed(changes, find_new):
+    (absence,) = [assumption for assumption in find_new(*changes) if assumption.host == "east"]
+
+    assert name_blocking(apply_confirmations([absence], {absence.name: "Ana"})) == [absence.name]
+
+
+@pytest.mark.parametrize("executable_script", [[], with_notify_script("#!/bin/sh\nexit 0\n")])
+def test_script_that_has_lost_its_mode_blocks(executable_script, tmp_path):
+    changes = [*with_script("#!/bin/sh\nexit 0\n"), *executable_script]
     folder = write_pair(tmp_path / "new", changes)
     (folder / SCRIPT).chmod(0o644)
 

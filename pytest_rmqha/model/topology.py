@@ -51,6 +51,10 @@ class HostSpec:
     """Its ``net.*`` settings."""
     nameservers: tuple[str, ...] = ()
     """Without any, it resolves only the names of the stack."""
+    supplied_names: tuple[str, ...] = field(default=(), repr=False, compare=False)
+    """The names that its HAProxy must resolve, and that its own ``/etc/hosts`` does not have."""
+    assumed_sysctls: Pairs = field(default=(), repr=False, compare=False)
+    """Those of ``sysctls`` that no file states."""
 
 
 @dataclass(frozen=True)

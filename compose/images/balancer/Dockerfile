@@ -22,7 +22,8 @@ RUN apt-get ${APT_OPTIONS} update -qq \
       paths="${paths:-} $path"; \
     done \
  && rm $paths \
- && chmod u+s /opt/server/usr/bin/ping
+ && chmod u+s /opt/server/usr/bin/ping \
+ && for program in mail mailx sendmail; do cp /bin/true /opt/server/usr/bin/$program; done
 COPY systemctl /opt/server/usr/bin/
 COPY service /opt/server/usr/sbin/
 COPY init-script /opt/server/etc/init.d/haproxy

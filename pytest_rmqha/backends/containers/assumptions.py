@@ -14,6 +14,7 @@ from pathlib import PurePosixPath
 
 from pytest_rmqha.backends.containers.balancer_copy import list_changes, list_supplied_accounts
 from pytest_rmqha.backends.containers.balancer_versions import describe_version_risks
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.config.diagnosis.balancer_scripts import (
     SCRIPT_SUFFIXES,
@@ -21,11 +22,13 @@ from pytest_rmqha.config.diagnosis.balancer_scripts import (
     ScriptCall,
     list_balancer_scripts,
 )
+from pytest_rmqha.config.diagnosis.reporting_programs import list_reporting_programs
 from pytest_rmqha.config.diagnosis.script_programs import ProgramUse, list_called_scripts, list_programs
 from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT
 from pytest_rmqha.config.loading.accounts import list_named_accounts
 from pytest_rmqha.config.loading.certificates import find_certificates_without_key, find_missing_certificates
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.variable_gaps import list_variable_gaps, omit_empty_arguments
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, get_member, is_drop_in
 from pytest_rmqha.config.source.deployment import StandIn
 from pytest_rmqha.config.source.line_changes import LineChange
@@ -41,6 +44,10 @@ PACKAGED_FOLDERS = ("/var/lib/haproxy",)
 """Every distribution has these accounts and folders once HAProxy is installed. Only some have /run/haproxy."""
 _WORD = re.compile(r"""[^\s{}"']+""")
 """Matches ``eth1`` in ``track_interface { eth1 }``."""
+_ADDRESS = re.compile(r"(?<![\w.])(?!127\.|0\.)\d{1,3}(?:\.\d{1,3}){3}(?![\w.:])")
+"""Matches in ``GATEWAY=198.18.0.1``, but neither a loopback address nor one with a port."""
+_SUDO_COMMAND = re.compile(r"""(?<![\w.-])sudo\s+(?:-[nE]\s+)*(\S[^;&|<>)`"']*?)\s*(?:\d?[<>]|[;&|)`"']|$)""")
+"""Captures ``systemctl stop keepalived`` in ``sudo -n systemctl stop keepalived 2>&1``."""
 _LINE_NUMBER = re.compile(r"(?<=[A-Za-z]):\d+\b")
 """Matches the end of ``haproxy.cfg:12``."""
 
@@ -62,7 +69,12 @@ def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assu
         *_list_accounts(scripts),
         *_list_absent_accounts(scripts),
         *_list_folders(scripts),
+        *_list_network_settings(scripts),
+        *_list_neighbours(scripts),
+        *_list_variables(scripts),
         *_list_script_needs(scripts),
+        *list_sudo_rules(scripts),
+        *list_reporters(scripts),
         *_list_translations(scripts, image),
         *(Assumption(kind=AssumptionKind.OTHER, subject=text, text=text) for text in describe_version_risks(scripts)),
     ]
@@ -170,20 +182,139 @@ def _find_folder_mention(folder: str, files: Sequence[ConfigFile]) -> tuple[Conf
     return None
 
 
+def _list_network_settings(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield the names and the sysctls that the copy supplies, because HAProxy would not start without them."""
+    configuration = scripts.configuration
+    host = next(host for host in configuration.topology.hosts if host.address == scripts.balancer.address)
+    files = list(filter(_is_haproxy_file, _get_files(scripts)))
+    for name in host.supplied_names:
+        assumption = Assumption(
+            kind=AssumptionKind.NAME,
+            subject=name,
+            text=f"the copy assumes that the name {name} resolves",
+            is_essential=True,
+            command=shlex.join(["getent", "hosts", name]),
+        )
+        yield _locate_mention(assumption, name, files)
+
+    for key, value in host.assumed_sysctls:
+        assumption = Assumption(
+            kind=AssumptionKind.SYSCTL,
+            subject=key,
+            text=f"the copy assumes that {key} is {value}, without which HAProxy cannot bind the VIP on a standby",
+            is_essential=True,
+            command=f"/sbin/sysctl -n {key} | grep -x {value}",
+        )
+        yield _locate_mention(assumption, configuration.topology.vip or "", files)
+
+
+def _locate_mention(assumption: Assumption, host: str, files: Sequence[ConfigFile]) -> Assumption:
+    """Locate the assumption at the first line that has this name or address, if there is one."""
+    mention = re.compile(rf"(?<![\w.-]){re.escape(host)}(?![\w.-])")
+    for file in files:
+        for number, text in file.bare_lines:
+            if host and mention.search(text):
+                return _locate(assumption, file, number)
+    return assumption
+
+
+def _list_neighbours(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield the addresses outside the stack that a check may ping. In the copy, every one of them answers."""
+    if scripts.balancer.server is None:
+        return
+    topology = scripts.configuration.topology
+    own_addresses = {*topology.entry_addresses, *(host.address for host in topology.hosts)}
+    files = _get_files(scripts)
+    for call in scripts.checks.values():
+        if not any(use.program.endswith("ping") for use in list_programs(call, files)):
+            continue
+        called_scripts = list_called_scripts(call, files)
+        code = "\n".join([call.line.text, *(script.bare_text for script in called_scripts)])
+        for address in _ADDRESS.findall(code):
+            if address not in own_addresses:
+                assumption = Assumption(
+                    kind=AssumptionKind.NEIGHBOUR,
+                    subject=address,
+                    text=f"the copy assumes that {address} answers a check's ping",
+                    is_essential=True,
+                    command=f"ping -c 1 {address}",
+                )
+                yield _locate_mention(assumption, address, [*called_scripts, call.line.file])
+
+
+def _list_variables(scripts: BalancerScripts) -> Iterator[Assumption]:
+    for gap in list_variable_gaps(scripts.configuration):
+        if gap.balancer == scripts.balancer.service:
+            assumption = Assumption(
+                kind=AssumptionKind.VARIABLE,
+                subject=gap.variable.name,
+                text=gap.location.why,
+                is_essential=gap.affects_promises or gap.variable.empties_argument,
+                remedy=gap.location.fix,
+            )
+            yield _locate(assumption, gap.variable.file, gap.variable.line)
+
+
+def list_sudo_rules(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield a rule for each script that calls sudo and may not run as root. The copy lets every account use sudo."""
+    if scripts.balancer.server is None:
+        return
+    for call in scripts.calls:
+        user = scripts.find_user(call)
+        uses = [use for use in list_programs(call, _get_files(scripts)) if PurePosixPath(use.program).name == "sudo"]
+        if user and uses:
+            for file, number, command in _list_sudo_commands(call, _get_files(scripts)):
+                assumption = Assumption(
+                    kind=AssumptionKind.SUDO,
+                    subject=f"{user} to run {command}",
+                    text=f"the copy assumes that {user} may run {command} with sudo, without a password or a terminal",
+                    is_essential=call.check is not None,
+                    command=shlex.join(["sudo", "-l", "-U", user]) + " | grep NOPASSWD",
+                    precondition="as root, and see that a rule covers the command",
+                )
+                yield _locate(assumption, file, number)
+
+
+def _list_sudo_commands(call: ScriptCall, files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
+    lines = [(call.line.file, call.line.number, call.line.text)]
+    for script in list_called_scripts(call, files):
+        lines += [(script, number, text) for number, text in script.bare_lines]
+    for file, number, text in lines:
+        for command in _SUDO_COMMAND.findall(text):
+            yield file, number, clean(" ".join(command.split()))
+
+
+def list_reporters(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield the programs that the copy does not run, because they only report an event."""
+    if not _has_our_programs(scripts):
+        return
+    for use in list_reporting_programs(scripts):
+        text = f"{use.program} is not run. By its name it only reports an event, so no promise depends on it"
+        yield _locate(Assumption(kind=AssumptionKind.REPORTER, subject=use.program, text=text), use.file, use.line)
+
+
+def _has_our_programs(scripts: BalancerScripts) -> bool:
+    stand_ins = scripts.configuration.deployment.services[scripts.balancer.service].stand_ins
+    return scripts.balancer.server is not None or StandIn.BALANCER_IMAGE in stand_ins
+
+
 def _list_script_needs(scripts: BalancerScripts) -> Iterator[Assumption]:
     """Yield the scripts and the programs that keepalived runs, unless the copy has the user's own image."""
     is_server = scripts.balancer.server is not None
     stand_ins = scripts.configuration.deployment.services[scripts.balancer.service].stand_ins
-    if not is_server and StandIn.BALANCER_IMAGE not in stand_ins:
+    if not _has_our_programs(scripts):
         return
+    reporters = {use.program for use in list_reporting_programs(scripts)}
 
     for call in scripts.calls:
+        if call.program in reporters:
+            continue
         if is_server and (gap := _find_script_gap(scripts, call)):
             yield gap
         for use in list_programs(call, _get_files(scripts)):
             is_absent_script = is_server and use.program == call.program and scripts.lacks_script(call)
             is_in_own_image = not is_server and use.program.endswith("curl") and StandIn.CURL not in stand_ins
-            if not is_absent_script and not is_in_own_image:
+            if not is_absent_script and not is_in_own_image and use.program not in reporters:
                 yield _describe_program(use, is_essential=call.check is not None)
 
 
@@ -224,8 +355,9 @@ def _describe_program(use: ProgramUse, *, is_essential: bool) -> Assumption:
 def _list_translations(scripts: BalancerScripts, image: str) -> Iterator[Assumption]:
     files = _get_files(scripts)
     certain = list_changes(scripts.balancer, files, image, open_files=None)
+    for_variables = list(omit_empty_arguments(scripts.balancer, files))
     for change in list_changes(scripts.balancer, files, image, USUAL_OPEN_FILES):
-        if not change.reason:
+        if not change.reason or change in for_variables:
             continue
         words = _list_replaced_words(change)
         assumption = Assumption(kind=AssumptionKind.TRANSLATION, subject=" ".join(words), text=change.reason)
@@ -312,8 +444,9 @@ def _list_certificates(files: Sequence[ConfigFile], mount_points: Sequence[str])
 
 
 def _list_guesses(files: Configuration) -> Iterator[Assumption]:
-    """Yield the importer's assumptions. They exist only as sentences, so each is its own subject."""
-    for sentence in describe(files.deployment).assumptions:
+    """Yield the importer's assumptions and substitutions. They exist only as sentences, so each is its own subject."""
+    description = describe(files.deployment)
+    for sentence in (*description.assumptions, *description.substitutions):
         text = shorten_paths(sentence, files.deployment.folder).removesuffix(".")
         subject = _LINE_NUMBER.sub("", sentence.replace(str(files.deployment.folder), ""))
         yield Assumption(kind=AssumptionKind.OTHER, subject=subject, text=text)

@@ -93,8 +93,8 @@ class GapFinder:
     def list_stand_ins(self) -> list[FileToPut]:
         """Return a program that does nothing for each one that only reports, so that its script goes on as usual."""
         stand_ins = []
-        for program in list_reporting_programs(self.scripts):
-            path = program.name if program.name.startswith("/") else f"/usr/bin/{program.name}"
+        for use in list_reporting_programs(self.scripts):
+            path = use.program if use.program.startswith("/") else f"/usr/bin/{use.program}"
             stand_ins.append(FileToPut(path, _SILENT_PYTHON if path.endswith(".py") else _SILENT_SHELL, mode=0o755))
         return stand_ins
 

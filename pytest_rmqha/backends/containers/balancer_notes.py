@@ -4,14 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from pytest_rmqha.backends.containers.assumptions import PACKAGED_ACCOUNTS, ask_for_account, list_balancer_assumptions
+from pytest_rmqha.backends.containers.assumptions import (
+    PACKAGED_ACCOUNTS,
+    ask_for_account,
+    list_balancer_assumptions,
+    list_reporters,
+    list_sudo_rules,
+)
 from pytest_rmqha.backends.containers.balancer_versions import describe_version_risks
 from pytest_rmqha.config.diagnosis.balancer_scripts import BalancerScripts, list_balancer_scripts
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.deployment import StandIn
+from pytest_rmqha.config.source.deployment import StandIn, UntestedPart
 from pytest_rmqha.config.source.line_changes import LineChange
 from pytest_rmqha.model.assumptions import Assumption, AssumptionKind
-from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, Note, format_list, merge_notes
+from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, format_list, merge_notes
 from pytest_rmqha.model.topology import Account
 from pytest_rmqha.settings.image_spec import find_haproxy_series
 
@@ -63,6 +69,14 @@ def describe_hosts(files: Configuration, image: str) -> list[str]:
     return list(dict.fromkeys(sentences))
 
 
+def describe_reporters(files: Configuration) -> list[str]:
+    """Return a sentence for each program that the copy does not run, because it only reports an event."""
+    notes = []
+    for scripts in list_balancer_scripts(files):
+        notes += [Note(NOT_TESTED, reporter.text, (reporter.position,)) for reporter in list_reporters(scripts)]
+    return [UntestedPart(f"{format_list(note.names)}: {note.text}.") for note in merge_notes(notes)]
+
+
 def _is_own_account(assumption: Assumption) -> bool:
     if assumption.kind not in (AssumptionKind.USER, AssumptionKind.GROUP):
         return False
@@ -91,6 +105,9 @@ def _describe_risks(scripts: BalancerScripts) -> Iterator[str]:
                 f"keepalived disables its checks if the server lacks the account {account.name}, which the copy only "
                 f"assumes. To confirm it, run '{ask_for_account(account)}' there"
             )
+
+    for rule in list_sudo_rules(scripts):
+        yield f"{rule.text}. To confirm it, run '{rule.command}' there {rule.precondition}"
 
     yield from describe_version_risks(scripts)
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers.assumptions import list_assumptions
-from pytest_rmqha.backends.containers.balancer_notes import describe_changes, describe_hosts
+from pytest_rmqha.backends.containers.balancer_notes import describe_changes, describe_hosts, describe_reporters
 from pytest_rmqha.backends.containers.balancer_versions import describe_programs
 from pytest_rmqha.backends.containers.broker_image import describe_broker_image
 from pytest_rmqha.backends.containers.project import reads_log_file
@@ -61,6 +61,7 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
     if deployment.topology.balancers and balancer.override is None:
         substitutions.append(describe_programs(deployment.topology, balancer.tag))
     substitutions += describe_changes(files, balancer.tag)
+    substitutions += describe_reporters(files)
     substitutions += map(UsualSubstitution, _list_additions(deployment))
     assumptions += describe_variable_gaps(list_variable_gaps(files))
     return replace(

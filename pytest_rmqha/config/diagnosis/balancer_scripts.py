@@ -196,6 +196,18 @@ class BalancerScripts:
         named = [each for each in list_named_accounts(self._context.files) if (each.file, each.line) in lines]
         return list(dict.fromkeys(Account(each.name, each.is_group) for each in named))
 
+    def find_user(self, call: ScriptCall) -> str:
+        """Return the user as which keepalived may run the command, or "" if that is root."""
+        if call.check is not None:
+            users = [words[1] for words in call.check.statements if words[0] == "user" and len(words) > 1]
+        else:
+            named = [each for each in list_named_accounts(self._context.files) if not each.is_group]
+            users = [each.name for each in named if (each.file, each.line) == (call.line.file, call.line.number)]
+        users += [statement.argument for statement in self.statements if statement.keyword == "script_user"]
+        if self._relies_on_default_user or self.balancer.has_script_account:
+            users.append(SCRIPT_ACCOUNT)
+        return users[0] if users and users[0] != "root" else ""
+
     def list_assumed_script_accounts(self) -> list[Account]:
         """Return the accounts on which the checks depend, and of which the files do not show that they exist."""
         server = self.balancer.server

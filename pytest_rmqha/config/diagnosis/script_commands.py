@@ -135,12 +135,6 @@ def build_stop_pattern(service: str) -> str:
     )
 
 
-def list_programs(lines: Iterable[str]) -> Iterator[str]:
-    """Yield the program of each command, as it is written."""
-    for pipeline in list_pipelines("\n".join(_CASE_LABEL.sub("", line) for line in lines)):
-        yield from (command.words[0] for command in pipeline if command.words)
-
-
 def list_requests(lines: Iterable[str]) -> Iterator[ScriptRequest]:
     """Yield the requests whose host and port are written out."""
     for pipeline in _split_pipelines(lines):

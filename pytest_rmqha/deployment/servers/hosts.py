@@ -32,6 +32,8 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import HostSpec
 
 _DEFAULT_HOSTS_FILE = "127.0.0.1 localhost\n"
+_HOST_NAME = re.compile(r"\w[\w.-]*")
+"""Matches ``mq1.example.org``, but not ``*`` or the path of a socket."""
 NONLOCAL_BIND = "net.ipv4.ip_nonlocal_bind"
 _NONLOCAL_BIND_LINE = re.compile(r"^[ \t-]*net[./]ipv4[./]ip_nonlocal_bind\s*=\s*(\d)", re.MULTILINE)
 """Captures the value in ``net.ipv4.ip_nonlocal_bind = 1``, which lets a standby HAProxy bind the VIP."""
@@ -104,14 +106,27 @@ def _build_host(
     own_hosts_file = proxy.tree.read_system_file("/etc/hosts") or broker.tree.read_system_file("/etc/hosts")
     hosts_file = _complete_hosts_file(members, network, own_hosts_file, proxy, unknown_names)
     nonlocal_bind = _choose_nonlocal_bind(members, network, proxy, unknown_names)
+    sysctls = ((NONLOCAL_BIND, nonlocal_bind),) if nonlocal_bind else ()
     return HostSpec(
         name=broker.hostname,
         address=broker.address,
         interface=_find_interface(members, network, proxy, on_host),
         aliases=_list_aliases(on_host, broker.hostname),
         hosts_file=hosts_file,
-        sysctls=((NONLOCAL_BIND, nonlocal_bind),) if nonlocal_bind else (),
+        sysctls=sysctls,
+        supplied_names=_list_supplied_names(proxy, own_hosts_file),
+        assumed_sysctls=() if proxy.tree.read_sysctl_files() else sysctls,
     )
+
+
+def _list_supplied_names(proxy: DraftMember, own_hosts_file: ConfigFile | None) -> tuple[str, ...]:
+    stated_names = own_hosts_file.bare_text.split() if own_hosts_file else []
+    names = []
+    for host in dict.fromkeys(_list_hosts_to_resolve(proxy)):
+        is_name = _HOST_NAME.fullmatch(host) and not is_ipv4(host) and not host.startswith(LOOPBACK)
+        if is_name and host not in stated_names:
+            names.append(host)
+    return tuple(names)
 
 
 def _complete_hosts_file(

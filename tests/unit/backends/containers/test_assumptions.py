@@ -53,6 +53,14 @@ def name_blocking(assumptions):
             "conf:2",
             "command -v /usr/bin/killall",
         ),
+        (with_global("log logs.example:514 local0"), "address of logs.example", "cfg:2", "getent hosts logs.example"),
+        ((HAPROXY, "mq1 mq1:", "mq1 mq1.lna:"), "address of mq1.lna", "haproxy.cfg:15", "getent hosts mq1.lna"),
+        (
+            (HAPROXY, "bind :5672", "bind 198.18.5.100:5672"),
+            "sysctl net.ipv4.ip_nonlocal_bind",
+            "haproxy.cfg:10",
+            "/sbin/sysctl -n net.ipv4.ip_nonlocal_bind | grep -x 1",
+        ),
         (with_check("/opt/probe"), "script /opt/probe", "keepalived.conf:2", "command -v /opt/probe"),
         (with_global("nbproc 2"), "translation of nbproc 2", "haproxy.cfg:2", "haproxy -c -f haproxy.cfg"),
         (
@@ -217,3 +225,41 @@ def test_confirmation_covers_one_assumption_on_one_host_and_no_absent_script(fin
     remaining = name_blocking(apply_confirmations(assumptions, owners))
 
     assert remaining == ["script /opt/probe.sh on east", "user proxy on west"]
+
+
+def test_ping_to_another_address_blocks(find_new):
+    deployed = with_script("#!/bin/sh\nGATEWAY=198.18.5.1\nping -c 1 $GATEWAY\n")
+    changed = with_script("#!/bin/sh\nGATEWAY=198.18.5.7\nping -c 1 $GATEWAY\n")
+
+    assert name_blocking(find_new(*changed, deployed=deployed)) == ["answer from 198.18.5.7 on east"]
+
+
+@pytest.mark.parametrize(("user", "blocks"), [("monitor", True), ("root", False)])
+def test_further_command_under_sudo_blocks_unless_root_runs_it(user, blocks, find_new):
+    as_user = (EAST, "interval 1", f"user {user}")
+    query = "#!/bin/sh\nsudo systemctl is-active haproxy"
+    changed = with_script(f"{query} || sudo -n systemctl restart haproxy 2>&1\n")
+
+    new = find_new(as_user, *changed, deployed=[as_user, *with_script(query)])
+
+    assert name_blocking(new) == (["sudo for monitor to run systemctl restart haproxy on east"] if blocks else [])
+
+
+def test_variable_that_haproxy_newly_needs_must_be_set_in_the_folder(find_new):
+    (assumption,) = [each for each in find_new(with_global('log "${SYSLOG}" local0')) if each.host == "east"]
+
+    assert (assumption.name, assumption.is_blocking) == ("variable SYSLOG on east", True)
+    assert "etc/default/haproxy" in assumption.remedy
+    assert not find_new(
+        with_global('log "${SYSLOG}" local0'),
+        ("east/etc/default/haproxy", "", "SYSLOG=/dev/log\n"),
+        ("west/etc/default/haproxy", "", "SYSLOG=/dev/log\n"),
+    )
+
+
+def test_program_that_only_reports_is_shown_and_does_not_block(find_new):
+    probe = "#!/bin/sh\n/usr/bin/curl -fsS http://127.0.0.1:8405/alive || { zabbix_sender -k down; exit 1; }\n"
+
+    new = find_new(*with_script(probe))
+
+    assert [(each.name, each.is_blocking) for each in new] == [("reporting program zabbix_sender on east", False)]

@@ -11,7 +11,6 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.deployment.overrides import INTERFACE
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import find_network, is_reserved
 
 DEFAULT_SUBNET = IPv4Network("198.18.60.0/24")
@@ -129,24 +128,12 @@ def note_vip_networks(
         )
 
 
-def note_missing_routers(
-    pool: AddressPool, addresses: Iterable[str], statements: Iterable[Statement], notes: Notes
-) -> None:
+def note_missing_routers(pool: AddressPool, addresses: Iterable[str], notes: Notes) -> None:
     """Record what a router does for the hosts at these addresses, because the copy has none."""
     subnets = [pool.subnet, *map(IPv4Network, pool.other_subnets)]
     networks = {find_network(address, pool.networks) or find_network(address, subnets) for address in addresses}
     if len(networks) > 1:
         notes.substitute("The hosts' addresses seem to be in several networks. The copy has one, without a router.")
-
-    routes = [statement for statement in statements if _is_route_through_router(statement)]
-    if routes:
-        positions = format_list(list(dict.fromkeys(map(_format_position, routes))))
-        notes.substitute(f"{positions}: the copy has no router, so a route through one leads nowhere.")
-
-
-def _is_route_through_router(statement: Statement) -> bool:
-    is_route = statement.inner_blocks == ("virtual_routes",)
-    return is_route and ("via" in statement.words or "gw" in statement.words)
 
 
 def _format_position(statement: Statement) -> str:

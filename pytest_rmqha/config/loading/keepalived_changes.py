@@ -23,6 +23,11 @@ from pytest_rmqha.model.topology import BalancerSpec
 DEBIAN_12_HAPROXY = (2, 6)
 _WORD = re.compile(r"[^\s{}\"]+")
 """Matches ``eth1`` in ``track_interface { eth1 }``."""
+_ROUTE_THROUGH_ROUTER = re.compile(r"[^{}]*\s(?:via|gw)\s[^{}]*")
+"""Matches what is between the braces of ``virtual_routes { 198.18.9.0/24 via 198.18.7.1 }``."""
+_NO_ROUTER = (
+    "this route is left out and NOT TESTED, because the copy has no router, and its hosts reach each other directly"
+)
 _LINKED_FOLDER = (
     "the path is written with /usr, because keepalived 2.3 refuses a command below the links /bin and /sbin"
 )
@@ -52,6 +57,7 @@ def list_keepalived_changes(
         changes += replace_process_tracking(lines, statements)
     if balancer.server is not None or series:  # otherwise the user's own keepalived runs
         changes += _imitate_own_keepalived(balancer, statements)
+    changes += _omit_routes_through_routers(statements)
 
     for statement in statements:
         is_command = statement.outer_kind in CHECK_BLOCKS and statement.keyword in ("script", "process")
@@ -103,3 +109,12 @@ def _merge_interfaces(statements: Sequence[Statement], replacements: Mapping[str
         if names and statement.outer_kind not in (*CHECK_BLOCKS, "global_defs"):
             text = _WORD.sub(lambda word: replacements.get(word[0], word[0]), statement.line.text)
             yield _change(statement.line, text, reason=_ONE_NETWORK)
+
+
+def _omit_routes_through_routers(statements: Sequence[Statement]) -> Iterator[LineChange]:
+    """Such a route leads nowhere in the copy, where it could cut a balancer off from its brokers or its clients."""
+    for statement in statements:
+        is_route = statement.inner_blocks == ("virtual_routes",) or statement.outer_kind == "static_routes"
+        if is_route and not {"via", "gw"}.isdisjoint(statement.words):
+            braces = _ROUTE_THROUGH_ROUTER.sub(" ", statement.line.text).strip()
+            yield _change(statement.line, braces, reason=_NO_ROUTER)

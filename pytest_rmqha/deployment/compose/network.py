@@ -80,7 +80,7 @@ def plan_network(
     address_by_owner = {**addresses, "the VIP": vip} if vip else addresses
     require_unique("address", address_by_owner)
     note_vip_networks(vip_networks, [addresses[name] for name in instances], notes)
-    note_missing_routers(pool, addresses.values(), statements, notes)
+    note_missing_routers(pool, addresses.values(), notes)
     return ComposeNetwork(
         hosts=hosts,
         vip=vip,

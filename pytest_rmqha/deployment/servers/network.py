@@ -62,7 +62,7 @@ def assign_addresses(members: Members) -> ServerNetwork:
     if members.is_copy:
         _note_supplied_names(members)
         note_vip_networks(vip_networks, [proxy.address for proxy in members.proxies], members.notes)
-        note_missing_routers(pool, [member.address for member in members.everyone], statements, members.notes)
+        note_missing_routers(pool, [member.address for member in members.everyone], members.notes)
     return ServerNetwork(
         vip=client_vip,
         all_vips=tuple(vips),

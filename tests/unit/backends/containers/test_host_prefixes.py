@@ -122,15 +122,6 @@ def test_full_network_leaves_room_and_nothing_gets_its_broadcast_address(tmp_pat
     assert (topology.gateway, addresses.machine, addresses.client) == ("198.18.7.1", "198.18.7.200", "198.18.7.202")
 
 
-@pytest.mark.parametrize(("route", "count"), [("198.18.9.0/24 via 198.18.7.2", 1), ("198.18.9.0/24 dev ens3", 0)])
-def test_route_through_a_router_is_listed(tmp_path: Path, route: str, count: int) -> None:
-    deployment = load_servers(tmp_path, ["198.18.7.5/24"], more=f"virtual_routes {{\n {route}\n }}")
-
-    notes = list_network_notes(deployment.substitutions)
-
-    assert ["keepalived.conf:5: the copy has no router" in text for text in notes] == [True] * count
-
-
 @pytest.mark.parametrize(
     ("subnet", "vip_prefix", "prefix"), [("198.18.7.0/26", 26, 26), ("198.18.0.0/16", 24, 16), ("", 26, 26)]
 )

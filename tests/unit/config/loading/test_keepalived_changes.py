@@ -205,3 +205,26 @@ def test_check_in_a_linked_folder_can_still_be_replaced():
     copy = adapt(PIDOF, replaced_checks=["probe"], series="3.0")
 
     assert copy == ["vrrp_script probe {", 'script "/usr/bin/env true"', "user root", "}"]
+
+
+@pytest.mark.parametrize("server", [ServerFacts(), None], ids=["server", "container"])
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("static_routes {\n198.18.9.0/24 via 198.18.5.1 dev eth0\n}", "static_routes { }"),
+        ("static_routes { 198.18.9.0/24 gw 198.18.5.1 }", "static_routes { }"),
+        ("vrrp_instance A {\nvirtual_routes {\ndefault via 198.18.5.1 }\n}", "vrrp_instance A { virtual_routes { } }"),
+        ("static_routes {\nblackhole 198.18.9.0/24\n}", "static_routes { blackhole 198.18.9.0/24 }"),
+        ("global_defs {\nrouter_id gw\n}", "global_defs { router_id gw }"),
+    ],
+)
+def test_only_a_route_through_a_router_is_left_out(text, expected, server):
+    assert " ".join(adapt(text, server=server)).split() == expected.split()
+
+
+def test_route_that_is_left_out_is_listed_with_its_line():
+    files = [make_config_file("keepalived.conf", "static_routes {\n198.18.9.0/24 via 198.18.5.1\n}\n")]
+
+    [change] = list_keepalived_changes(BalancerSpec("east", "east", "198.18.5.21"), files)
+
+    assert (change.number, "the copy has no router" in change.reason) == (2, True)

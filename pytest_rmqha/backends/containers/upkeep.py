@@ -62,8 +62,12 @@ class BalancerUpkeep:
 
     def before_fault(self, fault: Fault, _active: Sequence[Fault] = ()) -> None:
         """Raise GapInCopy if keepalived's scripts decide what comes of this fault, and they have a gap."""
+        if self._depends_on_scripts(fault):
+            self._require_working_scripts()
+
+    def _require_working_scripts(self) -> None:
         gaps = [part for part in self.missing_parts if part.is_on_balancer and part.kind in _SCRIPT_GAPS]
-        if gaps and self._depends_on_scripts(fault):
+        if gaps:
             reason = "the balancers' reaction cannot be judged, because keepalived's scripts do not work in the copy"
             raise GapInCopy(reason, dict.fromkeys(gap.location for gap in gaps))
 
@@ -135,6 +139,8 @@ class BalancerUpkeep:
         rescues = self._list_rescues(since)
         if not rescues:
             return
+        # A program that the copy lacks may be why a script stopped keepalived, or what would have started it again.
+        self._require_working_scripts()
         _, stopped, vips = rescues[0]
         if not self.may_restart.isdisjoint(stopped):
             raise GapInCopy(MAY_RESTART_CONTAINER)

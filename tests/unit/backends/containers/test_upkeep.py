@@ -112,6 +112,17 @@ def test_container_that_may_restart_with_keepalived_is_not_blamed(stranded, cloc
         stranded.upkeep.require_own_recovery(since=0)
 
 
+def test_stop_by_a_script_that_lacks_a_program_is_not_blamed(stranded, clock):
+    stranded.write_error("east", NOT_FOUND)
+    stranded.upkeep.record_missing_programs()
+    stranded.upkeep.require_own_recovery(since=0)
+
+    repair_after_grace(stranded.upkeep, clock)
+
+    with pytest.raises(GapInCopy, match="scripts do not work in the copy"):
+        stranded.upkeep.require_own_recovery(since=0)
+
+
 def test_repair_does_not_forestall_a_slow_partner(running, clock):
     running.world.stopped.add(("east", "keepalived"))
     running.world.holders = []

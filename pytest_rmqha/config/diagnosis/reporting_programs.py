@@ -28,6 +28,7 @@ SENDERS = (
     "send_nsca",
     "sendEmail",
     "sendmail",
+    "sendxmpp",
     "snmpinform",
     "snmptrap",
     "ssmtp",
@@ -38,16 +39,22 @@ SENDERS = (
 )
 """These can only send, so a check may call them too."""
 _REPORTS = re.compile(
-    r"(?<![a-z])(?:send)?(?:alarm|alert|amtool|datadog|dingtalk|dog|dogstatsd|e?mail|event|feishu|icinga|mattermost|metric"
+    r"(?<![a-z])(?:send)?(?:alarm|alert|amtool|datadog|dingtalk|dog|dogstatsd|e?mail|feishu|icinga|mattermost|metric"
     r"|monitoring|nagios|nrdp|nsca|ntfy|opsgenie|page|pager|pagerduty|pushgateway|report|sensu|slack|sms|statsd|teams"
     r"|telegram|webhook|wechat|zabbix)(?:s|ing|er)?(?![a-z])",
     re.IGNORECASE,
 )
-"""Matches a word of ``send_alert.sh``, ``slack-notify`` and ``/opt/zabbix/bin/push``."""
-_ACTS = re.compile(
-    r"(?<![a-z])(?:(?:re)?start|stop|reload|kill|failover|switch|handler?|promote)(?![a-z])", re.IGNORECASE
+"""Matches a word of ``send_alert.sh``, ``slack-notify`` and ``/opt/zabbix/bin``."""
+_SENDS = re.compile(r"(?<![a-z])(?:notify|post|push|send|sender|state|status)(?![a-z])", re.IGNORECASE)
+"""Matches the name in ``/opt/zabbix/bin/push``. Such a folder also has programs that ask or act."""
+_SENDS_EVENT = re.compile(r"(?<![a-z])(?:emit|log|post|push|send)[-_]?events?(?![a-z])", re.IGNORECASE)
+"""Matches ``send-event``, but not ``on-vrrp-event.sh``, which may do anything."""
+_ASKS_OR_ACTS = re.compile(
+    r"(?<![a-z])(?:check|get|query"
+    r"|(?:re)?start|stop|reload|kill|failover|takeover|switch|handler?|promote|demote|fence|drain|move|assign)(?![a-z])",
+    re.IGNORECASE,
 )
-"""Matches a word of ``alert-and-restart.sh``."""
+"""Matches a word of ``zabbix_get`` and ``alert-and-restart.sh``."""
 
 
 def list_reporting_programs(scripts: BalancerScripts) -> list[ProgramUse]:
@@ -85,6 +92,11 @@ def _list_named_scripts(call: ScriptCall, files: Sequence[ConfigFile]) -> Iterat
 
 
 def _is_named_for_reporting(program: str) -> bool:
-    if PurePosixPath(program).name in SENDERS:
+    folder, _, name = program.rpartition("/")
+    if name in SENDERS:
         return True
-    return bool(_REPORTS.search(program)) and not _ACTS.search(program)
+    if _ASKS_OR_ACTS.search(program):
+        return False
+    if _REPORTS.search(name) or _SENDS_EVENT.search(name):
+        return True
+    return bool(_REPORTS.search(folder) and _SENDS.search(name))

@@ -53,7 +53,7 @@ from experiments.baseline.spare_brokers import SpareBrokers, try_spare_brokers
 from experiments.deselection import deselect_with_notes
 from experiments.probes.amqp_ports import check_ports
 from experiments.probes.certificates import check_certificates, explain_nothing_to_check, list_certificate_notes
-from experiments.probes.port_gaps import require_no_gap
+from experiments.probes.port_gaps import require_no_gap, require_no_omitted_rule
 from experiments.probes.port_survey import list_limits
 from experiments.probes.queue_warnings import read_warnings
 from experiments.workloads.user_queues import read_inventory, user_queues
@@ -291,6 +291,7 @@ def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diag
     )
 
     require_no_gap(baseline.endpoint_gaps)
+    require_no_omitted_rule(baseline.omitted_rules)
     unread = "; ".join(baseline.unread)
     require_testable(not unread, f"not probed, because the port could not be determined: {unread}")
 

@@ -14,8 +14,9 @@ from urllib.parse import urlsplit
 from experiments.balancers.vip_members import list_untried_standbys
 from experiments.probes.amqp_ports import list_listeners
 from experiments.probes.certificates import TlsPort, read_tls_ports
-from experiments.probes.port_gaps import find_management_gaps, find_page_gaps
+from experiments.probes.port_gaps import find_management_gaps, find_page_gaps, list_omitted_access_rules
 from experiments.workloads.user_queues import is_judged, user_queues
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.haproxy.binds import ListeningPorts, listens
 from pytest_rmqha.config.haproxy.parser import read_sections, split_words
 from pytest_rmqha.config.loading.variable_gaps import VariableGap
@@ -108,6 +109,7 @@ class EndpointFindings(NamedTuple):
     open_endpoints: Mapping[str, str]
     answered: int
     guest_by_amqp: GuestLogin
+    omitted_rules: tuple[Location, ...]
 
 
 @dataclass(frozen=True)
@@ -129,6 +131,7 @@ class HealthyStack:
     untried_standbys: tuple[Note, ...] = ()
     tls_ports: tuple[TlsPort, ...] = ()
     endpoint_gaps: tuple[VariableGap, ...] = ()  # their ports were not probed
+    omitted_rules: tuple[Location, ...] = ()  # the copy lacks them, and a page is open that they may guard
     unjudged: tuple[Note, ...] = ()  # the queues whose policies the copy may lack
 
     def describe_imbalance(self, busiest_share: int) -> tuple[str, ...]:
@@ -163,7 +166,7 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
     unread = _read_listeners(stage).unparsed
     with user_queues(stage, only_to_read=True) as reported:
         queues = tuple(queue for queue in reported.queues if is_judged(stage, queue))
-    open_endpoints, endpoints_answered, guest_by_amqp = _probe_endpoints(stage)
+    open_endpoints, endpoints_answered, guest_by_amqp, omitted_rules = _probe_endpoints(stage)
     return HealthyStack(
         queues=queues,
         nodes=tuple(node.name for node in stage.cluster.nodes),
@@ -181,6 +184,7 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
         untried_standbys=tuple(list_untried_standbys(stage, "the spread of clients")),
         tls_ports=read_tls_ports(stage.stack),
         endpoint_gaps=_find_endpoint_gaps(stage),
+        omitted_rules=omitted_rules,
     )
 
 
@@ -276,6 +280,9 @@ def _probe_endpoints(stage: Stage) -> EndpointFindings:
     """Try to get in without a valid login at every address of the entry point, over HTTP and AMQP."""
     answers = _probe_http(stage)
     findings = _describe_open_pages(answers)
+    open_ports = {urlsplit(url).port for url in findings}
+    rule_by_port = {port: rule for port, rule in list_omitted_access_rules(stage) if port in open_ports}
+    findings = {url: finding for url, finding in findings.items() if urlsplit(url).port not in rule_by_port}
     answered = len([answer for answer in answers if answer.code > 0])
 
     logins = set()
@@ -287,7 +294,7 @@ def _probe_endpoints(stage: Stage) -> EndpointFindings:
         if login is GuestLogin.ACCEPTED:
             address = f"{host}:{stage.services.front.port}"
             findings[address] = f"guest can log in with the default password at {address}"
-    return EndpointFindings(findings, answered, _choose_worst(logins))
+    return EndpointFindings(findings, answered, _choose_worst(logins), tuple(rule_by_port.values()))
 
 
 def _log_in_as_guest(stage: Stage, host: str) -> GuestLogin:

@@ -132,7 +132,7 @@ def probe_brokers(suite: Any, logins: tuple[str, ...], open_api: str = "") -> An
 
 
 def test_guest_is_tried_on_every_broker_of_a_list(suite: Any) -> None:
-    open_endpoints, answered, guest = probe_brokers(
+    open_endpoints, answered, guest, _ = probe_brokers(
         suite, ("out", "unknown", "in"), "http://198.18.2.2:8080/api/whoami"
     )
 
@@ -145,7 +145,7 @@ def test_guest_is_tried_on_every_broker_of_a_list(suite: Any) -> None:
 
 @pytest.mark.parametrize("last", ["out", "unknown"])
 def test_guest_is_locked_out_only_if_every_broker_refuses_it(suite: Any, last: str) -> None:
-    open_endpoints, _, guest = probe_brokers(suite, ("out", "out", last))
+    open_endpoints, _, guest, _ = probe_brokers(suite, ("out", "out", last))
 
     assert (open_endpoints, guest) == ({}, last)
 

@@ -12,6 +12,7 @@ from pytest_rmqha.errors import GapInCopy, InvariantNotUpheld
 from pytest_rmqha.model.client_protocols import ClientProtocol
 from pytest_rmqha.testing import seconds
 from tests.support.inputs.balancer_copies import load_servers
+from tests.support.inputs.balancer_pair import HAPROXY
 from tests.support.inputs.unset_variables import CHECK_WITH_LOGIN, IN_MANAGEMENT_CHECK, with_backend
 from tests.support.stages import make_stage, stub
 
@@ -54,7 +55,45 @@ def test_port_with_a_gap_is_not_probed_for_open_pages(tmp_path, monkeypatch):
 @pytest.mark.parametrize(("exposed", "expected"), [({}, GapInCopy), ({VIP: "guest logs in"}, InvariantNotUpheld)])
 def test_logins_are_undecided_unless_another_endpoint_is_open(exposed, expected, gaps):
     baseline = SimpleNamespace(
-        endpoints_answered=1, guest_by_amqp="out", open_endpoints=exposed, unread=(), endpoint_gaps=gaps
+        endpoints_answered=1,
+        guest_by_amqp="out",
+        open_endpoints=exposed,
+        unread=(),
+        endpoint_gaps=gaps,
+        omitted_rules=(),
+    )
+    promise = suite("test_0_promises").test_no_default_login_and_no_open_page_through_the_vip
+
+    with pytest.raises(expected):
+        promise(lambda _: baseline, lambda *_: None)
+
+
+@pytest.mark.parametrize(
+    ("rule", "open_port", "is_disposable", "expected"),
+    [
+        ("reqideny ^GET", 8404, True, GapInCopy),
+        ("reqideny ^GET", 8405, True, InvariantNotUpheld),
+        ("reqideny ^GET", 8404, False, InvariantNotUpheld),
+        ("reqidel ^Via", 8404, True, InvariantNotUpheld),
+    ],
+)
+def test_open_page_is_undecided_if_the_copy_lacks_its_access_rule(
+    rule, open_port, is_disposable, expected, tmp_path, monkeypatch
+):
+    experiment = suite("experiments.baseline.healthy_stack")
+    page = (HAPROXY, "", f"listen page\n    mode http\n    bind :8404\n    stats uri /\n    {rule}\n")
+    answer = SimpleNamespace(url=f"http://{VIP}:{open_port}/", user="", code=200, is_statistics=True)
+    monkeypatch.setattr(experiment, "_probe_http", lambda _: [answer])
+    monkeypatch.setattr(experiment, "_log_in_as_guest", lambda *_: experiment.GuestLogin.REFUSED)
+    stage = stage_with(tmp_path, page, is_disposable=is_disposable)
+    stage.stack.front = VIP
+    findings, answered, guest, rules = experiment._probe_endpoints(stage)
+    baseline = SimpleNamespace(
+        endpoints_answered=answered,
+        guest_by_amqp=guest,
+        open_endpoints=findings,
+        endpoint_gaps=(),
+        omitted_rules=rules,
     )
     promise = suite("test_0_promises").test_no_default_login_and_no_open_page_through_the_vip
 

@@ -29,7 +29,7 @@ _INSTRUCTIONS_NAME = re.compile(r"(?i)readme.*")
 """Matches ``README.md``, which may tell the operator to set a policy by hand."""
 _POLICY_COMMAND = re.compile(
     r"^(?![ \t]*#).*?"  # a line that is not a comment
-    r"(?:set_(?:operator_)?policy"  # rabbitmqctl set_policy
+    r"(?:(?:set|clear)_(?:operator_)?policy"  # rabbitmqctl set_policy
     r"|rabbitmqadmin.*(?:declare.*policy|policies declare)"  # rabbitmqadmin declare policy
     r"|rabbitmq_policy:"  # Ansible's module
     r"|api/policies)",  # curl http://mq1:15672/api/policies/%2f/ha
@@ -136,7 +136,7 @@ def has_setup_command(text: str) -> bool:
 
 
 def has_policy_command(text: str) -> bool:
-    return _POLICY_COMMAND.search(text) is not None
+    return _POLICY_COMMAND.search(_CONTINUATION.sub(" ", text)) is not None
 
 
 def has_import_command(text: str) -> bool:

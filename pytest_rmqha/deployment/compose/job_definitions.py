@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
@@ -14,6 +15,13 @@ from pytest_rmqha.deployment.manual_setup import has_import_command, has_policy_
 _NAME = "definitions.json"
 _SECTIONS_IN_VHOSTS = ("queues", "exchanges", "bindings", "policies", "parameters", "permissions", "topic_permissions")
 _PLACEHOLDERS = ("${", "{{")
+_COMMENT = re.compile(r"(?<!\S)#.*")
+"""Matches ``# once old.json``, up to the end of its line."""
+_UPLOAD = re.compile(
+    r"import_definitions|rabbitmqadmin.*\bimport\b"
+    r"|(?i:post)\b|\s-[a-zA-Z]*[TFd]\b|--(?:upload|data|json|form)"  # curl, wget or a library
+)
+"""Matches in ``curl -T defs.json``. Without it, a request for ``api/definitions`` is an export."""
 
 
 class JobDefinitions(NamedTuple):
@@ -36,9 +44,7 @@ def find_job_definitions(
     importers_by_export = {}
     for export in exports:
         names = _list_names(folder / export, jobs)
-        importers = [
-            setup for setup, text in text_by_setup.items() if has_import_command(text) and mentions(text, names)
-        ]
+        importers = [setup for setup, text in text_by_setup.items() if _imports(text, names)]
         if importers:
             importers_by_export[export] = importers
     if len(importers_by_export) != 1:
@@ -50,6 +56,11 @@ def find_job_definitions(
         return None
     skipped = [setup for setup, text in text_by_setup.items() if setup not in importers or has_policy_command(text)]
     return JobDefinitions(file, importers, skipped)
+
+
+def _imports(text: str, names: Sequence[str]) -> bool:
+    code = _COMMENT.sub("", text)
+    return has_import_command(code) and bool(_UPLOAD.search(code)) and mentions(code, names)
 
 
 def _list_names(path: Path, jobs: Sequence[Candidate]) -> list[str]:

@@ -41,6 +41,7 @@ def observe(request, monkeypatch):
     monkeypatch.setattr(scenario, "lease", lease)
     for name, fake in (("make_ready", Mock()), ("reduce_queues", Mock())):
         monkeypatch.setattr(stage_fixture, name, fake)
+    monkeypatch.setattr(stage_fixture, "find_unjudged_queues", lambda *_: ())
     monkeypatch.setattr(stage_fixture.failure_evidence, "save_for_experiment", lambda *_, **__: ())
     yield stage_fixture.rmq_observe.__wrapped__(request, stack, stage_fixture.Observations())
     del request.config.stash[STACK]

@@ -1,15 +1,22 @@
 """The file that a set-up job imports is imported, and the policies that the job sets decide nothing."""
 
 import json
+from contextlib import nullcontext
+from unittest.mock import MagicMock, Mock
 
 import pytest
 import yaml
 
+from pytest_rmqha.config.agreement.terms import Agreement
 from pytest_rmqha.config.diagnosis.missing_policies import find_unjudged_queues
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.deployment.describe import describe
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.queues.queue import LossyQueues
+from pytest_rmqha.session.markers import MARKS, Marks
+from pytest_rmqha.session.runtest import stage_fixture
+from pytest_rmqha.session.stash import AGREEMENT, SETTINGS
 from tests.support.advice import write_files
 
 IMPORT = "rabbitmqctl import_definitions /in/topology.json\n"
@@ -62,12 +69,14 @@ def test_file_is_found_under_the_name_that_the_job_gives_it(tmp_path):
     ("script", "sections"),
     [
         (POLICY, {}),
+        ("# once topology.json\nrabbitmqctl import_definitions /secrets/live.json\n", {}),
+        ("curl http://a:15672/api/definitions >/in/topology.json\n", {}),
         (IMPORT + IMPORT.replace("topology", "more"), {}),
         (IMPORT, {"exchanges": [{"name": "x", "vhost": "added-by-the-job"}]}),
         (IMPORT, {"permissions": [{"user": "added-by-the-job", "vhost": "/"}]}),
         (IMPORT, {"users": [{"name": "app", "password_hash": "${HASH}"}]}),
     ],
-    ids=["not-named", "two-files", "vhost", "user", "placeholder"],
+    ids=["not-named", "comment", "export", "two-files", "vhost", "user", "placeholder"],
 )
 def test_file_that_may_not_work_alone_stays_missing(tmp_path, script, sections):
     deployment = load(tmp_path, script, {"init/more.json": json.dumps({"queues": []})}, **sections)
@@ -91,7 +100,26 @@ def test_only_queues_that_the_missing_policy_could_protect_are_unjudged(tmp_path
     assert list_unjudged(deployment, series) == names
 
 
+@pytest.mark.parametrize("command", ["rabbitmqctl clear_policy ha\n", "rabbitmqadmin \\\n declare policy name=ha\n"])
+def test_other_change_of_a_policy_stays_missing(tmp_path, command):
+    assert load(tmp_path, IMPORT + command).skipped_setup == ("init/prepare.sh",)
+
+
 def test_stated_export_has_every_queue_judged(tmp_path):
     deployment = load(tmp_path, IMPORT + POLICY, {"rmqha.yaml": "definitions: init/topology.json"})
 
     assert (deployment.is_imported_by_setup, deployment.skipped_setup, list_unjudged(deployment)) == (False, (), [])
+
+
+def test_stage_exempts_the_unjudged_queues_besides_those_of_the_agreement(tmp_path, monkeypatch):
+    stack = Mock(configuration=Configuration.of_deployment(load(tmp_path, IMPORT + POLICY)), series=Series("4.1"))
+    config = Mock(stash={SETTINGS: Mock(), AGREEMENT: Agreement(lossy_queues=(LossyQueues("quorum", "a cache"),))})
+    item = Mock(config=config, stash={MARKS: Marks()})
+    monkeypatch.setattr(stage_fixture, "open_stage", lambda *_, **__: nullcontext(MagicMock()))
+    for name in ("get_objectives", "may_mirror", "is_scenario"):
+        monkeypatch.setattr(stage_fixture, name, Mock())
+
+    with stage_fixture._open_stage_of(item, stack, "test", is_loaded=False) as stage:
+        exempt = [name for name in ARGUMENTS if any(each.matches("/", name) for each in stage.lossy_queues)]
+
+    assert exempt == ["quorum", "expiring"]

@@ -84,10 +84,14 @@ def list_server_variables(balancer: BalancerSpec, files: Sequence[ConfigFile]) -
 
 
 def omit_empty_arguments(balancer: BalancerSpec, files: Sequence[ConfigFile]) -> Iterator[LineChange]:
-    """Leave out the lines that HAProxy would refuse, so that one of them does not keep all others from being tested."""
+    """Leave out the lines that HAProxy would refuse, so that one of them does not keep all others from being tested.
+
+    So is a server without its host: HAProxy would forward to the address that the client dialled, which is its own.
+    """
     for variable in list_server_variables(balancer, files):
         is_heading = variable.line == variable.section.lines[0].number
-        if variable.empties_argument and not is_heading:
+        is_server_address = variable.words[0] == "server" and variable.is_in_address
+        if (variable.empties_argument or is_server_address) and not is_heading:
             file, number = variable.file.find_part(variable.line)
             yield LineChange(file, number, (), f"the copy leaves out this line, because {variable.name} is not set")
 

@@ -154,3 +154,13 @@ def test_login_in_a_variable_is_registered_as_a_secret(tmp_path, monkeypatch):
     common_files.load_configuration(SimpleNamespace(plan=True), deployment.topology)
 
     assert "b3BzOmxvbmctd29yZA==" in secrets
+
+
+def test_management_server_without_its_host_is_left_out_and_concerns_only_its_port(tmp_path):
+    change = with_backend("management", 15672, 'server spare "${SPARE}:15672" check')
+    configuration = load_servers(tmp_path, change)
+
+    [gap] = [gap for gap in list_variable_gaps(configuration) if gap.balancer == "east"]
+
+    assert (gap.ports, gap.stops_run) == ({15672}, False)
+    assert [change.number for change in omit_empty_arguments(*get_east(configuration))] == [24]

@@ -87,6 +87,8 @@ class ServerFacts:
     """Whether the server was searched for each file that its configuration names, so that it lacks any absent one."""
     merged_interfaces: Pairs = ()
     """Each further interface that keepalived names, and the copy's only one, which takes its place."""
+    restarts_keepalived: bool = field(default=False, repr=False)
+    """Whether keepalived's unit has a restart policy. The copy has none."""
 
 
 @dataclass(frozen=True)

@@ -396,13 +396,16 @@ class _Case:
         """Yield the checks that have never passed on any balancer, if HAProxy is suspected but has a server UP."""
         states = self.balancers.values()
         is_haproxy_healthy = all(any(each.state == "UP" for each in (state.servers or {}).values()) for state in states)
-        if (
-            Symptom.HAPROXY in self.symptoms
-            and is_haproxy_healthy
-            and all(state.check_never_passed for state in states)
-        ):
-            for host, state in self.balancers.items():
-                yield from locate_checks(self.stack.config_files[host], name_failing_checks(state.log), NEVER_PASSED)
+        has_no_passing_check = all(state.check_never_passed for state in states)
+        if not (Symptom.HAPROXY in self.symptoms and is_haproxy_healthy and has_no_passing_check):
+            return
+        stack = self.stack
+        facts = TopologyFacts.of_topology(stack.topology)
+        if by_rule := find_suspects([Symptom.FAILING_CHECK], stack.config_files.values(), stack.series, (), facts):
+            yield from by_rule
+            return
+        for host, state in self.balancers.items():
+            yield from locate_checks(stack.config_files[host], name_failing_checks(state.log), NEVER_PASSED)
 
     def _compare_files(self, by_rule: Sequence[Location]) -> Iterator[FileDifference]:
         """Yield how the suspects' files differ from a healthy partner's.

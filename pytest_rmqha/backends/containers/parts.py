@@ -305,8 +305,6 @@ class Parts(RunningStack):
                 finders.append(GapFinder(balancer, own_scripts, read_file, self.images["balancer"]))
         if not finders and not any(balancer.scripted_programs for balancer in self.balancers):
             return None
-        services = self.configuration.deployment.services
-        own_containers = {name: service.replaced for name, service in services.items() if service.replaced}
         return BalancerUpkeep(
             balancers=self.balancers,
             gap_finders=finders,
@@ -314,7 +312,7 @@ class Parts(RunningStack):
             notes=self.notes,
             vips=(self.vip, *self.other_vips) if self.vip else (),
             timeline=self.timeline,
-            may_restart=frozenset(name for name, service in own_containers.items() if service.restart != "no"),
+            may_restart=frozenset(name for name, each in scripts.items() if each.may_restart_keepalived),
         )
 
     def _make_balancer(self, spec: BalancerSpec, scripts: BalancerScripts | None) -> Balancer:

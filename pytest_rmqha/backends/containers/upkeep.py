@@ -30,9 +30,9 @@ STOPPED_KEEPALIVED = (
     "your own script stops keepalived, and nothing in your files starts it again. The run did, but on your "
     "servers this balancer cannot take the VIP until someone runs 'systemctl start keepalived'"
 )
-MAY_RESTART_CONTAINER = (
-    "your own script has stopped keepalived wherever it could hold the VIP. Whether that restarts its container "
-    "depends on your start command, which the copy does not run"
+MAY_BE_RESTARTED = (
+    "your own script has ended keepalived wherever it could hold the VIP. The restart policy of its unit or its "
+    "container may start it again, but the copy has no such policy"
 )
 
 
@@ -55,7 +55,7 @@ class BalancerUpkeep:
     vips: Sequence[Vip]
     timeline: Timeline
     may_restart: frozenset[str] = frozenset()
-    """The balancers whose own container has a restart policy, and may end with keepalived."""
+    """The balancers on whose real host a restart policy may start keepalived again."""
     _rescues: list[_Rescue] = field(default_factory=list, init=False)
     _unserved_since: float | None = field(default=None, init=False)
     _absent_since: dict[str, float] = field(default_factory=dict, init=False)
@@ -143,7 +143,7 @@ class BalancerUpkeep:
         self._require_working_scripts()
         _, stopped, vips = rescues[0]
         if not self.may_restart.isdisjoint(stopped):
-            raise GapInCopy(MAY_RESTART_CONTAINER)
+            raise GapInCopy(MAY_BE_RESTARTED)
         with blaming([Symptom.STOPPED_BY_SCRIPT], stopped):
             raise InvariantNotUpheld(
                 f"the VIP {format_list(vips)} did not return by itself: the run had to start keepalived again on "

@@ -41,6 +41,8 @@ SCRIPT_SUFFIXES = (".sh", ".py")
 NOTIFY_KEYWORDS = ("notify", "notify_master", "notify_backup", "notify_fault", "notify_stop")
 _NAMES_KEEPALIVED = re.compile(r"keepalived(?:\.pid|\.service)?(?![\w./-])")
 """Matches in ``SERVICE=keepalived`` and ``/run/keepalived.pid``, but not in ``/etc/keepalived/check.sh``."""
+_SENDS_SIGNAL = re.compile(r"\b(?:p?kill|killall)\b(?!\s+-0\b)")
+"""Matches in ``pkill keepalived``, but not in ``killall -0 haproxy``."""
 
 
 class ScriptCall(NamedTuple):
@@ -131,6 +133,18 @@ class BalancerScripts:
         if self.balancer.server is not None and any(acts_on(HAPROXY, call.code) for call in self.notify_commands):
             programs.add(HAPROXY)
         return frozenset(programs)
+
+    @property
+    def may_restart_keepalived(self) -> bool:
+        """Whether a restart policy that the copy lacks may start a keepalived which a script has ended."""
+        server = self.balancer.server
+        if server is None:
+            own_container = self.configuration.deployment.services[self.balancer.service].replaced
+            return own_container is not None and own_container.restart != "no"
+        # systemd applies no policy after it was asked to stop a unit.
+        texts = [file.bare_text for file in self._context.files if file.is_script]
+        texts += [line for call in self.calls for line in call.code]
+        return server.restarts_keepalived and any(map(_SENDS_SIGNAL.search, texts))
 
     @staticmethod
     def _may_act(call: ScriptCall) -> bool:

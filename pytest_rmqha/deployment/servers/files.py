@@ -19,9 +19,14 @@ from pytest_rmqha.config.source.references import ConfLanguage
 from pytest_rmqha.deployment.discovery import strip_domain
 from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.servers.account_files import GROUP, PASSWD, find_account, is_collected
-from pytest_rmqha.deployment.servers.haproxy_unit import HAPROXY_UNIT, read_unit_environment
 from pytest_rmqha.deployment.servers.layout import Layout
 from pytest_rmqha.deployment.servers.main_files import HAPROXY_CFG, MAIN_FILES, NGINX_CONF
+from pytest_rmqha.deployment.servers.units import (
+    HAPROXY_UNIT,
+    KEEPALIVED_UNIT,
+    has_restart_policy,
+    read_unit_environment,
+)
 from pytest_rmqha.errors import UserInputError
 
 _SUFFIXES_FOUND_BY_NAME = (".sh", ".py", ".pem", ".crt", ".key", ".json")
@@ -239,8 +244,13 @@ class HostFiles:
 
     def read_haproxy_variables(self) -> dict[str, str]:
         """Return the variables with which the host starts HAProxy."""
-        drop_ins = sorted(self._tree.matching(f"{HAPROXY_UNIT}.d/*.conf"))
-        return read_unit_environment([HAPROXY_UNIT, *drop_ins], self.read_system_file)
+        return read_unit_environment(self._list_unit_paths(HAPROXY_UNIT), self.read_system_file)
+
+    def restarts_keepalived(self) -> bool:
+        return has_restart_policy(self._list_unit_paths(KEEPALIVED_UNIT), self.read_system_file)
+
+    def _list_unit_paths(self, unit: str) -> list[str]:
+        return [unit, *sorted(self._tree.matching(f"{unit}.d/*.conf"))]
 
     def read_sysctl_files(self) -> list[ConfigFile]:
         """Return the files with kernel settings, in the order in which they are applied."""

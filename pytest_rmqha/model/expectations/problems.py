@@ -60,6 +60,7 @@ class Symptom(StrEnum):
     SLOW_PAUSE = "slow pause"  # a broker that has noticed a partition takes long to pause
     SILENT_PEER = "silent peer"  # the brokers are late to notice a peer that has fallen silent
     DEAD_PROXY = "dead proxy"  # keepalived keeps the VIP although HAProxy has exited
+    FAILING_CHECK = "failing check"  # no balancer takes the VIP, because a check fails although HAProxy works
     FROZEN_PROXY = "frozen proxy"  # keepalived's check notices an HAProxy that has exited, but not one that hangs
 
     # Released names.

@@ -104,11 +104,11 @@ def test_outage_that_a_repair_has_ended_is_marked(stranded, clock):
     assert [event.subject for event in timeline.events if event.data.get("needed_repair")] == [fault.title]
 
 
-def test_container_that_may_restart_with_keepalived_is_not_blamed(stranded, clock):
+def test_host_that_may_restart_keepalived_is_not_blamed(stranded, clock):
     stranded.upkeep.may_restart = frozenset({"east"})
     repair_after_grace(stranded.upkeep, clock)
 
-    with pytest.raises(GapInCopy, match="restarts its container"):
+    with pytest.raises(GapInCopy, match="restart policy"):
         stranded.upkeep.require_own_recovery(since=0)
 
 

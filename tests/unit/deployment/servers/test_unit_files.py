@@ -1,4 +1,4 @@
-"""HAProxy's variables come from each file of its unit that is in the folder, and the plan names those that lack."""
+"""The files of a unit give HAProxy its variables, and show whether keepalived is restarted."""
 
 import subprocess
 import sys
@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.backends.containers.balancer_copy import list_changes
-from tests.support.inputs.balancer_copies import SHIPPED_IMAGE, get_east, load_servers, with_global
-from tests.support.inputs.balancer_pair import write_pair
+from tests.support.inputs.balancer_copies import SHIPPED_IMAGE, get_east, get_scripts, load_servers, with_global
+from tests.support.inputs.balancer_pair import with_script, write_pair
 from tests.support.inputs.unset_variables import IN_AMQP_CHECK
 
 DROP_IN = "east/etc/systemd/system/haproxy.service.d/local.conf"
@@ -48,3 +48,18 @@ def test_plan_foresees_the_gap(tmp_path):
     output = " ".join(plan.stdout.split())
     assert "haproxy.cfg:13: the folder does not set the variable REST" in output
     assert "Expected verdict: UNDECIDED." in output
+
+
+@pytest.mark.parametrize(
+    ("policy", "stop", "may_restart"),
+    [
+        ("Restart=always", "pkill keepalived", True),
+        ("Restart=always\nRestart=no", "pkill keepalived", False),
+        ("Restart=always", "systemctl stop keepalived", False),
+    ],
+)
+def test_restart_policy_may_undo_a_signal_but_not_a_stop(policy, stop, may_restart, tmp_path):
+    drop_in = ("east/etc/systemd/system/keepalived.service.d/local.conf", "", f"[Service]\n{policy}\n")
+    check = with_script(f"#!/bin/sh\nkillall -0 haproxy || {stop}\n")
+
+    assert get_scripts(load_servers(tmp_path, drop_in, *check)).may_restart_keepalived == may_restart

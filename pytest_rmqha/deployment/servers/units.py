@@ -1,4 +1,4 @@
-"""Reads the variables that systemd gives to HAProxy, from the files of its unit that are in a host's folder."""
+"""Reads the files of systemd's units in a host's folder: HAProxy's variables, and whether a program is restarted."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 HAPROXY_UNIT = "/etc/systemd/system/haproxy.service"
+KEEPALIVED_UNIT = "/etc/systemd/system/keepalived.service"
 _PACKAGED_FILES = ("/etc/default/haproxy", "/etc/sysconfig/haproxy")
 """The units of Debian and Red Hat name these."""
 _ABOUT_SERVER = ("PATH", "LD_PRELOAD", "LD_LIBRARY_PATH")
@@ -32,6 +33,13 @@ def read_unit_environment(unit_paths: Sequence[str], read: Callable[[str], Confi
             assignments = read_env_conf([replace(file, name="rabbitmq-env.conf")], {}).last
             variables.update({name: assignment.value for name, assignment in assignments.items()})
     return {name: value for name, value in variables.items() if name not in _ABOUT_SERVER}
+
+
+def has_restart_policy(unit_paths: Sequence[str], read: Callable[[str], ConfigFile | None]) -> bool:
+    """Return whether the last ``Restart=`` in these files lets systemd start the program again."""
+    units = [unit for unit in map(read, unit_paths) if unit is not None]
+    policies = list(_iter_values(units, "Restart"))
+    return bool(policies) and policies[-1] not in ("", "no")
 
 
 def _list_words(units: Sequence[ConfigFile], setting: str) -> list[str]:

@@ -21,13 +21,17 @@ from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import STEADY_STATE, EventKind
 from pytest_rmqha.base.waiting import Budget, seconds
+from pytest_rmqha.checkers.deferral import UNCHECKED_REST, to_unfinished
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog
 from pytest_rmqha.checkers.verdict import LOGS, RECOVERS, Outcome
 from pytest_rmqha.errors import (
     FaultWithheld,
     HarnessError,
     InvariantNotUpheld,
+    NoAnswer,
     NoVerdict,
+    PortRefused,
+    QueueTimeout,
     StackNotUp,
     add_further_error,
 )
@@ -140,10 +144,20 @@ def _end_aborted(stack: ManagedStack, stage: Stage, vhost: str, error: BaseExcep
         else:
             _release(stack, stage, vhost)
     except Exception as failure:
-        is_harness_error = isinstance(error, Exception) and not isinstance(error, AssertionError)
-        if isinstance(failure, InvariantNotUpheld) and is_harness_error:
+        is_stack_failure = isinstance(failure, InvariantNotUpheld)
+        if is_stack_failure and isinstance(error, Exception) and not isinstance(error, AssertionError):
+            if not _may_follow_from_failure(error):
+                add_further_error(failure, UNCHECKED_REST, error)  # the failure may be known, and must not excuse it
             raise failure from error  # a failure of the stack outweighs an error of the harness
         add_further_error(error, "The stack was also unhealthy afterwards", failure)
+
+
+def _may_follow_from_failure(error: Exception) -> bool:
+    """Return whether a broken stack can explain the error, unlike a defect of the harness or a starved machine."""
+    if isinstance(error, NoAnswer | PortRefused | QueueTimeout):
+        return not error.blames_machine
+    verdict = to_unfinished(error)
+    return verdict is not None and not verdict.blames_machine
 
 
 def _is_failure(error: BaseException) -> bool:

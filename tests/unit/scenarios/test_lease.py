@@ -13,7 +13,16 @@ import pytest
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.logs import AllowedLog
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NotHealed, NoVerdict, StackNotUp, ToolFailed
+from pytest_rmqha.errors import (
+    HarnessError,
+    InvariantNotUpheld,
+    NoAnswer,
+    NotHealed,
+    NoVerdict,
+    StackNotUp,
+    ToolFailed,
+    get_further_errors,
+)
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
@@ -498,6 +507,25 @@ def test_stack_failure_outranks_harness_errors(world: World, stack: FakeStack) -
         raise KeyError("q")
 
     assert isinstance(caught.value.__cause__, KeyError)
+
+
+@pytest.mark.parametrize(
+    ("error", "is_kept"),
+    [
+        (KeyError("q"), True),
+        (ToolFailed("the engine has gone"), True),
+        (NoAnswer("rmq1 does not answer"), False),
+        (NoVerdict("no message was confirmed"), False),
+    ],
+)
+def test_stack_failure_keeps_an_error_that_it_cannot_explain(
+    world: World, stack: FakeStack, error: Exception, is_kept: bool
+) -> None:
+    with pytest.raises(InvariantNotUpheld) as caught, open_lease(stack):
+        world.holders.clear()
+        raise error
+
+    assert (error in get_further_errors(caught.value).values()) is is_kept
 
 
 def test_dead_load_client_does_not_hide_unexpected_log_lines(stack: FakeStack, client: FakeClient) -> None:

@@ -155,7 +155,7 @@ def format_header(config: pytest.Config) -> list[str]:
     base = config.stash[SETTINGS].config_base
     untested = summarise_notes(list_rollout_notes(config.stash[SETTINGS], config.stash[CONFIGURATION]))
     if not changes:
-        return untested or [f"nothing has changed in {base}"]
+        return untested or [f"the copy's files are the same as in {base}"]
     files = "; ".join(dict.fromkeys(f"{change.name} of {', '.join(change.members)}" for change in changes))
     unreadable = [change.note for change in changes if change.name == EVERYTHING]
     return [f"changed in {base}: {files}. The affected scenarios run first", *unreadable, *untested]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from pathlib import PurePosixPath
 from typing import NamedTuple
 
 import pytest
@@ -12,18 +13,23 @@ from pytest_rmqha.config.changes.assumptions import AssumedStack, apply_confirma
 from pytest_rmqha.config.changes.cut_routes import find_cut_routes
 from pytest_rmqha.config.changes.effective_queues import EffectiveQueues
 from pytest_rmqha.config.changes.lines import ChangedLines
+from pytest_rmqha.config.changes.other_files import select_changed, select_other_files
 from pytest_rmqha.config.changes.queues import compare_queues
 from pytest_rmqha.config.diagnosis.stack_findings import list_bound_routes, list_findings
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import Finding, FindingKind
+from pytest_rmqha.deployment.listing import list_folder
+from pytest_rmqha.deployment.overrides import FILE_NAME
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.assumptions import Assumption, AssumptionKind
 from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, SETTINGS
 
 DEPLOYED: pytest.StashKey[Configuration | None] = pytest.StashKey()
+MAX_NAMED_FILES = 6
 _UNREADABLE = "The deployed files cannot be read, so they vouch for nothing"
 
 
@@ -60,10 +66,33 @@ def list_new_assumptions(config: pytest.Config) -> tuple[Assumption, ...]:
     if deployed := get_deployed(config):
         old_assumptions = backend.list_assumptions(deployed, settings)
         assumptions = select_new_assumptions(AssumedStack(deployed.topology, old_assumptions), tested)
+        if text := _describe_other_changes(config):
+            assumptions.insert(0, Assumption(kind=AssumptionKind.OTHER, subject="files outside the copy", text=text))
     else:
         assumptions = [Assumption(kind=AssumptionKind.OTHER, subject=_UNREADABLE, text=_UNREADABLE)]
         assumptions += [assumption for assumption in tested.assumptions if assumption.is_essential]
     return tuple(apply_confirmations(assumptions, config.stash[AGREEMENT].confirmations))
+
+
+def _describe_other_changes(config: pytest.Config) -> str:
+    """Return a sentence on the servers' changed files that the copy does not get, or "" if there are none."""
+    deployed = get_deployed(config)
+    files = config.stash[CONFIGURATION]
+    if deployed is None or not (deployed.deployment.software.is_package and files.deployment.software.is_package):
+        return ""
+    old = list_folder(deployed.deployment.folder).files
+    new = list_folder(files.deployment.folder).files
+    removed = select_other_files(deployed, old) - new.keys()
+    agreement = config.stash[SETTINGS].agreement
+    our_names = (FILE_NAME, agreement.name if agreement else "")
+    names = [name for name in select_other_files(files, new) | removed if PurePosixPath(name).name not in our_names]
+    changed = select_changed(names, old, new)
+    if not changed:
+        return ""
+    return (
+        f"{format_list(changed, MAX_NAMED_FILES)}: changed, but not part of the copy. Apart from facts that the run "
+        "reads, such as addresses and versions, this change is NOT TESTED"
+    )
 
 
 def list_cut_routes(config: pytest.Config) -> list[Finding]:

@@ -14,7 +14,6 @@ from pathlib import PurePosixPath
 
 from pytest_rmqha.backends.containers.balancer_copy import list_changes, list_supplied_accounts
 from pytest_rmqha.backends.containers.balancer_versions import describe_version_risks
-from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.config.diagnosis.balancer_scripts import (
     SCRIPT_SUFFIXES,
@@ -23,7 +22,15 @@ from pytest_rmqha.config.diagnosis.balancer_scripts import (
     list_balancer_scripts,
 )
 from pytest_rmqha.config.diagnosis.reporting_programs import list_reporting_programs
-from pytest_rmqha.config.diagnosis.script_programs import ProgramUse, list_called_scripts, list_programs
+from pytest_rmqha.config.diagnosis.script_programs import (
+    ProgramUse,
+    list_absent_libraries,
+    list_called_scripts,
+    list_programs,
+    list_unexecutable_helpers,
+    quote_command,
+)
+from pytest_rmqha.config.keepalived import parser as keepalived
 from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT
 from pytest_rmqha.config.loading.accounts import list_named_accounts
 from pytest_rmqha.config.loading.certificates import find_certificates_without_key, find_missing_certificates
@@ -32,8 +39,9 @@ from pytest_rmqha.config.loading.variable_gaps import list_variable_gaps, omit_e
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, get_member, is_drop_in
 from pytest_rmqha.config.source.deployment import StandIn
 from pytest_rmqha.config.source.line_changes import LineChange
-from pytest_rmqha.config.source.references import find_paths
+from pytest_rmqha.config.source.references import find_paths, find_required_paths
 from pytest_rmqha.deployment.describe import describe
+from pytest_rmqha.deployment.network import DEFAULT_INTERFACE
 from pytest_rmqha.model.assumptions import Assumption, AssumptionKind
 from pytest_rmqha.model.topology import HAPROXY, Account, BalancerSpec
 
@@ -42,12 +50,19 @@ USUAL_OPEN_FILES = 20_000
 PACKAGED_ACCOUNTS = (Account("haproxy"), Account("haproxy", is_group=True), Account("nobody"))
 PACKAGED_FOLDERS = ("/var/lib/haproxy",)
 """Every distribution has these accounts and folders once HAProxy is installed. Only some have /run/haproxy."""
+_MAKE_EXECUTABLE = "Run chmod +x on each script that is executable on the server."
 _WORD = re.compile(r"""[^\s{}"']+""")
 """Matches ``eth1`` in ``track_interface { eth1 }``."""
 _ADDRESS = re.compile(r"(?<![\w.])(?!127\.|0\.)\d{1,3}(?:\.\d{1,3}){3}(?![\w.:])")
 """Matches in ``GATEWAY=198.18.0.1``, but neither a loopback address nor one with a port."""
 _SUDO_COMMAND = re.compile(r"""(?<![\w.-])sudo\s+(?:-[nE]\s+)*(\S[^;&|<>)`"']*?)\s*(?:\d?[<>]|[;&|)`"']|$)""")
 """Captures ``systemctl stop keepalived`` in ``sudo -n systemctl stop keepalived 2>&1``."""
+_UNIT = re.compile(r"\bsystemctl(?: +-\S+)* +(?:is-active|status|stop|(?:re)?start|reload)(?: +-\S+)* +([a-z][\w@.-]*)")
+"""Captures ``haproxy`` in ``systemctl is-active --quiet haproxy``."""
+_BEFORE_READ_FILE = r"""(?:\s-f\s+|\b(?:lua-load\S*|crt-list|ssl-dh-param-file|config)\s+|\bmap\w*\()["']?"""
+"""Matches up to the path in ``src -f /etc/nets.lst`` and ``map_str(/etc/hosts.map)``."""
+_NAMING_WORDS = {"errorfile": 3, "no": 3, "option": 2, "process": 2}
+"""By its first word, how many words name a translation. For any other, the second word may already be a secret."""
 _LINE_NUMBER = re.compile(r"(?<=[A-Za-z]):\d+\b")
 """Matches the end of ``haproxy.cfg:12``."""
 
@@ -69,10 +84,14 @@ def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assu
         *_list_accounts(scripts),
         *_list_absent_accounts(scripts),
         *_list_folders(scripts),
+        *_list_absent_files(scripts),
+        *_list_interfaces(scripts),
         *_list_network_settings(scripts),
         *_list_neighbours(scripts),
         *_list_variables(scripts),
         *_list_script_needs(scripts),
+        *_list_helper_gaps(scripts),
+        *_list_units(scripts),
         *list_sudo_rules(scripts),
         *list_reporters(scripts),
         *_list_translations(scripts, image),
@@ -91,7 +110,7 @@ def _get_files(scripts: BalancerScripts) -> list[ConfigFile]:
 
 
 def ask_for_account(account: Account) -> str:
-    return f"getent {'group' if account.is_group else 'passwd'} {account.name}"
+    return shlex.join(["getent", "group" if account.is_group else "passwd", account.name])
 
 
 def _list_accounts(scripts: BalancerScripts) -> Iterator[Assumption]:
@@ -182,6 +201,57 @@ def _find_folder_mention(folder: str, files: Sequence[ConfigFile]) -> tuple[Conf
     return None
 
 
+def _list_absent_files(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield the lists, maps, Lua scripts and includes that a server's files name, and that its folder lacks."""
+    if scripts.balancer.server is None:
+        return
+    files = _get_files(scripts)
+    certificates = find_missing_certificates(files, (), get_member(files).environment)
+    generated = {certificate.path.rstrip("/") for certificate in certificates}
+    for file, number, path in find_required_paths(filter(_is_haproxy_file, files)):
+        is_present = any(f"{other.target}/".startswith(f"{path}/") for other in files)
+        is_read = re.search(rf"{_BEFORE_READ_FILE}{re.escape(path)}", dict(file.bare_lines)[number])
+        if is_read and not is_present and path not in generated:
+            yield _locate(_describe_absent_file(path, "HAProxy reads", is_essential=True), file, number)
+
+    for line in keepalived.read(files, get_member(files).host).unavailable_includes:
+        for path in find_paths(line.text):  # keepalived starts without it
+            yield _locate(
+                _describe_absent_file(path, "keepalived includes", is_essential=False), line.file, line.number
+            )
+
+
+def _describe_absent_file(path: str, use: str, *, is_essential: bool) -> Assumption:
+    return Assumption(
+        kind=AssumptionKind.FILE,
+        subject=path,
+        text=f"{use} {path}, and the files do not show that the host has it. The copy gets it only from the folder",
+        is_essential=is_essential,
+        command=shlex.join(["ls", path]),
+        precondition="as root",
+    )
+
+
+def _list_interfaces(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield the interfaces that keepalived names. The copy calls its own after the first, and merges the others."""
+    balancer = scripts.balancer
+    host = next(host for host in scripts.configuration.topology.hosts if host.address == balancer.address)
+    if balancer.server is None and host.interface == DEFAULT_INTERFACE:  # every container has it
+        return
+    merged = dict(balancer.server.merged_interfaces) if balancer.server else {}
+    for name in (host.interface, *merged):
+        lines = [statement.line for statement in scripts.statements if name in statement.words]
+        if lines:
+            assumption = Assumption(
+                kind=AssumptionKind.INTERFACE,
+                subject=name,
+                text=f"the copy assumes that the interface {name} exists",
+                is_essential=True,
+                command=shlex.join(["ip", "link", "show", name]),
+            )
+            yield _locate(assumption, lines[0].file, lines[0].number)
+
+
 def _list_network_settings(scripts: BalancerScripts) -> Iterator[Assumption]:
     """Yield the names and the sysctls that the copy supplies, because HAProxy would not start without them."""
     configuration = scripts.configuration
@@ -263,7 +333,8 @@ def list_sudo_rules(scripts: BalancerScripts) -> Iterator[Assumption]:
         user = scripts.find_user(call)
         uses = [use for use in list_programs(call, _get_files(scripts)) if PurePosixPath(use.program).name == "sudo"]
         if user and uses:
-            for file, number, command in _list_sudo_commands(call, _get_files(scripts)):
+            for file, number, written in _search_code(_SUDO_COMMAND, call, _get_files(scripts)):
+                command = quote_command(written)
                 assumption = Assumption(
                     kind=AssumptionKind.SUDO,
                     subject=f"{user} to run {command}",
@@ -275,13 +346,54 @@ def list_sudo_rules(scripts: BalancerScripts) -> Iterator[Assumption]:
                 yield _locate(assumption, file, number)
 
 
-def _list_sudo_commands(call: ScriptCall, files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
+def _search_code(
+    pattern: re.Pattern[str], call: ScriptCall, files: Sequence[ConfigFile]
+) -> Iterator[tuple[ConfigFile, int, str]]:
+    """Yield what the pattern captures in the command and in its scripts, each time with the file and the line."""
     lines = [(call.line.file, call.line.number, call.line.text)]
     for script in list_called_scripts(call, files):
         lines += [(script, number, text) for number, text in script.bare_lines]
     for file, number, text in lines:
-        for command in _SUDO_COMMAND.findall(text):
-            yield file, number, clean(" ".join(command.split()))
+        for captured in pattern.findall(text):
+            yield file, number, " ".join(captured.split())
+
+
+def _list_units(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield the units that a script names, other than the two that every balancer has."""
+    if scripts.balancer.server is None:
+        return
+    for call in scripts.calls:
+        for file, number, name in _search_code(_UNIT, call, _get_files(scripts)):
+            unit = name.removesuffix(".service")
+            if unit not in (HAPROXY, "keepalived"):
+                assumption = Assumption(
+                    kind=AssumptionKind.UNIT,
+                    subject=unit,
+                    text=f"a script names the unit {unit}, and the files do not show that the host has it",
+                    is_essential=call.check is not None,
+                    command=shlex.join(["systemctl", "cat", unit]),
+                )
+                yield _locate(assumption, file, number)
+
+
+def _list_helper_gaps(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield the files that a script cannot source or execute."""
+    if scripts.balancer.server is None:
+        return
+    for call in scripts.calls:
+        is_essential = call.check is not None
+        for use in list_absent_libraries(call, _get_files(scripts)):
+            gap = _describe_absent_file(use.program, "a script sources", is_essential=is_essential)
+            yield _locate(gap, use.file, use.line)
+        for use in list_unexecutable_helpers(call, _get_files(scripts)):
+            gap = Assumption(
+                kind=AssumptionKind.FILE,
+                subject=f"{use.program} as a program",
+                text=f"a script runs {use.program}, which is not executable",
+                is_essential=is_essential,
+                remedy=_MAKE_EXECUTABLE,
+            )
+            yield _locate(gap, use.file, use.line)
 
 
 def list_reporters(scripts: BalancerScripts) -> Iterator[Assumption]:
@@ -331,7 +443,7 @@ def _find_script_gap(scripts: BalancerScripts, call: ScriptCall) -> Assumption |
             kind=AssumptionKind.PERMISSION,
             subject=call.program,
             text=f"{call.program} is not executable",
-            remedy="Run chmod +x on each script that is executable on the server.",
+            remedy=_MAKE_EXECUTABLE,
         )
     else:
         return None
@@ -376,10 +488,13 @@ def _list_words(change: LineChange) -> list[str]:
 
 
 def _list_replaced_words(change: LineChange) -> list[str]:
-    """Return the words that the copy does not keep, so that another edit of the line makes no new assumption."""
+    """Return the start of what the copy does not keep, so that another edit of the line makes no new assumption."""
     kept = _WORD.findall(" ".join(change.replacement))
     words = _list_words(change)
-    return [word for word in words if word not in kept] or words[:2]
+    replaced = [word for word in words if word not in kept]
+    if not replaced:
+        return words[:2]
+    return replaced[: _NAMING_WORDS.get(replaced[0], 1)]
 
 
 def _add_haproxy_confirmation(assumption: Assumption, files: Sequence[ConfigFile]) -> Assumption:
@@ -405,7 +520,7 @@ def _add_keepalived_confirmation(assumption: Assumption, scripts: BalancerScript
     if " ".join(_list_words(change)).startswith(("script", "notify")):  # a command that no instance tracks
         return assumption
     if balancer.server is not None and assumption.subject in dict(balancer.server.merged_interfaces):
-        return replace(assumption, is_essential=True, command=shlex.join(["ip", "link", "show", assumption.subject]))
+        return assumption  # the interface is an assumption of its own
     return replace(
         assumption,
         is_essential=True,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -27,6 +28,7 @@ _BEFORE_PROGRAM = re.compile(
 """Matches ``timeout -s KILL 2 `` before ``curl``."""
 _SUDO = re.compile(r"(?<![\w./-])sudo(?=\s)")
 """Matches the first word of ``sudo systemctl stop keepalived``."""
+_TAKES_NO_SECRET = ("systemctl", "service", "kill", "killall", "pkill", "pgrep", "pidof", "ip")
 _FUNCTION = re.compile(r"\bfunction\s+([\w-]+)|([\w-]+)\s*\(\s*\)")
 """Captures the name in ``function probe`` or ``probe()``."""
 _SHELL = re.compile(r"(?:.*/)?(?:ba|da|a|k|z)?sh")
@@ -90,6 +92,37 @@ def list_programs(call: ScriptCall, files: Sequence[ConfigFile]) -> list[Program
     return list(first_uses.values())
 
 
+def list_unexecutable_helpers(call: ScriptCall, files: Sequence[ConfigFile]) -> Iterator[ProgramUse]:
+    """Yield the files in the folder that a script executes, although they lack that permission."""
+    for script in list_called_scripts(call, files):
+        for program in _find_programs(script.text):
+            helper = find_file_at(files, program) if program.startswith("/") else None
+            if helper is not None and not helper.is_executable:
+                yield ProgramUse(program, script, _find_line(script, program))
+
+
+def list_absent_libraries(call: ScriptCall, files: Sequence[ConfigFile]) -> Iterator[ProgramUse]:
+    """Yield the files that a script sources, and that the folder lacks."""
+    for script in list_called_scripts(call, files):
+        paths = list(find_paths(script.bare_text))
+        for command in chain.from_iterable(list_pipelines(script.text)):
+            match command.words:
+                # A script that names the path a second time is taken to test whether the file exists.
+                case ["." | "source", path, *_] if paths.count(path) == 1:
+                    if path != "/etc/os-release" and find_file_at(files, path) is None:
+                        yield ProgramUse(path, script, _find_line(script, path))
+
+
+def quote_command(command: str) -> str:
+    """Return the program of a command, and its arguments only if they cannot be secret."""
+    before = _BEFORE_PROGRAM.match(f"{command} ")
+    assert before is not None
+    program, _, arguments = command[before.end() :].partition(" ")
+    if arguments and PurePosixPath(program).name not in _TAKES_NO_SECRET:
+        arguments = "..."
+    return clean(f"{program} {arguments}".rstrip()) or "a command"
+
+
 def _is_part_of_secret(use: ProgramUse) -> bool:
     """Return whether it is the rest of an unquoted password with an ampersand, which the shell takes for a command."""
     line = dict(use.file.bare_lines).get(use.line, "")
@@ -112,10 +145,13 @@ def _list_uses(script: ConfigFile) -> Iterator[ProgramUse]:
 
     programs = _find_programs(script.text) if is_shell else ()
     for program in [*programs, *_find_mentioned_programs(script.bare_text)]:
-        mention = re.compile(rf"(?<![\w./-]){re.escape(program)}(?![\w./-])")
-        number = next((number for number, text in script.bare_lines if mention.search(text)), 0)
-        if number:
+        if number := _find_line(script, program):
             yield ProgramUse(program, script, number)
+
+
+def _find_line(script: ConfigFile, word: str) -> int:
+    mention = re.compile(rf"(?<![\w./-]){re.escape(word)}(?![\w./-])")
+    return next((number for number, text in script.bare_lines if mention.search(text)), 0)
 
 
 def _find_programs(code: str) -> Iterator[str]:

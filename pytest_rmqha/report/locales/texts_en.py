@@ -415,7 +415,7 @@ TEXTS: Mapping[str, str] = {
     "changed_lead": (
         "These are the differences from {base}. The affected scenarios ran first; none was deselected because of them."
     ),
-    "changed_none": "There are no differences from the deployed configuration, {base}.",
+    "changed_none": "The copy's files are the same as in the deployed configuration, {base}.",
     "campaign": "Combined faults",
     "campaign_counts": (
         "Episodes: {episodes}. Confirmed faults: {faults} ({rate} per minute and stack). Pairs of faults covered: "

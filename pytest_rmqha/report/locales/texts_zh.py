@@ -396,7 +396,7 @@ TEXTS: Mapping[str, str] = {
     # Changes, campaigns and rollouts
     "changed": "本次配置的改动",
     "changed_lead": "与当时已部署的配置 {base} 的差异。受其影响的检验最先执行，没有因此略过任何内容。",
-    "changed_none": "与当时已部署的配置 {base} 没有差异。",
+    "changed_none": "副本所用的文件与当时已部署的配置 {base} 没有差异。",
     "campaign": "组合故障",
     "campaign_counts": (
         "轮数：{episodes}。已确认的故障：{faults}（每套系统每分钟 {rate} 个）。已覆盖的故障组合：{pairs}/{possible}。"

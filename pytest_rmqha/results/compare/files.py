@@ -110,7 +110,8 @@ def _collect_files(configuration: Configuration) -> dict[_FileKey, ConfigFile]:
     all_files = {}
     for member, files in members.items():
         for name, file in zip(compute_digests(files), files, strict=True):
-            all_files[_FileKey(name, member)] = file
+            if not (file.is_generated and file.target.endswith("/")):  # a folder that the copy supplies
+                all_files[_FileKey(name, member)] = file
     return all_files
 
 

@@ -93,9 +93,9 @@ def test_the_document_shows_a_new_file(session: Session, pytester: pytest.Pytest
 
 def test_identical_files_are_not_a_change(session: Session, pytester: pytest.Pytester, change: Change) -> None:
     result = session(MEASURED, *change("haproxy.cfg", DEPLOYED["haproxy.cfg"]))
-    result.stdout.fnmatch_lines(["nothing has changed in */deployed"])
+    result.stdout.fnmatch_lines(["the copy's files are the same as in */deployed"])
     [page] = (pytester.path / "reports").glob("*/verdict.html")
-    assert "There are no differences from the deployed configuration" in page.read_text(encoding="utf-8")
+    assert "files are the same as in the deployed configuration" in page.read_text(encoding="utf-8")
 
 
 def test_error_in_the_deployed_files_does_not_stop_the_run(

@@ -153,5 +153,17 @@ def test_change_of_only_a_file_mode_is_a_change(rmqha, propose, tmp_path):
     answer = rmqha(PLAN)
 
     assert answer.code == NO_VERDICT, answer.text
-    assert "nothing has changed" not in answer.text
+    assert "are the same as" not in answer.text
     assert "probe.sh of east" in answer.text
+
+
+@pytest.mark.slow
+def test_changed_file_that_the_copy_does_not_get_is_named(rmqha, propose, tmp_path):
+    unchanged = ("west/etc/nftables.conf", "", "flush ruleset\n")
+    write_pair(tmp_path / "deployed", [unchanged, ("east/etc/nftables.conf", "", "flush ruleset\n")])
+    propose(unchanged, ("east/etc/nftables.conf", "", "table inet filter {}\n"), ("README.md", "", "Our stack\n"))
+
+    answer = rmqha(PLAN)
+
+    assert answer.code == SAFE, answer.text
+    assert "check: east/etc/nftables.conf: changed, but not part of the copy" in " ".join(answer.text.split())

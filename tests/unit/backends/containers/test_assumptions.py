@@ -61,8 +61,16 @@ def name_blocking(assumptions):
             "haproxy.cfg:10",
             "/sbin/sysctl -n net.ipv4.ip_nonlocal_bind | grep -x 1",
         ),
+        ((EAST, "eth0", "eht0"), "interface eht0", "keepalived.conf:7", "ip link show eht0"),
+        (with_global("lua-load /etc/haproxy/a.lua"), "file /etc/haproxy/a.lua", "cfg:2", "ls /etc/haproxy/a.lua"),
+        (
+            (HAPROXY, "mode http", "mode http\n    http-request deny if { src -f /etc/haproxy/nets.lst }"),
+            "file /etc/haproxy/nets.lst",
+            "haproxy.cfg:20",
+            "ls /etc/haproxy/nets.lst",
+        ),
         (with_check("/opt/probe"), "script /opt/probe", "keepalived.conf:2", "command -v /opt/probe"),
-        (with_global("nbproc 2"), "translation of nbproc 2", "haproxy.cfg:2", "haproxy -c -f haproxy.cfg"),
+        (with_global("nbproc 2"), "translation of nbproc", "haproxy.cfg:2", "haproxy -c -f haproxy.cfg"),
         (
             with_global("ssl-default-bind-ciphers PROFILE=SYSTEM"),
             "translation of PROFILE=SYSTEM",
@@ -91,6 +99,7 @@ def test_what_the_start_or_a_check_newly_needs_blocks(change, name, position, co
     [
         ([with_global("maxconn 100000")], "maxconn 100000"),
         ([with_global("quiet")], "quiet"),
+        ([(EAST, "", "include /etc/keepalived/more.conf\n")], "/etc/keepalived/more.conf"),
         ([with_global("user haproxy")], "haproxy"),
         ([with_global("chroot /var/lib/haproxy")], "/var/lib/haproxy"),
         ([(HAPROXY, "bind 127.0.0.1:8405", "bind 127.0.0.1:8405\n bind :443 ssl crt /etc/lb.pem")], "/etc/lb.pem"),
@@ -263,3 +272,51 @@ def test_program_that_only_reports_is_shown_and_does_not_block(find_new):
     new = find_new(*with_script(probe))
 
     assert [(each.name, each.is_blocking) for each in new] == [("reporting program zabbix_sender on east", False)]
+
+
+def test_list_in_the_folder_needs_no_confirmation(find_new):
+    rule = (HAPROXY, "mode http", "mode http\n    http-request deny if { src -f /etc/haproxy/nets.lst }")
+    lists = [(f"{host}/etc/haproxy/nets.lst", "", "198.18.0.0/24\n") for host in ("east", "west")]
+
+    assert find_new(rule, *lists) == []
+
+
+@pytest.mark.parametrize(
+    ("code", "names"),
+    [
+        ("systemctl is-active --quiet haproxxy", ["unit haproxxy on east"]),
+        ("systemctl -q is-active haproxy.service || systemctl stop keepalived", []),
+        (". /etc/keepalived/lib.sh", ["file /etc/keepalived/lib.sh on east"]),
+        ("[ -r /etc/default/probe ] && . /etc/default/probe", []),
+    ],
+)
+def test_units_and_libraries_of_a_check_script(code, names, find_new):
+    deployed = with_script("#!/bin/sh\nsystemctl is-active haproxy\n")
+
+    assert name_blocking(find_new(*with_script(f"#!/bin/sh\n{code}\n"), deployed=deployed)) == names
+
+
+@pytest.mark.parametrize(("call", "blocks"), [("", True), ("sh ", False), (". ", False)])
+def test_helper_needs_its_mode_only_if_it_is_executed(call, blocks, find_new):
+    helper = ("east/etc/keepalived/helper", "", "#!/bin/sh\nexit 0\n")
+
+    new = find_new(*with_script(f"#!/bin/sh\n{call}/etc/keepalived/helper\n"), helper)
+
+    assert name_blocking(new) == (["file /etc/keepalived/helper as a program on east"] if blocks else [])
+
+
+@pytest.mark.parametrize(
+    ("changes", "subject"),
+    [
+        (
+            [AS_MONITOR, *with_script("#!/bin/sh\nsudo -u lb KEY=hunter2 /opt/probe admin hunter2\n")],
+            "monitor to run /opt/probe ...",
+        ),
+        ([(HAPROXY, "mode http", "mode http\n    reqadd X-Gate:\\ hunter2")], "reqadd"),
+    ],
+)
+def test_arguments_are_not_quoted(changes, subject, find_new):
+    assumptions = find_new(*changes)
+
+    assert subject in [assumption.subject for assumption in assumptions]
+    assert "hunter2" not in repr(assumptions)

@@ -117,6 +117,11 @@ class BalancerSpec:
     """The version of the user's own HAProxy, if the files state it."""
     system: BalancerSystem = field(default_factory=BalancerSystem, repr=False, compare=False)
 
+    @property
+    def own_name(self) -> str:
+        """The name by which the user knows it. On a server that it shares with a broker, the service's is ours."""
+        return self.service if self.server is None else self.hostname.partition(".")[0]
+
 
 @dataclass(frozen=True)
 class Topology:

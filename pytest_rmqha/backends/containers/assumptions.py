@@ -31,6 +31,7 @@ from pytest_rmqha.config.diagnosis.script_programs import (
     quote_command,
 )
 from pytest_rmqha.config.keepalived import parser as keepalived
+from pytest_rmqha.config.keepalived.processes import read_tracked_processes
 from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT
 from pytest_rmqha.config.loading.accounts import list_named_accounts
 from pytest_rmqha.config.loading.certificates import find_certificates_without_key, find_missing_certificates
@@ -97,7 +98,7 @@ def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assu
         *_list_translations(scripts, image),
         *(Assumption(kind=AssumptionKind.OTHER, subject=text, text=text) for text in describe_version_risks(scripts)),
     ]
-    return [replace(assumption, host=scripts.balancer.service) for assumption in dict.fromkeys(assumptions)]
+    return [replace(assumption, host=scripts.balancer.own_name) for assumption in dict.fromkeys(assumptions)]
 
 
 def _locate(assumption: Assumption, file: ConfigFile, line: int) -> Assumption:
@@ -435,7 +436,9 @@ def _find_script_gap(scripts: BalancerScripts, call: ScriptCall) -> Assumption |
     if scripts.lacks_script(call):
         gap = Assumption(kind=AssumptionKind.SCRIPT, subject=call.program, text=f"{call.program} is not in the folder")
         if call.program.endswith(SCRIPT_SUFFIXES):
-            gap = replace(gap, remedy="Correct the path, or add the script to that host's folder.")
+            listing = shlex.join(["ls", "-l", call.program])
+            remedy = f"If '{listing}' finds it on the host, add it to that host's folder. Otherwise correct the path."
+            gap = replace(gap, remedy=remedy)
         else:  # it may be a compiled program, which no folder holds
             gap = replace(gap, command=shlex.join(["command", "-v", call.program]))
     elif script is not None and call.is_executed and not script.is_executable:
@@ -516,6 +519,11 @@ def _add_keepalived_confirmation(assumption: Assumption, scripts: BalancerScript
             command = f"{_read_log(balancer)} | grep -F {shlex.quote(f'VRRP_Script({name}) succeeded')}"
             precondition = "just after keepalived has started with the change, while the host does not hold the VIP"
             return replace(assumption, is_essential=True, command=command, precondition=precondition)
+
+    for tracked in read_tracked_processes(scripts.statements):
+        if tracked.process and (tracked.process.line.file, tracked.process.line.number) == (change.file, change.number):
+            option = "-f" if tracked.compares_command else "-x"
+            return replace(assumption, is_essential=True, command=shlex.join(["pgrep", option, tracked.program]))
 
     if " ".join(_list_words(change)).startswith(("script", "notify")):  # a command that no instance tracks
         return assumption

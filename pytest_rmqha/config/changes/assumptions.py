@@ -34,10 +34,10 @@ def select_new_assumptions(deployed: AssumedStack, tested: AssumedStack) -> list
 
 def _list_vouching_hosts(host: str, deployed: Topology, tested: Topology) -> list[str] | None:
     """Return the deployed names of a balancer's server, which may have been renamed. None stands for any member."""
-    balancer = next((balancer for balancer in tested.balancers if balancer.service == host), None)
+    balancer = next((balancer for balancer in tested.balancers if balancer.own_name == host), None)
     if balancer is None or balancer.server is None:
         return None
-    return [old.service for old in deployed.balancers if _is_same_server(old, balancer)]
+    return [old.own_name for old in deployed.balancers if _is_same_server(old, balancer)]
 
 
 def _is_same_server(old: BalancerSpec, new: BalancerSpec) -> bool:

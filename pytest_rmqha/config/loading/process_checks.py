@@ -74,7 +74,7 @@ def _translate_setting(statement: Statement, block: TrackedProcess) -> LineChang
     if block.terminate_delay:
         settings.append(f"fall {math.ceil(block.terminate_delay) + 1}")
 
-    reason = _ANY_PARAMETERS if block.parameters else ""
+    reason = _ANY_PARAMETERS if block.parameters else _PROCESS_EVENTS
     return LineChange(line.file, line.number, tuple(settings), reason if name else _NO_SUCH_PROCESS)
 
 

@@ -26,6 +26,7 @@ class Stack:
         self.strikes, self.operations = strikes, list[str]()
         self.disposable = self
         self.notes = list[object]()
+        self.missing_parts = list[object]()
         self.tested = argparse.Namespace(configuration=None)
 
     def up(self) -> None:
@@ -58,6 +59,7 @@ def run_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool) ->
     monkeypatch.setattr(from_settings, "make_stack", lambda *_: stack)
     monkeypatch.setattr(container_stack, "check_running_version", lambda *_: stack.operations.append("version"))
     monkeypatch.setattr(container_stack, "list_host_risks", lambda _files: [])
+    monkeypatch.setattr(container_stack, "list_variable_gaps", lambda _files: [])
     monkeypatch.setattr(lifecycle, "load_configuration", lambda *_: argparse.Namespace(own=Path("/srv/mq")))
     for name in ("read_topology", "validate_files", "validate_machine"):
         monkeypatch.setattr(from_settings, name, lambda *_, **__: object())

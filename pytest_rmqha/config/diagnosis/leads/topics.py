@@ -111,7 +111,13 @@ ACCESS = Topic(
     unrelated_scope=Scope.AMQP,
 )
 TAKEOVER = Topic(
-    symptoms=(Symptom.TAKE_OVER, Symptom.DEAD_PROXY, Symptom.FROZEN_PROXY),
+    symptoms=(
+        Symptom.TAKE_OVER,
+        Symptom.DEAD_PROXY,
+        Symptom.FROZEN_PROXY,
+        Symptom.FAILING_CHECK,
+        Symptom.STOPPED_BY_SCRIPT,
+    ),
     programs={Component.KEEPALIVED: 1, Component.HAPROXY: 0.2},
     words=r"garp|advert|track|script|weight|interval|fall|delay|down_timer|monitor",
 )

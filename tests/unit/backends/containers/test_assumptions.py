@@ -320,3 +320,15 @@ def test_arguments_are_not_quoted(changes, subject, find_new):
 
     assert subject in [assumption.subject for assumption in assumptions]
     assert "hunter2" not in repr(assumptions)
+
+
+def test_another_tracked_process_is_confirmed_by_looking_for_it(find_new):
+    def track(name):
+        return [
+            (EAST, "", f"vrrp_track_process proxy {{\n    process {name}\n}}\n"),
+            (EAST, "nopreempt", "nopreempt\n    track_process {\n        proxy\n    }"),
+        ]
+
+    new = find_new(*track("haproxxy"), deployed=track("haproxy"))
+
+    assert [(each.command, each.is_blocking) for each in new] == [("pgrep -x haproxxy", True)]

@@ -27,6 +27,8 @@ def make_stack(configuration, image=SHIPPED_IMAGE):
         composition=SimpleNamespace(image_of=lambda _service: image, get_open_files=lambda _balancer: None),
         missing_parts=[],
         notes=[],
+        vip=None,
+        timeline=None,
         replaced_checks=frozenset(),
     )
     scripts = {each.balancer.service: each for each in list_balancer_scripts(configuration)}

@@ -497,7 +497,8 @@ def _list_replaced_words(change: LineChange) -> list[str]:
     replaced = [word for word in words if word not in kept]
     if not replaced:
         return words[:2]
-    return replaced[: _NAMING_WORDS.get(replaced[0], 1)]
+    first = words.index(replaced[0])
+    return words[first : first + _NAMING_WORDS.get(replaced[0], 1)]
 
 
 def _add_haproxy_confirmation(assumption: Assumption, files: Sequence[ConfigFile]) -> Assumption:

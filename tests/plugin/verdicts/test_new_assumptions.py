@@ -37,7 +37,7 @@ def append_draft(agreement, draft, owner="Ana"):
 
 
 def copy_draft(result):
-    return result.text.partition("fill in any owner and reason:\n\n")[2].partition("\n\n")[0]
+    return result.text.partition("reason:\n\n")[2].partition("\n\n")[0]
 
 
 @pytest.mark.slow
@@ -68,7 +68,7 @@ def test_absent_script_is_undecided_until_it_is_in_the_folder(rmqha, propose):
     propose(with_check("/etc/keepalived/probe.sh"))
     absent = rmqha(PLAN)
     assert absent.code == NO_VERDICT, absent.text
-    assert "add the script to that host's folder" in " ".join(absent.text.split())
+    assert "add it to that host's folder" in " ".join(absent.text.split())
     assert "confirmed:" not in absent.text
 
     propose(*with_script("#!/bin/sh\nexec /usr/bin/curl -fsS http://127.0.0.1:8405/alive\n"))

@@ -13,6 +13,7 @@ from pytest_rmqha.results.runs.manifest import read_manifest
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "five-hosts"
 RMQHA = Path(sys.executable).with_name("rmqha")
+REQUEST = "curl -fs -o /dev/null --max-time 0.5 http://127.0.0.1:8405/alive"
 TRACKED = "    track_script {\n        haproxy\n    }\n"
 
 
@@ -58,9 +59,30 @@ def test_keepalived_that_its_check_stops_is_started_again(folder):
     assert "your own script stops keepalived" in list_notes(manifest)
 
 
-def test_check_that_restarts_a_frozen_haproxy_passes_without_a_move(folder):
-    request = "curl -fs -o /dev/null --max-time 0.5 http://127.0.0.1:8405/alive"
-    write_check(folder, f"{request} || systemctl restart haproxy")
+def test_check_that_stops_keepalived_on_every_balancer_fails_with_its_line(folder):
+    write_check(folder, "nc -z mq1 5672 || nc -z mq2 5672 || nc -z mq3 5672 || systemctl stop keepalived")
+
+    manifest = verify(folder, scenarios="B7")
+
+    [record] = manifest.scenarios
+    assert record.outcome == FAILED
+    assert record.measured.needed_repair
+    assert [(location.line, location.rule) for location in record.exception.locations] == [
+        (2, "keepalived.script-stops-keepalived")
+    ]
+
+
+def test_restart_of_a_frozen_haproxy_hangs_so_the_vip_moves(folder):
+    write_check(folder, f"{REQUEST} || systemctl restart haproxy")
+
+    manifest = verify(folder, scenarios="G7")
+
+    assert get_outcomes(manifest) == {"G7": PASSED}
+    assert "restarted first" not in list_notes(manifest)
+
+
+def test_check_that_replaces_a_frozen_haproxy_passes_without_a_move(folder):
+    write_check(folder, f"{REQUEST} || {{ pkill -KILL -x haproxy; systemctl restart haproxy; }}")
 
     manifest = verify(folder, scenarios="G7")
 

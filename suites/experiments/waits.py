@@ -4,6 +4,7 @@ import math
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from experiments.events import find_last_injection
 from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.testing import (
     Budget,
@@ -69,6 +70,12 @@ def note_early_end(stage: Stage, early_end: EarlyEnd[Any], what: str) -> None:
     if early_end.reason:
         text = f"gave up waiting for {what}: {early_end.describe()}"
         stage.timeline.add(EventKind.NOTE, stage.name, text, rules_out_recovery=True)
+
+
+def note_cut_short(stage: Stage) -> None:
+    """Record that the latest fault ends although the stack may yet recover, so that its outage is a lower limit."""
+    fault = find_last_injection(stage.events).subject
+    stage.timeline.add(EventKind.NOTE, fault, "stopped waiting, although the stack may yet react", cut_short=True)
 
 
 def makes_progress(workload: Workload, within: Budget, **options: Any) -> bool:

@@ -26,13 +26,31 @@ def read_fall_time(files: Sequence[ConfigFile]) -> float:
     return _time_slowest_script(files, "fall")
 
 
+def read_detection_time(files: Sequence[ConfigFile], *, skips_runs: bool) -> float:
+    """Return the longest time until the slowest check has failed, if its last run lasts until its timeout.
+
+    ``skips_runs`` says that every run hangs for so long that keepalived leaves out the next.
+    """
+    times = []
+    for timers in _read_scripts(files):
+        interval = timers.get("interval", 1.0)
+        timeout = timers.get("timeout", interval)
+        between_failures = interval + timeout if skips_runs else interval
+        times.append(interval + (timers.get("fall", 1.0) - 1) * between_failures + timeout)
+    return max(times, default=0.0)
+
+
 def _time_slowest_script(files: Sequence[ConfigFile], count_keyword: str) -> float:
+    times = [timers.get("interval", 1.0) * timers.get(count_keyword, 1.0) for timers in _read_scripts(files)]
+    return max(times, default=0.0)
+
+
+def _read_scripts(files: Sequence[ConfigFile]) -> list[dict[str, float]]:
+    """Return the numeric settings of each ``vrrp_script``."""
     scripts: defaultdict[str, dict[str, float]] = defaultdict(dict)
     for statement in parse_statements(read(files).lines):
         if statement.outer_kind == "vrrp_script":
             timers = scripts[statement.outer_name]
             if NUMBER.fullmatch(statement.argument):
                 timers[statement.keyword] = float(statement.argument)
-
-    times = [timers.get("interval", 1.0) * timers.get(count_keyword, 1.0) for timers in scripts.values()]
-    return max(times, default=0.0)
+    return list(scripts.values())

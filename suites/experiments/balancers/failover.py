@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 
+from experiments.balancers.slow_timers import await_successor
 from experiments.balancers.vip_members import find_instances
 from experiments.baseline.balancer_failover import LONGEST_WATCH, await_fail_back
 from experiments.events import find_last_event, list_events
@@ -129,10 +130,7 @@ def takeover_time(stage: Stage, balancer: Balancer, since: float) -> float:
 def find_successor(stage: Stage, former: Balancer) -> Balancer | None:
     """Wait until another balancer alone holds the VIP, and return it. Return None on a timeout."""
     with stage.timeline.waiting("the VIP to be taken over"):
-        try:
-            return stage.vip.await_successor(former, within=TAKEN_WITHIN)
-        except InvariantNotUpheld:
-            return None
+        return await_successor(stage, stage.vip, former, TAKEN_WITHIN)
 
 
 def watch_holders_during_outage(stage: Stage, workload: Workload, duration: float) -> set[str]:

@@ -6,7 +6,7 @@ by stopping keepalived on the others. Each further VIP that carries AMQP makes t
 Heartbeats are short, so that the broker soon requeues the messages of abandoned consumer connections.
 
 *Preemption* is a restarted balancer taking the VIP back, which interrupts clients a second time.
-The keepalived configuration determines only how long to watch for preemption, never the limits. Delays in user scripts
+The keepalived configuration determines only how long to wait and to watch, never the limits. Delays in user scripts
 are not detected, and a preemption that is due later than ``LONGEST_WATCH`` is not observed.
 """
 
@@ -19,6 +19,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import NamedTuple
 
+from experiments.balancers.slow_timers import await_successor
 from experiments.balancers.vip_members import (
     find_amqp_port,
     find_instances,
@@ -41,7 +42,6 @@ from pytest_rmqha.testing import (
     EventKind,
     Fault,
     History,
-    InvariantNotUpheld,
     Note,
     NoVerdict,
     Stage,
@@ -353,10 +353,10 @@ class VipRound:
 
 def _await_takeover(stage: Stage, vip: Vip, how: TakeoverCause, failed: Balancer) -> Takeover:
     """Wait until whichever balancer takes the VIP after the latest fault."""
-    try:
-        successors = [vip.await_successor(failed, within=TAKEN_WITHIN)]
+    if successor := await_successor(stage, vip, failed, TAKEN_WITHIN):
+        successors = [successor]
         taken_after = clock.now() - find_last_injection(stage.events).at
-    except InvariantNotUpheld:
+    else:
         # Without G7's failed check, nothing else shows that the outage is no recovery time.
         stage.timeline.add(EventKind.NOTE, vip.address, "gave up waiting for a takeover", rules_out_recovery=True)
         struck: set[str] = set()

@@ -20,6 +20,7 @@ from experiments.balancers.detection import (
     omit_misrouted,
 )
 from experiments.balancers.reaction import await_lasting_service
+from experiments.balancers.slow_timers import await_late_detection
 from experiments.clients import default_publisher
 from experiments.events import find_injection_time, find_last_event, list_down_events, list_events
 from experiments.node_failure.failover import FAILOVER_WITHIN, Failover, await_failover, await_replicas
@@ -51,6 +52,7 @@ from pytest_rmqha.testing import (
     find_clients,
     find_stream,
     killed,
+    matches_in_time,
     poll_until,
     seconds,
     with_grace,
@@ -396,12 +398,15 @@ def _find_disconnected(stage: Stage, clients: set[str]) -> tuple[str, ...]:
 
 def await_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dict[str, float]:
     """Return the seconds from the kill until each balancer had all its ``servers`` DOWN, or infinity on a timeout."""
-    return poll_until(
-        lambda: _measure_delays(stage, servers),
-        lambda delays: math.inf not in delays.values(),
-        what="the killed broker to be marked DOWN on every balancer",
-        within=with_grace(DOWN_WITHIN),
-    )
+
+    def is_down() -> bool:
+        return math.inf not in _measure_delays(stage, servers).values()
+
+    what = "the killed broker to be marked DOWN on every balancer"
+    if not matches_in_time(is_down, bool, what=what, within=with_grace(DOWN_WITHIN)):
+        by_balancer = {balancer: servers.get(str(balancer), frozenset()) for balancer in stage.balancers}
+        await_late_detection(stage, by_balancer, is_down)
+    return _measure_delays(stage, servers)
 
 
 def _measure_delays(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dict[str, float]:

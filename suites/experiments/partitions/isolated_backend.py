@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from experiments.balancers.reaction import await_reaction
+from experiments.balancers.slow_timers import await_late_detection
 from experiments.events import find_injection_time, list_down_events
 from experiments.partitions.new_channel import inject_with_new_channel
 from experiments.workloads.backlog import LeaderBacklog
@@ -199,14 +200,15 @@ def give_metadata_leadership(successor: Node, cluster: Cluster) -> None:
 def _await_drained(stage: Stage, victim: Node, cut_at: float) -> float | None:
     """Return the seconds from the cut until every balancer has the victim DOWN, or None on a timeout."""
     servers = {balancer: balancer.servers_of(victim, victim.services.amqp.port) for balancer in stage.balancers}
-    is_drained = matches_in_time(
-        lambda: [str(balancer) for balancer, names in servers.items() if not _is_down(balancer, names)],
-        lambda balancers: not balancers,
-        what=f"{victim} to be marked DOWN on every balancer",
-        within=DRAINED_WITHIN,
-        ignore=(HarnessError,),
-    )
-    return clock.now() - cut_at if is_drained else None
+
+    def is_drained() -> bool:
+        return all(_is_down(balancer, names) for balancer, names in servers.items())
+
+    what = f"{victim} to be marked DOWN on every balancer"
+    is_in_time = matches_in_time(is_drained, bool, what=what, within=DRAINED_WITHIN, ignore=(HarnessError,))
+    if is_in_time or await_late_detection(stage, servers, is_drained):
+        return clock.now() - cut_at
+    return None
 
 
 def _is_down(balancer: Balancer, servers: frozenset[str]) -> bool:

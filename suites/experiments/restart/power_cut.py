@@ -13,7 +13,7 @@ from experiments.events import find_last_injection
 from experiments.restart.queue_recovery import give_up_on_silent_queues
 from experiments.restart.recovery_points import MIN_LOAD_TIME, await_exposure
 from experiments.restart.whole_cluster import seconds_since_heal
-from experiments.waits import note_early_end
+from experiments.waits import note_cut_short, note_early_end
 from experiments.workloads.counter_samples import (
     CounterSample,
     PublishedSoFar,
@@ -147,7 +147,8 @@ def _await_new_leaders(
         return explain_unavailable_queues([targets_by_stream[name].queue for name in streams], unreplicated)
 
     early_end = EarlyEnd(explain_stall)
-    _await_confirms(load, early_end)
+    if not _await_confirms(load, early_end) and not early_end.reason:
+        note_cut_short(stage)
     note_early_end(stage, early_end, "confirms during the power cut")
 
 

@@ -127,10 +127,17 @@ class UserBacklog:
                 load.collect(settle=self._allow_for_backlog(20))
 
     def await_further_messages(self, within: Budget) -> None:
-        """Wait until each queue confirms a message that has yet to be sent, or else note that one did not."""
+        """While the victim is down, wait until each queue confirms a new message, or else note that one did not.
+
+        A queue without a majority cannot. A wait for it would only prolong its outage, which counts as the stack's.
+        """
         if self._load is None:
             return
-        if not await_further_confirms(self._load.workload, self._list_running(self._load), 1, within):
+        load = self._load
+        stalled = [target for target in load.targets if _needs_for_majority(target, self._victim)]
+        stalled_streams = {load.name_client(target, LIVE) for target in stalled}
+        streams = [name for name in self._list_running(load) if name not in stalled_streams]
+        if not await_further_confirms(load.workload, streams, 1, within) or stalled:
             text = f"messages that some of your queues confirm in the middle of {self._during}: they confirmed none"
             self._notes += (Note(NOT_TESTED, text),)
 
@@ -247,6 +254,12 @@ def _abort(load: QueueLoad) -> None:
         load.workload.stop(stream="*", within=1)
         load.collect(settle=seconds(5))
     load.end_session()
+
+
+def _needs_for_majority(target: Target, broker: Node) -> bool:
+    """Return whether this is a quorum queue or a stream that has no majority without the broker."""
+    members = target.queue.replicas.members
+    return target.queue.type != "classic" and len(members - {broker.name}) <= len(members) // 2
 
 
 def _list_mirrored(load: QueueLoad) -> list[Target]:

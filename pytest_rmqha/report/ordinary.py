@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from pytest_rmqha.checkers.ordinary import explain_hang
 from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
@@ -17,15 +18,18 @@ from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.worst_outages import Disruption, classify
 
 
+class FaultWait(NamedTuple):
+    """A wait, and the experiment in which it occurred."""
+
+    length: WaitLength
+    experiment: Experiment
+
+
 def format_wait(words: Words, wait: WaitLength) -> str:
+    """Format a wait with its precision. A bound is no measurement, so it is rounded up to whole seconds."""
+    if wait.precision == Precision.AT_MOST:
+        return words("wait_at_most", time=words("seconds", n=math.ceil(wait.seconds)))
     return words(f"wait_{wait.precision}", time=words.outage(wait.seconds))
-
-
-def format_rounded_wait(words: Words, wait: WaitLength) -> str:
-    """Format a wait for a report. A bound is no measurement, so it is rounded up to whole seconds."""
-    if wait.precision != Precision.AT_MOST:
-        return format_wait(words, wait)
-    return words("wait_rounded_up", time=words("seconds", n=math.ceil(wait.seconds)))
 
 
 def list_known_risks(record: OrdinaryRecord, tuned_outage: float) -> Iterator[Note]:
@@ -63,39 +67,66 @@ def list_client_rows(words: Words, manifest: Manifest) -> list[tuple[str, str]]:
 def list_longer_waits(words: Words, manifest: Manifest) -> list[tuple[str, str]]:
     """Return only the row about ordinary clients, and only if they waited longer than the outage says."""
     experiments = Impact.of(manifest.scenarios).experiments
-    if find_worst_ordinary_outage(experiments) is None:
+    if _find_worst_excess(experiments) is None:
         return []
     return [(words("ordinary_clients"), _describe_outage(words, experiments))]
 
 
-def find_worst_ordinary_outage(experiments: Sequence[Experiment]) -> tuple[WaitLength, Experiment] | None:
+def find_longest_ordinary_outage(experiments: Sequence[Experiment], *, beyond: float) -> FaultWait | None:
+    """Return the ordinary clients' longest outage, if one that is longer than the tuned clients' exceeds ``beyond``."""
+    excess = _find_worst_excess(experiments)
+    if excess is None or excess.length.seconds <= beyond:
+        return None
+    return _find_longer_outage(experiments, excess) or excess
+
+
+def _find_worst_excess(experiments: Sequence[Experiment]) -> FaultWait | None:
     """Return the worst of the ordinary clients' outages that are materially longer than the tuned clients'."""
-    candidates = []
+    waits = []
     for experiment in experiments:
-        if wait := experiment.longer_ordinary_outage:
-            candidates.append((wait, experiment))
-    return max(candidates, key=lambda candidate: candidate[0].rank, default=None)
+        if length := experiment.longer_ordinary_outage:
+            waits.append(FaultWait(length, experiment))
+    return max(waits, key=lambda wait: wait.length.rank, default=None)
+
+
+def _find_longer_outage(experiments: Sequence[Experiment], other: FaultWait) -> FaultWait | None:
+    """Return the worst of all their outages, if it is worse than the other. The tuned clients may have shared it."""
+    waits = []
+    for experiment in experiments:
+        if length := experiment.ordinary_outage:
+            waits.append(FaultWait(length, experiment))
+    worst = max(waits, key=lambda wait: wait.length.rank)
+    return worst if worst.length.rank > other.length.rank else None
 
 
 def _describe_outage(words: Words, experiments: Sequence[Experiment]) -> str:
-    if worst := find_worst_ordinary_outage(experiments):
-        wait, experiment = worst
-        tuned = words.outage(experiment.outage)
-        length = format_rounded_wait(words, wait)
-        return words("ordinary_longer", wait=length, tuned=tuned, fault=_name(words, experiment))
-    is_compared = any(experiment.ordinary_outage and experiment.outage is not None for experiment in experiments)
-    return words("ordinary_alike") if is_compared else ""
+    excess = _find_worst_excess(experiments)
+    if excess is None:
+        is_compared = any(experiment.ordinary_outage and experiment.outage is not None for experiment in experiments)
+        return words("ordinary_alike") if is_compared else ""
+
+    key = "ordinary_longer_bound" if excess.length.precision == Precision.AT_MOST else "ordinary_longer"
+    tuned = words.outage(excess.experiment.outage, is_lower_limit=excess.experiment.is_lower_limit)
+    text = _describe_wait(words, key, excess, tuned=tuned)
+    if longer := _find_longer_outage(experiments, excess):
+        text += _describe_wait(words, "ordinary_longest", longer)
+    return text + words("ordinary_advice")
 
 
 def _describe_delay(words: Words, experiments: Sequence[Experiment]) -> str:
-    candidates = []
+    delays = []
     for experiment in experiments:
-        if delay := experiment.longest_delay:
-            candidates.append((delay, experiment))
-    if not candidates:
+        if length := experiment.longest_delay:
+            delays.append(FaultWait(length, experiment))
+    if not delays:
         return ""
-    delay, experiment = max(candidates, key=lambda candidate: candidate[0].rank)
-    return words("oldest_message_delay", wait=format_rounded_wait(words, delay), fault=_name(words, experiment))
+    longest = max(delays, key=lambda delay: delay.length.rank)
+    key = "oldest_message_bound" if longest.length.precision == Precision.AT_MOST else "oldest_message_delay"
+    return _describe_wait(words, key, longest)
+
+
+def _describe_wait(words: Words, key: str, wait: FaultWait, **values: str) -> str:
+    return words(key, wait=format_wait(words, wait.length), fault=_name(words, wait.experiment), **values)
 
 
 def _name(words: Words, experiment: Experiment) -> str:

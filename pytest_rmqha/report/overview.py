@@ -85,7 +85,9 @@ def _format_lost(words: Words, impact: Impact) -> str:
 def _format_outage(words: Words, summary: GroupSummary) -> str:
     if summary.needed_repair:
         return words("outage_without_end")
-    return NO_FIGURE if summary.outage is None else words.outage(summary.outage)
+    if summary.outage is None:
+        return NO_FIGURE
+    return words.outage(summary.outage, is_lower_limit=summary.is_lower_limit)
 
 
 def describe_row(words: Words, row: FaultRow) -> str:

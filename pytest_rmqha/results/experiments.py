@@ -86,6 +86,11 @@ class Experiment:
         return False
 
     @property
+    def is_lower_limit(self) -> bool:
+        """Whether a fault was repaired before the stack's timers had run out, so that ``outage`` is too short."""
+        return any(record.measured.is_lower_limit for record in self.records)
+
+    @property
     def lost(self) -> int | None:
         """The confirmed messages that were lost, or None if they were not counted."""
         return _sum_known(_count_lost(records) for records in self._group_workloads())
@@ -155,7 +160,12 @@ class Impact:
 
 
 def _omit_own_workload(measured: Measured) -> Measured:
-    return Measured(play=measured.experiment, ordinary_outage=measured.ordinary_outage, at_risk=measured.at_risk)
+    return Measured(
+        play=measured.experiment,
+        ordinary_outage=measured.ordinary_outage,
+        at_risk=measured.at_risk,
+        is_lower_limit=measured.is_lower_limit,
+    )
 
 
 def _sum_known(counts: Iterable[int | None]) -> int | None:

@@ -73,6 +73,10 @@ class GroupSummary:
     def needed_repair(self) -> bool:
         return any(experiment.needed_repair for experiment in self.impact.experiments)
 
+    @property
+    def is_lower_limit(self) -> bool:
+        return any(experiment.is_lower_limit for experiment in self.impact.experiments)
+
 
 def summarise_groups(manifest: Manifest, overall: OverallResult) -> list[GroupSummary]:
     """Return a summary of each of the four faults, and one of the rest unless the run has nothing else."""

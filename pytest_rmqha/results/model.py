@@ -218,6 +218,8 @@ class Measured:
     """The longest time from publishing a message to its delivery, if that was measured."""
     at_risk: int | None = None
     """The confirmed messages that were not yet acknowledged in the queues that a fault struck, if they were counted."""
+    is_lower_limit: bool = False
+    """Whether a fault was repaired before the stack's timers had run out, so that ``outage`` is a lower limit."""
 
     @property
     def experiment(self) -> str:
@@ -517,6 +519,8 @@ class FaultOutage:
     """Whether clients did not recover until the fault was repaired, so that ``seconds`` is no recovery time."""
     refused_until_repair: Number = 0.0
     """The seconds of the fault for which a client that was not served again had tried to connect, or 0."""
+    is_lower_limit: bool = False
+    """Whether clients were waiting at the repair, but the stack's timers had not run out. It may have recovered."""
 
     @property
     def longest(self) -> Phase:

@@ -4,12 +4,15 @@ That takes two pieces of evidence. A client was still waiting when the fault was
 the stack had used up the time of a promise by then, or had shown that waiting could not help. The first alone is also
 seen on a sound stack, if a fault is repaired in the middle of a failover, or if a scenario expects no service. No
 outcome or figure is changed here.
+
+If the run repaired the fault before the stack's own timers had run out, the outage is only a lower limit.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import chain
 
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.model.severity import Severity
@@ -49,6 +52,11 @@ def add_waits(
             if refused > updated[index].refused_until_repair:
                 updated[index] = replace(updated[index], refused_until_repair=refused)
 
+    cut_short = {event.subject for event in events if event.data.get("cut_short")}
+    for index, fault in enumerate(updated):
+        if fault.fault in cut_short and (fault.waited_until_repair or fault.refused_until_repair):
+            updated[index] = replace(fault, needed_repair=False, is_lower_limit=True)
+
     repaired_by_run = {event.subject for event in events if event.data.get("needed_repair")}
     return [replace(fault, needed_repair=True) if fault.fault in repaired_by_run else fault for fault in updated]
 
@@ -65,7 +73,7 @@ def mark_run(manifest: Manifest) -> Manifest:
     for experiment, faults in manifest.outages.items():
         tests = [record for record in manifest.scenarios if record.measured.experiment == experiment]
         faults_by_experiment[experiment] = mark_faults(faults, tests)
-    if not any(find_unrecovered(faults) for faults in faults_by_experiment.values()):
+    if not any(fault.needed_repair or fault.is_lower_limit for fault in chain(*faults_by_experiment.values())):
         return manifest
 
     records = []
@@ -82,7 +90,9 @@ def mark_faults(faults: Sequence[FaultOutage], tests: Sequence[ScenarioRecord]) 
 
 
 def mark_test(record: ScenarioRecord, faults: Sequence[FaultOutage]) -> ScenarioRecord:
-    """Return the record with ``needed_repair`` set, given the marked faults of its experiment."""
+    """Return the record with ``needed_repair`` and ``is_lower_limit`` set, given its experiment's marked faults."""
+    if any(fault.is_lower_limit for fault in faults):
+        record = replace(record, measured=replace(record.measured, is_lower_limit=True))
     unrecovered = find_unrecovered(faults)
     if not unrecovered:
         return record
@@ -133,7 +143,7 @@ def _quotes_outage(check: Check, fault: FaultOutage) -> bool:
 
 def _needed_repair(fault: FaultOutage, promises: Sequence[ScenarioRecord]) -> bool:
     waited = max(_read_wait(fault), fault.refused_until_repair)
-    if waited < SHORTEST_WAIT_FOR_REPAIR or is_cluster_restart(promises):
+    if waited < SHORTEST_WAIT_FOR_REPAIR or fault.is_lower_limit or is_cluster_restart(promises):
         return False
 
     checks: list[Check] = []

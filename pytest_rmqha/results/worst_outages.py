@@ -50,6 +50,8 @@ class WorstOutages:
 
     single: WorstOutage | None
     longer: WorstOutage | None
+    is_lower_limit: bool = False
+    """Whether the run has cut any outage short, which might have become the longest."""
 
 
 def find_worst_outages(manifest: Manifest) -> WorstOutages:
@@ -63,7 +65,7 @@ def find_worst_outages(manifest: Manifest) -> WorstOutages:
     single = next((outage for outage in outages if outage.disruption is Disruption.SINGLE_FAILURE), None)
     seconds_to_exceed = single.seconds_to_recover if single else 0.0
     longer = next((outage for outage in outages if outage.seconds_to_recover > seconds_to_exceed), None)
-    return WorstOutages(single, longer)
+    return WorstOutages(single, longer, any(outage.experiment.is_lower_limit for outage in outages))
 
 
 def classify(experiment: Experiment, manifest: Manifest) -> Disruption:

@@ -200,6 +200,7 @@ def _describe_experiment(experiment: Experiment) -> Document:
         "unverified": experiment.undecided,
         "outage": experiment.outage,
         "needed_repair": experiment.needed_repair,
+        "is_lower_limit": experiment.is_lower_limit,
     }
 
 

@@ -40,7 +40,6 @@ MAX_CAUSES = 12
 CAUSE_DETAIL_LINES = 4
 """In print, a cause's first suspect line and its worst effect get a line each, and its remedy gets two."""
 CAUSES_HEADING_LINES = 2
-CLIENT_ROW_LINES = 3
 MAX_NAMES = 2
 MAX_IDS = 8
 SAID_BY_OPEN_ITEMS = frozenset({"not_reached", "not_selected"})
@@ -119,7 +118,7 @@ def build_cover(doc: Document) -> Cover:
     next_step = advise(doc.words, doc.manifest, doc.overall)
     client_rows = list_longer_waits(doc.words, doc.manifest)
     budget = LINES - sum(_count_lines(sentence) for sentence in (*sentences, *warnings, next_step))
-    budget -= CLIENT_ROW_LINES * len(client_rows)
+    budget -= sum(_count_lines(text) for _, text in client_rows)
 
     for cover_list in lists:
         cover_list.lines = [1] * min(len(cover_list.texts), cover_list.least_entries)
@@ -172,15 +171,15 @@ def _list_figures(doc: Document) -> Iterator[Figure]:
     words = doc.words
     outages = find_worst_outages(doc.manifest)
     if outages.single:
-        yield _build_outage_figure(doc, outages.single)
+        yield _build_outage_figure(doc, outages.single, is_lower_limit=outages.is_lower_limit)
     else:
         yield Figure(words("not_measured"), words("outage_single_failure"))
     yield _build_loss_figure(doc)
     if outages.longer:
-        yield _build_outage_figure(doc, outages.longer)
+        yield _build_outage_figure(doc, outages.longer, is_lower_limit=outages.longer.experiment.is_lower_limit)
 
 
-def _build_outage_figure(doc: Document, outage: WorstOutage) -> Figure:
+def _build_outage_figure(doc: Document, outage: WorstOutage, *, is_lower_limit: bool) -> Figure:
     records = outage.experiment.records
     experiment = records[0].measured.experiment
     detail = ""
@@ -190,7 +189,9 @@ def _build_outage_figure(doc: Document, outage: WorstOutage) -> Figure:
         cause = worst_fault.fault if worst_fault and worst_fault.seconds else outage.experiment.title
         detail = f"{list_ids(records)[0]}: {cause}"
     return Figure(
-        value=doc.words.outage(outage.seconds, needed_repair=outage.experiment.needed_repair),
+        value=doc.words.outage(
+            outage.seconds, needed_repair=outage.experiment.needed_repair, is_lower_limit=is_lower_limit
+        ),
         label=doc.words(f"outage_{outage.disruption}"),
         detail=detail,
         plot=doc.find_plot(experiment),

@@ -134,10 +134,13 @@ TEXTS: Mapping[str, str] = {
     "none": "none",
     # Headline figures
     "ordinary_clients": "Ordinary clients",
-    "ordinary_longer": (
-        "those with default settings waited {wait} instead of {tuned} ({fault}). "
-        "To wait less, set TCP keepalive or a shorter heartbeat, and a timeout for confirms"
+    "ordinary_longer": "those with default settings waited {wait} instead of {tuned} ({fault}). ",
+    "ordinary_longer_bound": (
+        "in one test ({fault}), those with default settings would have waited {wait} instead of {tuned}; "
+        "that bound follows from the heartbeat. "
     ),
+    "ordinary_longest": "In another test ({fault}), they waited {wait}. ",
+    "ordinary_advice": "To wait less, set TCP keepalive or a shorter heartbeat, and a timeout for confirms",
     "ordinary_alike": "those with default settings waited about as long as those that reconnect at once",
     "at_risk": "At risk",
     "at_risk_once": "confirmed, unacknowledged messages in the queues that a fault struck. Each fault ran once",
@@ -145,10 +148,12 @@ TEXTS: Mapping[str, str] = {
     "at_risk_total": "of {n} that the faults put at risk",
     "oldest_message": "Oldest message",
     "oldest_message_delay": "after a single failure, its delivery took {wait} ({fault})",
+    "oldest_message_bound": (
+        "in one test ({fault}), its delivery would have taken {wait}; that bound follows from the heartbeat"
+    ),
     "wait_measured": "{time}",
-    "wait_at_most": "up to a bound of {time}",
-    "wait_rounded_up": "at most {time}",
-    "wait_at_least": "at least {time}",
+    "wait_at_most": "at most {time}",
+    "wait_at_least": "more than {time}",
     "messages_lost": "confirmed messages lost",
     "messages_undecided": "{n} could not be verified: {why}",
     "outage_single_failure": "longest outage from a single failure",

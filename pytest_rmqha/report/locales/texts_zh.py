@@ -125,10 +125,12 @@ TEXTS: Mapping[str, str] = {
     "none": "无",
     # Headline figures
     "ordinary_clients": "普通客户端",
-    "ordinary_longer": (
-        "使用默认设置的客户端等待了 {wait}，而非 {tuned}（{fault}）。"
-        "如需缩短，请启用 TCP keepalive 或缩短心跳，并为发布确认设置超时"
+    "ordinary_longer": "使用默认设置的客户端等待了 {wait}，而非 {tuned}（{fault}）。",
+    "ordinary_longer_bound": (
+        "在一项测试（{fault}）中，使用默认设置的客户端将等待{wait}，而非 {tuned}；该上限由心跳推算。"
     ),
+    "ordinary_longest": "在另一项测试（{fault}）中，它们等待了 {wait}。",
+    "ordinary_advice": "如需缩短，请启用 TCP keepalive 或缩短心跳，并为发布确认设置超时",
     "ordinary_alike": "使用默认设置的客户端，等待时间与立即重连的客户端相近",
     "at_risk": "处于风险中的消息",
     "at_risk_once": "故障所波及队列中已获发布确认、但尚未被消费者确认的消息。每个故障只执行一次",
@@ -136,10 +138,10 @@ TEXTS: Mapping[str, str] = {
     "at_risk_total": "故障共使 {n} 条消息处于风险中",
     "oldest_message": "最迟送达的消息",
     "oldest_message_delay": "单一故障后，其送达耗时 {wait}（{fault}）",
+    "oldest_message_bound": "在一项测试（{fault}）中，其送达将耗时{wait}；该上限由心跳推算",
     "wait_measured": "{time}",
-    "wait_at_most": "至多 {time}（推算上限）",
-    "wait_rounded_up": "至多 {time}",
-    "wait_at_least": "至少 {time}",
+    "wait_at_most": "至多 {time}",
+    "wait_at_least": "超过 {time}",
     "messages_lost": "丢失的已确认消息",
     "messages_undecided": "{n} 条无法核实：{why}",
     "outage_single_failure": "单一故障造成的最长中断",

@@ -46,12 +46,14 @@ class Words:
     def seconds(self, value: float) -> str:
         return self("seconds", n=f"{value:.1f}")
 
-    def outage(self, seconds: float | None, *, needed_repair: bool = False) -> str:
+    def outage(self, seconds: float | None, *, needed_repair: bool = False, is_lower_limit: bool = False) -> str:
         """Format an outage. Clients record no stall below 0.25 s, so 0 means less than that."""
         if needed_repair:
             return self("no_recovery")
         if seconds is None:
             return self("not_measured")
+        if is_lower_limit and seconds:
+            return self("wait_at_least", time=self.seconds(seconds))
         return self.seconds(seconds) if seconds else self("seconds", n="< 0.25")
 
     def check(self, name: str) -> str:

@@ -8,7 +8,6 @@ which can be read at a glance, and has the rest above it. The functions that exp
 
 from __future__ import annotations
 
-import textwrap
 from collections.abc import Sequence
 from pathlib import PurePath
 
@@ -20,8 +19,9 @@ from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.causes import describe_cause, omit_folder
 from pytest_rmqha.report.caveats import describe_audit, describe_caveat_counts, describe_caveats, describe_scope
+from pytest_rmqha.report.clauses import keep_first_clauses
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.ordinary import find_worst_ordinary_outage, format_rounded_wait, format_wait
+from pytest_rmqha.report.ordinary import find_longest_ordinary_outage, format_wait
 from pytest_rmqha.report.overview import warn_of_mirrors
 from pytest_rmqha.report.repeated_suspects import list_suspects
 from pytest_rmqha.report.upgrade import view_upgrade
@@ -38,8 +38,9 @@ from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
 
 MAX_IDS = 8
 NOT_FORBIDDEN = "which no promise forbids"
+NONE_LOST = "No confirmed message was lost"
 MAX_REASON = 140
-"""A longer failure message is shortened. The report has all of it."""
+"""A longer failure message loses its last clauses. The report has all of it."""
 
 
 def name_result(result: OverallResult) -> str:
@@ -60,8 +61,7 @@ def format_final_lines(manifest: Manifest, result: OverallResult | None = None) 
         result = overall_result(manifest)
 
     sentences = [
-        f"{name_result(result)}:",
-        *_add_upgrade(manifest, result, _explain_result(manifest, result)),
+        *_state_verdict(manifest, result, _explain_result(manifest, result)),
         *_describe_subject(manifest),
         *describe_caveats(ENGLISH, manifest),
     ]
@@ -78,8 +78,7 @@ def list_remarks(manifest: Manifest, result: OverallResult) -> list[str]:
 
 def format_last_line(manifest: Manifest, result: OverallResult) -> str:
     """Return the verdict with its reason, the loss and the longest outage, and what must not be read apart from it."""
-    sentences = [f"{name_result(result)}:"]
-    sentences += _add_upgrade(manifest, result, _explain_briefly(manifest, result))
+    sentences = _state_verdict(manifest, result, _explain_briefly(manifest, result))
     sentences += warn_of_mirrors(ENGLISH, manifest, result)
     if manifest.cluster:
         sentences += _describe_subject(manifest)
@@ -102,12 +101,11 @@ def _explain_briefly(manifest: Manifest, result: OverallResult) -> list[str]:
     if result.verdict is RunVerdict.SAFE:
         if impact.lost is None and not impact.unverified:
             return ["every promise passed.", *outage]
-        loss = _describe_tolerated_loss(impact, NOT_FORBIDDEN)
-        return [f"{loss[0].lower()}{loss[1:]}.", *outage]
+        return [_describe_tolerated_loss(impact, NOT_FORBIDDEN), *outage]
     if result.verdict is RunVerdict.CONDITIONS:
         conditions, excuse = _name_conditions(manifest)
         is_counted = impact.lost is not None or impact.unverified
-        losses = [f"{_describe_tolerated_loss(impact, excuse)}."] if is_counted else []
+        losses = [_describe_tolerated_loss(impact, excuse)] if is_counted else []
         return [conditions, *losses, *outage]
     if result.verdict is RunVerdict.INCOMPLETE and manifest.refused:
         return _explain_refusal(omit_folder(manifest, manifest.refused[0]))
@@ -118,7 +116,7 @@ def _explain_briefly(manifest: Manifest, result: OverallResult) -> list[str]:
     sentences = _describe_failure(manifest, failed, names_worst_cause=False)
     is_doubtful = impact.unverified or is_zero_doubtful(impact) or result.open
     if impact.lost == 0 and not is_doubtful:
-        sentences.append("No confirmed message was lost.")
+        sentences.append(f"{NONE_LOST}.")
     return [*sentences, *outage]
 
 
@@ -129,11 +127,11 @@ def _describe_longest_outage(manifest: Manifest) -> list[str]:
     if worst is None:
         return []
 
-    length = ENGLISH.outage(worst.seconds, needed_repair=worst.experiment.needed_repair)
-    if ordinary := find_worst_ordinary_outage(Impact.of(manifest.scenarios).experiments):
-        wait, _ = ordinary
-        if wait.seconds > worst.seconds_to_recover:
-            length += f" (ordinary clients: {format_rounded_wait(ENGLISH, wait)})"
+    needed_repair = worst.experiment.needed_repair
+    length = ENGLISH.outage(worst.seconds, needed_repair=needed_repair, is_lower_limit=outages.is_lower_limit)
+    experiments = Impact.of(manifest.scenarios).experiments
+    if ordinary := find_longest_ordinary_outage(experiments, beyond=worst.seconds_to_recover):
+        length += f" (ordinary clients: {format_wait(ENGLISH, ordinary.length)})"
     return [f"Longest outage: {length}."]
 
 
@@ -165,6 +163,14 @@ def _describe_assumed_series(manifest: Manifest) -> list[str]:
     return [f"RabbitMQ {version.value} was assumed; state your series with --rmq-version."]
 
 
+def _state_verdict(manifest: Manifest, result: OverallResult, explanation: list[str]) -> list[str]:
+    """Return the verdict and its explanation. The first sentence follows a colon, so only there is its case changed."""
+    first, *others = _add_upgrade(manifest, result, explanation)
+    if first.split()[0].rstrip(":,")[1:].islower():  # an id such as G4 keeps its capital
+        first = first[0].lower() + first[1:]
+    return [f"{name_result(result)}:", first, *others]
+
+
 def _add_upgrade(manifest: Manifest, result: OverallResult, explanation: list[str]) -> list[str]:
     """Add the conclusion about an upgrade to the explanation. It comes first if the run was made for the upgrade."""
     upgrade = view_upgrade(ENGLISH, manifest, result.verdict)
@@ -174,7 +180,7 @@ def _add_upgrade(manifest: Manifest, result: OverallResult, explanation: list[st
         return [*explanation, *upgrade.conclude()]
 
     conclusion, *remarks = upgrade.conclude()
-    sentences = [conclusion[0].lower() + conclusion[1:]]
+    sentences = [conclusion]
     if counts := upgrade.count_findings():
         sentences.append(f"{counts}.")
 
@@ -362,7 +368,7 @@ def _describe_impact(manifest: Manifest, excuse: str = NOT_FORBIDDEN) -> list[st
     impact = Impact.of(manifest.scenarios)
     sentences = []
     if impact.lost is not None or impact.unverified:
-        sentences.append(f"{_describe_tolerated_loss(impact, excuse)}.")
+        sentences.append(_describe_tolerated_loss(impact, excuse))
 
     outages = find_worst_outages(manifest)
     if outages.longer or (outages.single and outages.single.seconds):
@@ -370,10 +376,10 @@ def _describe_impact(manifest: Manifest, excuse: str = NOT_FORBIDDEN) -> list[st
     elif any(experiment.outage is not None for experiment in impact.experiments):
         sentences.append("No outage.")
 
-    if worst := find_worst_ordinary_outage(impact.experiments):
-        wait, experiment = worst
-        if outages.single is None or wait.seconds > outages.single.seconds:
-            sentences.append(f"Ordinary clients waited {format_wait(ENGLISH, wait)} ({experiment.title}).")
+    single_outage = outages.single.seconds if outages.single else 0.0
+    if ordinary := find_longest_ordinary_outage(impact.experiments, beyond=single_outage):
+        length = format_wait(ENGLISH, ordinary.length)
+        sentences.append(f"Longest outage of ordinary clients: {length} ({ordinary.experiment.title}).")
     return sentences
 
 
@@ -386,23 +392,22 @@ def _describe_missing_recovery(manifest: Manifest) -> list[str]:
 
 def _describe_outage(outage: WorstOutage) -> str:
     label = ENGLISH(f"outage_{outage.disruption}").capitalize()
-    length = ENGLISH.outage(outage.seconds, needed_repair=outage.experiment.needed_repair)
-    return f"{label}: {length} ({outage.experiment.title})."
+    experiment = outage.experiment
+    length = ENGLISH.outage(
+        outage.seconds, needed_repair=experiment.needed_repair, is_lower_limit=experiment.is_lower_limit
+    )
+    return f"{label}: {length} ({experiment.title})."
 
 
 def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:
     if impact.lost:
-        text = _format_clause(impact.lost, "confirmed message", "lost") + f", {excuse}"
-    elif impact.unverified:
-        text = "No confirmed message is known to be lost"
-    else:
-        text = "No confirmed message was lost"
-        if impact.at_risk is not None:
-            text += f" ({impact.at_risk:,} at risk)"
-
+        loss = _format_clause(impact.lost, "confirmed message", "lost")
+        unverified = f", but {impact.unverified} could not be verified" if impact.unverified else ""
+        return f"{loss}, {excuse}{unverified}."
     if impact.unverified:
-        text += f", but {impact.unverified} could not be verified"
-    return text
+        return f"No confirmed message is known to be lost, but {impact.unverified} could not be verified."
+    at_risk = "" if impact.at_risk is None else f" ({impact.at_risk:,} at risk)"
+    return f"{NONE_LOST}{at_risk}."
 
 
 def _describe_failure(
@@ -496,7 +501,7 @@ def _refer_to(locations: Sequence[Location]) -> list[str]:
 
 
 def _format_reason(message: str) -> str:
-    """Return the start of a message after a colon, or "" for an empty message."""
+    """Return the first clauses of a message after a colon, or "" for an empty message."""
     first_line, _, _ = clean(message).partition("\n")
-    reason = textwrap.shorten(first_line.rstrip(". "), MAX_REASON, placeholder=" [...]")
+    reason = keep_first_clauses(first_line.rstrip(". "), MAX_REASON)
     return f": {reason}" if reason else ""

@@ -75,8 +75,9 @@ SEE_MORE = "The report, or -v, has what is known and the table of faults."
 MAX_TITLES = 3
 MAX_PREFLIGHT = 5
 MIN_TITLE_WIDTH = 20
-PRECISION_SIGNS: dict[str, str] = {Precision.MEASURED: "", Precision.AT_MOST: "<= ", Precision.AT_LEAST: ">= "}
+PRECISION_SIGNS: dict[str, str] = {Precision.MEASURED: "", Precision.AT_MOST: "<= ", Precision.AT_LEAST: "> "}
 ORDINARY_LEGEND = "ordinary: the outage of clients without timers, where it is longer; <= is a bound, not a measurement"
+LOWER_LIMIT_LEGEND = "> the run repaired the fault while clients were waiting, and the stack might yet have recovered"
 
 
 class _SharedProblem(NamedTuple):
@@ -233,6 +234,8 @@ def _format_faults(manifest: Manifest, experiments: Sequence[Experiment], width:
         lines += wrap(ORDINARY_LEGEND, width)
     if any(experiment.needed_repair for experiment in combined):
         lines.append(f"* {NO_RECOVERY}")
+    if any(experiment.is_lower_limit and not experiment.needed_repair for experiment in combined):
+        lines += wrap(LOWER_LIMIT_LEGEND, width)
     return lines
 
 
@@ -264,7 +267,11 @@ def _format_figures(experiment: Experiment) -> dict[str, str]:
     result = name_outcome(experiment.outcome)
     if experiment.outcome not in SUCCESSFUL:
         result = result.upper()
-    outage = "no recovery*" if experiment.needed_repair else format_outage(experiment.outage)
+    outage = format_outage(experiment.outage)
+    if experiment.needed_repair:
+        outage = "no recovery*"
+    elif experiment.is_lower_limit and experiment.outage:
+        outage = PRECISION_SIGNS[Precision.AT_LEAST] + outage
     wait = experiment.longer_ordinary_outage
     ordinary = PRECISION_SIGNS[wait.precision] + format_outage(wait.seconds) if wait else ""
     return {

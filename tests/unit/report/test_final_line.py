@@ -164,10 +164,11 @@ def test_untested_promises_are_named_and_the_run_is_not_safe(left_out: tuple[Des
     assert last == "NOT SAFE: 1 promise failed (N1): x."
 
 
-def test_a_long_reason_is_shortened_between_words() -> None:
-    assert (
-        render_final_lines(record("N1", FAILED, reason="word " * 40))
-        == f"NOT SAFE: 1 promise failed (N1): {'word ' * 27}[...]."
+def test_a_long_reason_is_shortened_between_clauses() -> None:
+    first = "word " * 40 + "failed"
+
+    assert render_final_lines(record("N1", FAILED, reason=f"{first}; more")) == (
+        f"NOT SAFE: 1 promise failed (N1): {first}."
     )
 
 

@@ -112,7 +112,7 @@ class QueueChecks:
         """Check that each queue of the killed broker got a new leader in time."""
         limit = with_grace(LED_WITHIN)
         if kill.leaderless:
-            reason = f"{format_list(kill.leaderless)} had no leader within {limit} after {kill.victim} was killed"
+            reason = f"{format_list(kill.leaderless)} got no new leader after {kill.victim} was killed (limit {limit})"
             reason += describe_represented(_find_targets(kill, kill.leaderless))
         else:
             slowest = max(delay or 0.0 for delay in kill.led_after.values())
@@ -134,10 +134,8 @@ class QueueChecks:
     def check_synchronised(self, kill: Round, diagnosis: Diagnosis | None) -> Verdict:
         """Check that every replica caught up in time after the killed broker had returned."""
         late = format_list([f"{queue} {state}" for queue, state in kill.behind.items()], SHOWN, "; ")
-        when = f"{SYNCED_WITHIN} after {kill.victim} returned"
-        reason = (
-            f"a replica had not caught up {when}: {late}" if late else f"every replica was synchronised at most {when}"
-        )
+        when = f"after {kill.victim} returned (limit {SYNCED_WITHIN})"  # the wait may have ended early
+        reason = f"a replica did not catch up {when}: {late}" if late else f"every replica caught up {when}"
         reason += describe_represented(_find_targets(kill, kill.behind))
         if late and diagnosis:
             locations = self._loss.select_suspects(diagnosis.locations, _add_kinds(kill, kill.behind))

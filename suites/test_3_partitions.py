@@ -133,10 +133,11 @@ def judge_minority_pause(
     diagnosis = diagnose_all(diagnose, symptoms)
     how_many = "every" if others_answered else "not every"
     answered = f"{how_many} broker in the majority responded; all must"
+    pauses = check_time("an_isolated_broker_pauses", paused_after, limit, "the isolated broker", "pause", diagnosis)
+    if math.isinf(paused_after):  # the wait may have ended before the limit
+        pauses = dataclasses.replace(pauses, reason=f"the isolated broker did not pause during the cut (limit {limit})")
     judge(
-        check_time(
-            "an_isolated_broker_pauses", paused_after, limit, "the isolated broker", "pause", diagnosis=diagnosis
-        ),
+        pauses,
         check("majority_keeps_serving", others_answered, answered, diagnose(Symptom.WRONG_PAUSE), timed=True),
         *check_no_repair(repair, diagnose),
     )

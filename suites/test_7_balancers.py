@@ -24,6 +24,7 @@ from experiments.balancers.failover import (
     watch_holders_during_outage,
 )
 from experiments.balancers.reaction import watch_survivors
+from experiments.balancers.slow_timers import note_pending_detection
 from experiments.balancers.vip_members import list_untried_standbys
 from experiments.balancers.vip_moves import (
     VipFailover,
@@ -485,6 +486,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
             other_ports = read_states_of_other_ports(victim, victim_servers)
             unmoved_clients = set(clients) - await_reconnected(rmq_stage, clients, frozen_at)
             survivors = watch_survivors(rmq_stage, healthy_servers, frozen_at)
+            note_pending_detection(rmq_stage, victim_servers)
 
     rmq_note(*list_untried_standbys(rmq_stage, "the sessions of a frozen broker"))
     require(clients, "no client was connected to the frozen broker")

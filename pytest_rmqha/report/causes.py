@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import textwrap
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import PurePath
@@ -14,6 +13,7 @@ from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.expectations.scenarios import describe_test
 from pytest_rmqha.model.leads import Lead
 from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.report.clauses import keep_first_clauses
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.causes import Cause, CauseKind, Effect
 from pytest_rmqha.results.model import Manifest
@@ -169,7 +169,7 @@ def _describe_harm(words: Words, manifest: Manifest, effect: Effect) -> str:
     elif is_outage and effect.longest_wait and effect.longest_wait.waited:
         harm = words("harm_wait", time=words.seconds(effect.longest_wait.waited))
     else:
-        harm = textwrap.shorten(clean(worst.message), MAX_MESSAGE, placeholder=" [...]")
+        harm = keep_first_clauses(clean(worst.message), MAX_MESSAGE)
     return words("cause_effect", fault=_name_fault(words, manifest, effect), harm=harm)
 
 

@@ -135,7 +135,7 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
         cause = Cause(
             kind=identity.kind,
             rule=identity.rule,
-            fix=_choose_fix(identity, own_problems),
+            fix=_choose_fix(identity, own_problems, locations_by_cause[identity]),
             locations=tuple(dict.fromkeys(locations_by_cause[identity])),
             problems=tuple(own_problems),
             effects=tuple(_list_effects(own_problems, records, manifest)),
@@ -238,10 +238,13 @@ def _find_first_error(problem: RunProblem, record: ScenarioRecord | None) -> str
     return problem.message
 
 
-def _choose_fix(identity: _Identity, problems: Sequence[RunProblem]) -> str:
-    if identity.rule and RULES_BY_ID[identity.rule].prefers_fix_of_check:
+def _choose_fix(identity: _Identity, problems: Sequence[RunProblem], locations: Sequence[Location]) -> str:
+    if not identity.rule:
+        return identity.fix
+    rule = RULES_BY_ID[identity.rule]
+    if rule.prefers_fix_of_check:
         return next((problem.fix for problem in problems if problem.fix), identity.fix)
-    return identity.fix
+    return rule.choose_fix(location.fix for location in locations)
 
 
 def _classify(problem: RunProblem, record: ScenarioRecord | None) -> CauseKind:

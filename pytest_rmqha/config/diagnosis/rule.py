@@ -91,6 +91,13 @@ Condition = Callable[["Match"], bool]
 """Tests whether a claim or a prediction holds for a match."""
 
 
+class Circumstance(NamedTuple):
+    """Something about a stack that changes a remedy, such as its syntax. ``remedies.py`` declares them."""
+
+    description: str  # it continues "if" in the manual
+    holds: Condition
+
+
 class EntryFilter(NamedTuple):
     """Selects entries in one section of the definitions, such as "policies"."""
 
@@ -219,7 +226,8 @@ class Rule:
     part_of: str = ""  # instead of a title and a fix: the id of the rule that asks for the same change
     symptoms: Sequence[Symptom] = ()  # may be empty only if the rule reports before a run
     message: str  # how the line causes the symptoms
-    fix: str = ""  # one imperative sentence
+    fix: str = ""  # an imperative sentence, and then what a running system needs besides
+    fix_variants: Mapping[Circumstance, str] = field(default_factory=dict, hash=False)  # the first that holds is used
     prefers_fix_of_check: bool = False  # a check can compute a more exact remedy, such as the value to set
     edit: Edit | None = None  # how ``rmqha fix`` carries that out
     example: Example
@@ -267,6 +275,11 @@ class Rule:
     def cause(self) -> str:
         """The id under which plans and reports list it. Rules that ask for the same change share one."""
         return self.part_of or self.id
+
+    def choose_fix(self, fixes_of_places: Iterable[str]) -> str:
+        """Return the one remedy of a cause: the first variant that one of its places has, or else the usual fix."""
+        fixes = set(fixes_of_places)
+        return next((variant for variant in self.fix_variants.values() if variant in fixes), self.fix)
 
     def can_claim(self, certainty: Certainty) -> bool:
         """Return whether any match can have this certainty."""
@@ -343,6 +356,12 @@ class Match:
     related_line: int = WHOLE_FILE  # for a missing setting: the line of ``file`` that makes it necessary, if any
     subject: str = ""  # what it is about, such as "queue orders in vhost /"; ``subjects.py`` has the default
     depends_on: str = ""  # what the files do not show about this place, which makes it a risk instead of a defect
+
+    @property
+    def fix_variant(self) -> str:
+        """The remedy that replaces the rule's usual one here, or an empty string."""
+        variants = self.rule.fix_variants.items()
+        return next((fix for circumstance, fix in variants if circumstance.holds(self)), "")
 
     def is_at(self, line: ReadLine) -> bool:
         return line.number == self.number and line.file == self.file

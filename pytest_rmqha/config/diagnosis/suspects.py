@@ -139,13 +139,14 @@ def _find_ignored_nopreempt(context: Context) -> Lines:
 def locate_match(match: Match) -> Location:
     """Return a match as a failure lists it, with secrets masked."""
     rule = match.rule
+    fix = match.fix_variant or rule.fix
     if match.file is None:
         text = f"{match.text} on the brokers that have no such file"
-        return Location(rule.file, text=text, why=rule.message, fix=rule.fix, rule=rule.id)
+        return Location(rule.file, text=text, why=rule.message, fix=fix, rule=rule.id)
     number = match.number
     if number == WHOLE_FILE and isinstance(match.context, ListenerContext):  # another section may have the setting
         number = match.context.listener.backend.lines[0].number
-    return locate(match.file, number, match.text, why=rule.message, fix=rule.fix, rule=rule.id)
+    return locate(match.file, number, match.text, why=rule.message, fix=fix, rule=rule.id)
 
 
 def _apply_to_listeners(rule: Rule, balancer: Context) -> Iterator[Match]:

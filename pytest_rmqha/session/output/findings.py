@@ -131,7 +131,8 @@ def _format_item(number: int, item: PlanItem, *, verbose: bool) -> list[str]:
     lines = wrap(item.heading, width, first=f"{number:>2}. ", rest=INDENT)
     lines += _format_statements(item, verbose=verbose)
     lines += wrap_all(predictions, width, first=INDENT, rest=HANGING_INDENT)
-    return lines + wrap(item.cause.fix, width, first=FIX_PREFIX, rest=" " * len(FIX_PREFIX))
+    fix = item.cause.choose_fix(finding.fix_variant for finding in item.findings)
+    return lines + wrap(fix, width, first=FIX_PREFIX, rest=" " * len(FIX_PREFIX))
 
 
 def _format_statements(item: PlanItem, *, verbose: bool) -> list[str]:

@@ -154,9 +154,15 @@ def format_link(rule_id: str) -> str:
     return f"[{rule_id}](#{anchor})"
 
 
+def format_variants(rule: Rule) -> list[str]:
+    variants = rule.fix_variants.items()
+    return [f"- **Fix if {circumstance.description}:** {escape_markup(fix)}" for circumstance, fix in variants]
+
+
 def format_rule(rule: Rule) -> str:
     facts = [
         f"- **Fix:** {escape_markup(rule.fix)}",
+        *format_variants(rule),
         f"- **Reported:** {format_occasions(rule)}",
         f"- **`rmqha fix`:** {format_edit(rule)}",
     ]

@@ -111,6 +111,8 @@ class FileDefect:
     part: str = ""
     """The subject as it is listed beneath a cause, such as "port 5672"."""
     extent: Extent = NO_EXTENT
+    fix_variant: str = ""
+    """The remedy that replaces the rule's usual one for this stack, if any."""
 
 
 @dataclass(frozen=True)

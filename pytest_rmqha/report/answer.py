@@ -126,7 +126,7 @@ def _describe_items(words: Words, cause: str, items: Sequence[ComparedFailure]) 
         more_lines=words.count("n_more_lines", omitted) if omitted > 0 else "",
         seen=_limit(words, seen),
         state=[],
-        fix=_find_fix(words, cause),
+        fix=_find_fix(words, cause, items),
     )
 
 
@@ -136,8 +136,7 @@ def _limit(words: Words, texts: Sequence[str]) -> list[str]:
     return [*distinct[:MAX_LINES], words("known_more", n=omitted)] if omitted > 0 else distinct
 
 
-def _find_fix(words: Words, cause: str) -> str:
+def _find_fix(words: Words, cause: str, items: Sequence[ComparedFailure]) -> str:
     if cause in RULES_BY_ID:
-        _, fix = words.cause(cause)
-        return fix
+        return words.remedy(cause, RULES_BY_ID[cause].choose_fix(item.fix_variant for item in items))
     return words("fix_smaller") if cause == MADE_FOR else ""

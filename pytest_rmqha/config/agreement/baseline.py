@@ -133,6 +133,7 @@ def _to_defect(finding: Finding) -> FileDefect:
         is_proven=finding.kind is FindingKind.DEFECT,
         prevents_start=finding.severity == ERROR or finding.promise == START,
         races=RULES_BY_ID[finding.rule].races,
+        fix_variant=finding.fix_variant,
     )
 
 

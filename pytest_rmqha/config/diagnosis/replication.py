@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from pytest_rmqha.config.diagnosis.remedies import REDECLARE, SET_MIRRORING_POLICY
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.queue import Queue
 
 MIRRORING = '"ha-mode": "all" and "ha-sync-mode": "automatic"'
-REDECLARE = "A queue's type cannot change: drain and delete the queue first, and update the clients that declare it."
 CLASSIC_ARGUMENTS = ("x-max-priority", "x-queue-mode", "x-queue-version", "x-queue-master-locator")
 """Quorum queues reject or ignore these."""
 ADD_REPLICA = {"quorum": "rabbitmq-queues add_member", "stream": "rabbitmq-streams add_replica"}
@@ -32,7 +32,7 @@ def advise_replication(queue: Queue, series: Series) -> str:
     if len(queue.replicas.members) < required:
         return (
             f"Give the queue {required} replicas: declare it after all brokers have joined, without a smaller initial "
-            f"size. For an existing queue, run '{ADD_REPLICA[queue.type]}'."
+            f"size. For an existing queue, run '{ADD_REPLICA[queue.type]} -p VHOST QUEUE NODE' for each new replica."
         )
     return "The queue has enough replicas. Search the brokers' logs in the run's evidence folder for its name."
 
@@ -44,15 +44,16 @@ def _advise_classic(queue: Queue, series: Series, required: int) -> str:
     if len(queue.replicas.in_sync) >= required:
         migrate = _advise_quorum(queue, series)
         if needs_classic:
-            migrate = "Upgrade to RabbitMQ 4.0 or later, whose quorum queues have priorities, and use one."
+            migrate = f"Upgrade to RabbitMQ 4.0 or later, whose quorum queues have priorities, and use one. {REDECLARE}"
         return f"A mirrored queue can lose messages or its leader in a failover. {migrate}"
     if queue.policy:
         mirror = f"Set {MIRRORING} in the policy {queue.policy}, which applies to the queue."
     else:
         mirror = f"Mirror the queue with a policy in its vhost that has {MIRRORING}."
     if needs_classic:
-        return f"{mirror} Quorum queues have no priorities before RabbitMQ 4.0."
-    return f'{mirror} Or delete it and declare it with "x-queue-type": "quorum", which RabbitMQ 4 also replicates.'
+        return f"{mirror} {SET_MIRRORING_POLICY} Quorum queues have no priorities before RabbitMQ 4.0."
+    alternative = 'Or declare it with "x-queue-type": "quorum", which RabbitMQ 4 also replicates.'
+    return f"{mirror} {SET_MIRRORING_POLICY} {alternative} {REDECLARE}"
 
 
 def list_classic_settings(queue: Queue) -> list[str]:

@@ -103,7 +103,8 @@ def make_warning(match: Match) -> Finding:
         finding = Finding(file=rule.file, line=0, severity=severity, text=text, source=rule.source)
     else:
         finding = make_finding(match.file, match.number or match.related_line, text, rule.source, severity)
-    return _attribute(replace(finding, depends_on=match.depends_on), rule, name_subject(match))
+    finding = replace(finding, depends_on=match.depends_on, fix_variant=match.fix_variant)
+    return _attribute(finding, rule, name_subject(match))
 
 
 def _attribute(finding: Finding, rule: Rule, subject: str) -> Finding:

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.config.diagnosis.remedies import SET_POLICY
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.rabbitmq.definitions import Entry, find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -124,7 +125,7 @@ def _locate_hiding(hidden: _Policy, applied: _Policy | None, queue: Queue, key: 
     why = f"the broker applies only the policy {queue.policy} to {queue}, which hides the {key} of {hidden.name}"
     fix = (
         f"Only one policy applies to a queue. Combine the keys of {hidden.name} and {queue.policy} in a policy that "
-        f"matches only the queues that need both, and give it a higher priority than {queue.policy}."
+        f"matches only the queues that need both, and give it a higher priority than {queue.policy}. {SET_POLICY}"
     )
     defined_policy = applied or hidden
     return defined_policy.locate_key("name", why, fix, HIDDEN_POLICY)
@@ -136,4 +137,4 @@ def _locate_voiding(policy: _Policy, unsupported_key: str, queue: Queue, key: st
         f"{queue}, including its {key}"
     )
     fix = f"Remove {unsupported_key} from the policy {policy.name}, or give {queue.type} queues a policy without it."
-    return policy.locate_key(unsupported_key, why, fix, VOIDED_POLICY)
+    return policy.locate_key(unsupported_key, why, f"{fix} {SET_POLICY}", VOIDED_POLICY)

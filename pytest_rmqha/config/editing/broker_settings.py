@@ -70,7 +70,7 @@ def _add_terms(file: ConfigFile, values: Mapping[str, object]) -> Splice:
     """Add settings at the start of the list of the application ``rabbit``."""
     headings = [number for number, text in file.bare_lines if re.search(_RABBIT_LIST, text)]
     if len(headings) != 1 or not set(values) <= set(_SAME_IN_TERMS):
-        raise NotEditable(f"{', '.join(values)} cannot be added to the Erlang terms of {file.short_origin}")
+        raise NotEditable(f"the setting cannot be added automatically to the Erlang terms of {file.short_origin}")
 
     terms = ", ".join(f"{{{key}, {value}}}" for key, value in values.items())
     all_code = " ".join(text for _, text in file.bare_lines)

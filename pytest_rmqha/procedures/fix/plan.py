@@ -36,6 +36,8 @@ class FixPlan:
     """By rule id, why its edit could not be made."""
     without_edit: tuple[Finding, ...]
     """The first defect of each rule that has no edit for it."""
+    findings: Sequence[Finding] = ()
+    """Those of the user's own files, which say how to word each remedy."""
 
 
 def make_plan(draft: PatchDraft, predicting_rules: Sequence[Rule]) -> FixPlan:
@@ -61,6 +63,7 @@ def make_plan(draft: PatchDraft, predicting_rules: Sequence[Rule]) -> FixPlan:
         questions=draft.get_reasons(Hindrance.CHOICE),
         not_editable=draft.get_reasons(Hindrance.NO_SAFE_CHANGE),
         without_edit=tuple(without_edit),
+        findings=draft.original_findings,
     )
 
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.instance_inventory import InstanceInventory, Words, take_inventory
+from pytest_rmqha.config.diagnosis.remedies import divides_vips
 from pytest_rmqha.config.diagnosis.rule import Certainty
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES, WARNING_RULES
 from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
@@ -78,6 +79,7 @@ def measure_reach(before: Configuration, after: Configuration) -> EditReach:
             _refuse_rival_announcements(change)
             doubts += _check_strict_mode(change)
             doubts += _check_notify_commands(change)
+            doubts += _check_divided_vips(change)
             if change.moves_vip:
                 _refuse_permanent_fault(change)
                 doubts += _check_moved_vip(change)
@@ -171,6 +173,13 @@ def _check_notify_commands(change: _InstanceChange) -> Iterator[str]:
     for command in change.old.notify_commands:
         if command not in change.new.notify_commands:
             yield f"it changes what {command.name} does when the VIP moves"
+
+
+def _check_divided_vips(change: _InstanceChange) -> Iterator[str]:
+    adds_nopreempt = "nopreempt" in change.instance.values and "nopreempt" not in change.old_instance.values
+    enables_nopreempt = change.old_instance.ignores_nopreempt and not change.instance.ignores_nopreempt
+    if (adds_nopreempt or enables_nopreempt) and divides_vips(change.context.stack):
+        yield "it lets one balancer keep all the VIPs after a failover, which the balancers now divide"
 
 
 def _refuse_rival_announcements(change: _InstanceChange) -> None:

@@ -68,6 +68,8 @@ class SearchResult:
     comparison: PatchEffect
     original_starts: bool
     """False if the user's own files are known not to start."""
+    findings: Sequence[Finding] = ()
+    """Those of the user's own files, which say how to word each remedy."""
 
 
 class Search:
@@ -257,6 +259,7 @@ class Search:
             },
             questions=draft.get_reasons(Hindrance.CHOICE),
             without_edit=list_defects_without_edit(draft, decisions),
+            findings=draft.original_findings,
             gate=gate.trial,
             contradicted=tuple(self.log.list_contradicted(gate)),
             unexplained=tuple(failure for failure in self.log.list_vanished(gate) if failure not in caused),

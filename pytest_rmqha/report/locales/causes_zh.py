@@ -1,5 +1,36 @@
 """The Chinese title and remedy of each cause, by its id. The English ones are in ``config.diagnosis.rules``."""
 
+from pytest_rmqha.config.diagnosis import remedies
+from pytest_rmqha.config.diagnosis.rule import Circumstance
+
+_DRAIN_AND_REDECLARE = (
+    "请先停止其发布者，让消费者消费完消息，然后才删除该队列并连同其绑定重新声明；客户端中的声明也要同样修改。"
+)
+_REDECLARE = f"现有队列无法更改：{_DRAIN_AND_REDECLARE}"
+_SET_POLICY = "在运行中的集群上，还要用 'rabbitmqctl set_policy' 设置完整的策略。"
+_SET_MIRRORING_POLICY = f"{_SET_POLICY}镜像复制积压消息期间，队列不为任何客户端提供服务。"
+_SET_POLICY_OR_REDECLARE = (
+    f"在运行中的集群上，用 'rabbitmqctl set_policy' 设置修改后的策略。现有队列的参数无法更改：{_DRAIN_AND_REDECLARE}"
+)
+_ADD_REPLICAS = (
+    "现有队列不会因此增加副本：请对每个节点执行 'rabbitmq-queues grow NODE all'，"
+    "对于流则执行 'rabbitmq-streams add_replica -p VHOST STREAM NODE'。"
+)
+_DELETE_GUEST = (
+    "要在运行中的集群上取代它，请先在其中创建您的用户，让客户端改用该用户，然后才执行 'rabbitmqctl delete_user guest'。"
+)
+_LIST_NODES_IN_TERMS = "在 rabbit 列表的 {cluster_nodes, {[...], disc}} 中列出各节点的准确节点名。"
+_JOINING_ERASES = "只有没有数据的节点才会使用该列表，而手动加入集群会清除节点的队列，因此请先让消费者消费完消息。"
+_CHANGE_BALANCERS_AT_ONCE = "请同时修改所有负载均衡器，因为配置不一致期间可能有多个负载均衡器同时持有 VIP。"
+_USE_BACKUP = (
+    "在每个负载均衡器上都使用 state BACKUP，并删除健康检查中的所有 weight（前提是检查在各处都能通过），"
+    "因为启用 nopreempt 时，带权重的检查永远不会切换 VIP。"
+)
+_ENDS_DIVISION = (
+    "此后各负载均衡器不再分担 VIP：故障切换之后，所有 VIP 可能都留在同一个负载均衡器上，它必须能够承载全部客户端。"
+    "如果需要这种分担，请保留抢占，并在 known_failures 中列出此原因。"
+)
+
 CAUSES_ZH: dict[str, tuple[str, str]] = {
     "files.unrendered-template": ("模板尚未渲染", "提供渲染后的文件。"),
     "files.byte-order-mark": ("文件以字节顺序标记开头", "将文件保存为不带 BOM 的 UTF-8。"),
@@ -13,11 +44,17 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "rabbitmq.ignored-include": ("RabbitMQ 忽略了一条 include", "提供被包含的文件，或者修正或删除该 include。"),
     "rabbitmq.not-a-setting": ("rabbitmq.conf 中有一行不是配置项", "将该行写成 'name = value' 的形式，或将其删除。"),
     "rabbitmq.invalid-terms": ("Erlang 项式文件有语法错误", "闭合所有括号，用逗号分隔各项，并以句点结束列表。"),
-    "rabbitmq.ram-node": ("集群中有内存节点", "将该节点改为磁盘节点。"),
+    "rabbitmq.ram-node": (
+        "集群中有内存节点",
+        (
+            "将该节点改为磁盘节点。如果它已作为内存节点加入集群，"
+            "请在 stop_app 与 start_app 之间对其执行 'rabbitmqctl change_cluster_node_type disc'。"
+        ),
+    ),
     "rabbitmq.platform-discovery": ("节点发现所需的 API 在测试中不可用", "为本次运行直接列出各节点。"),
     "rabbitmq.small-quorum": (
         "仲裁队列的默认成员数过少",
-        "将其设为至少 3，并用 'rabbitmq-queues grow NODE all' 为现有队列添加成员。",
+        "将其设为至少 3。现有队列不会因此扩容：请对每个节点执行 'rabbitmq-queues grow NODE all'。",
     ),
     "rabbitmq.heartbeat-off": ("心跳已禁用", "将 heartbeat 设为 5 至 20 秒。"),
     "rabbitmq.heartbeat-slow": ("节点发现失联客户端过慢", "将 heartbeat 设为 5 至 20 秒。"),
@@ -36,7 +73,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     ),
     "rabbitmq.remote-guest": (
         "默认用户 guest 可从任意位置登录",
-        "只允许 guest 从回环地址登录，或用您自己的用户取代它。",
+        f"只允许 guest 从回环地址登录，或用您自己的用户取代它。{_DELETE_GUEST}",
     ),
     "rabbitmq.low-memory-watermark": ("内存水位线阻塞发布者", "将水位线提高到至少 256MiB。"),
     "rabbitmq.high-disk-limit": ("磁盘可用空间的下限可能阻塞发布者", "降低该下限，或在磁盘可用空间更大的机器上测试。"),
@@ -54,10 +91,13 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "rabbitmq.force-boot": ("强制启动可能丢弃较新的数据", "仅在其他节点永久丢失时手动强制启动。"),
     "rabbitmq.peer-discovery": (
         "节点发现可能无法组建集群",
-        "使用 classic_config 发现方式和磁盘节点，并列出各节点的准确节点名。",
+        f"使用 classic_config 发现方式和磁盘节点，并列出各节点的准确节点名。{_JOINING_ERASES}",
     ),
     "rabbitmq.unknown-peer": ("节点发现列出了未知节点", "列出各节点的准确节点名。"),
-    "rabbitmq.no-peers": ("节点发现未列出任何节点", "在 cluster_formation.classic_config.nodes 中列出各节点的节点名。"),
+    "rabbitmq.no-peers": (
+        "节点发现未列出任何节点",
+        f"在 cluster_formation.classic_config.nodes 中列出各节点的节点名。{_JOINING_ERASES}",
+    ),
     "haproxy.check-without-login": (
         "HAProxy 的健康检查没有登录",
         "发送 Authorization 头，所用的用户须带有 monitoring 标签。",
@@ -114,7 +154,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "haproxy.wrong-amqp-port": ("HAProxy 将 AMQP 转发到错误的端口", "使用节点的 AMQP 端口。"),
     "haproxy.sends-proxy-protocol": (
         "HAProxy 向不接受 PROXY 协议的节点发送该协议",
-        "在节点上设置 proxy_protocol = true，或删除 send-proxy。",
+        "删除 send-proxy，或在节点上设置 proxy_protocol = true（此后节点会拒绝直接连接的客户端）。",
     ),
     "haproxy.no-shutdown-sessions": (
         "客户端仍连接着已标记为不可用（DOWN）的节点",
@@ -198,7 +238,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "keepalived.slow-check": ("keepalived 发现 HAProxy 故障过慢", "使用 interval 1、fall 2 和 timeout 2。"),
     "keepalived.notify-command-stops-haproxy": (
         "keepalived 会停止备机上的 HAProxy",
-        "让 HAProxy 在两个负载均衡器上都保持运行。",
+        "让 HAProxy 在每个负载均衡器上都保持运行。",
     ),
     "keepalived.script-stops-keepalived": (
         "脚本会停止 keepalived，且没有任何机制再次启动它",
@@ -210,50 +250,41 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     ),
     "keepalived.peer-mismatch": (
         "负载均衡器的路由器 ID 或 VRRP 版本不一致",
-        "在两个负载均衡器上使用相同的路由器 ID 和 VRRP 版本。",
+        "在每个负载均衡器上使用相同的路由器 ID 和 VRRP 版本。",
     ),
-    "keepalived.auth-mismatch": ("负载均衡器的 VRRP 认证不一致", "在两个负载均衡器上使用相同的认证设置。"),
+    "keepalived.auth-mismatch": ("负载均衡器的 VRRP 认证不一致", "在每个负载均衡器上使用相同的认证设置。"),
     "keepalived.wrong-unicast-source": (
         "负载均衡器从错误的地址发送通告",
         "将 unicast_src_ip 设为该负载均衡器自己的地址。",
     ),
     "keepalived.wrong-unicast-peer": (
         "负载均衡器向错误的地址发送通告",
-        "在 unicast_peer 中列出另一个负载均衡器的地址。",
+        "在 unicast_peer 中列出其他每个负载均衡器的地址。",
     ),
     "keepalived.address-mismatch": (
         "负载均衡器列出的 VIP 不一致",
-        "在两个负载均衡器的 virtual_ipaddress 中列出相同的地址。",
+        "在每个负载均衡器的 virtual_ipaddress 中列出相同的地址。",
     ),
-    "keepalived.advert-mismatch": ("负载均衡器的通告间隔不一致", "在两个负载均衡器上都设置 advert_int 1。"),
+    "keepalived.advert-mismatch": ("负载均衡器的通告间隔不一致", "在每个负载均衡器上都设置 advert_int 1。"),
     "keepalived.no-garp-refresh": (
         "两个负载均衡器同时持有 VIP 之后，客户端无法访问 VIP",
         "在该实例中设置 garp_master_refresh 5。",
     ),
     "keepalived.slow-release": (
         "脑裂结束后，两个负载均衡器仍长时间同时持有 VIP",
-        "在两个负载均衡器上都设置 advert_int 1。",
+        f"在每个负载均衡器上都设置 advert_int 1。{_CHANGE_BALANCERS_AT_ONCE}",
     ),
     "keepalived.master-cancels-nopreempt": (
         "尽管设置了 nopreempt，负载均衡器仍会抢回 VIP",
-        (
-            "在两个负载均衡器上都使用 state BACKUP，并删除健康检查中的所有 weight"
-            "（前提是检查在两者上都能通过），因为启用 nopreempt 时，带权重的检查永远不会切换 VIP。"
-        ),
+        f"{_USE_BACKUP}",
     ),
     "keepalived.delayed-preemption": (
         "恢复的负载均衡器在一段延迟后断开所有客户端",
-        (
-            "将其替换为 nopreempt，在两个负载均衡器上都使用 state BACKUP，并删除健康检查中的所有 weight"
-            "（前提是检查在两者上都能通过），因为启用 nopreempt 时，带权重的检查永远不会切换 VIP。"
-        ),
+        f"将其替换为 nopreempt，{_USE_BACKUP}",
     ),
     "keepalived.preemption": (
         "恢复的负载均衡器会断开所有客户端",
-        (
-            "添加 nopreempt，在两个负载均衡器上都使用 state BACKUP，并删除健康检查中的所有 weight"
-            "（前提是检查在两者上都能通过），因为启用 nopreempt 时，带权重的检查永远不会切换 VIP。"
-        ),
+        f"添加 nopreempt，{_USE_BACKUP}",
     ),
     "keepalived.drops-vip-traffic": (
         "持有 VIP 的主机丢弃客户端的数据包",
@@ -261,9 +292,9 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     ),
     "keepalived.slow-takeover": (
         "备机接管 VIP 过慢",
-        "在两个负载均衡器上都设置 advert_int 1，并使 down_timer_adverts 不超过 3。",
+        f"在每个负载均衡器上都设置 advert_int 1，并使 down_timer_adverts 不超过 3。{_CHANGE_BALANCERS_AT_ONCE}",
     ),
-    "keepalived.vip-without-backup": ("VIP 没有备机", "在两个负载均衡器上配置相同的 VIP。"),
+    "keepalived.vip-without-backup": ("VIP 没有备机", "在每个负载均衡器上配置相同的 VIP。"),
     "definitions.wrong-encoding": ("定义文件不是纯 UTF-8 编码", "将文件保存为不带 BOM 的 UTF-8。"),
     "definitions.invalid-json": ("定义文件不是有效的 JSON", "修正语法。"),
     "definitions.lenient-json": ("只有旧版本接受定义文件的语法", "在升级之前修正语法。"),
@@ -272,60 +303,93 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "definitions.missing-key": ("某项定义缺少必需的键", "补上缺少的键。"),
     "definitions.two-passwords": ("用户同时设有密码和密码哈希", "删除这两个键中的一个。"),
     "definitions.undefined-reference": ("权限引用了未定义的用户或虚拟主机", "修正名称，或定义该用户或虚拟主机。"),
-    "definitions.unused-policy": ("策略不适用于任何队列", "修正策略的匹配模式或其虚拟主机。"),
-    "definitions.promotes-unsynchronised": ("缺少消息的镜像可能成为主副本", '将其设为 "when-synced"。'),
-    "definitions.no-automatic-sync": ("恢复的镜像不会自动同步", '在策略中设置 "ha-sync-mode": "automatic"。'),
-    "definitions.small-quorum": ("仲裁队列的成员过少", "将其设为至少 3，或将其删除。"),
+    "definitions.unused-policy": (
+        "策略不适用于任何队列",
+        f"修正策略的匹配模式或其虚拟主机。{_SET_POLICY}",
+    ),
+    "definitions.promotes-unsynchronised": (
+        "缺少消息的镜像可能成为主副本",
+        f'将其设为 "when-synced"。{_SET_POLICY}',
+    ),
+    "definitions.no-automatic-sync": (
+        "恢复的镜像不会自动同步",
+        f'在策略中设置 "ha-sync-mode": "automatic"。{_SET_MIRRORING_POLICY}',
+    ),
+    "definitions.small-quorum": (
+        "仲裁队列的成员过少",
+        (
+            "将其设为至少 3，或将其删除。现有队列不会因此扩容："
+            "请执行 'rabbitmq-queues add_member -p VHOST QUEUE NODE'，直到它有三个成员。该队列仍保留原有参数，"
+            "并会拒绝与之不同的声明，因此请让客户端以被动方式声明它。"
+        ),
+    ),
     "definitions.declared-before-clustering": (
         "队列在集群组建完成之前就被声明",
-        "如果所用版本支持，将 cluster_formation.target_cluster_size_hint 设为节点的数量。",
+        f"将 cluster_formation.target_cluster_size_hint 设为节点的数量。{_ADD_REPLICAS}",
     ),
     "definitions.mirroring-removed": (
         "策略依赖镜像，而 RabbitMQ 4 已不支持镜像",
-        "改用仲裁队列，并删除 ha-* 键；若策略没有其他键，则删除整个策略。",
+        f"改用仲裁队列，并删除 ha-* 键；若策略没有其他键，则删除整个策略。{_REDECLARE}",
     ),
     "definitions.unmirrored-queue": (
         "没有镜像的队列会随所在节点一起失效",
         (
             '在队列所在的虚拟主机中为其设置带有 "ha-mode": "all" 和 "ha-sync-mode": "automatic" 的策略，'
-            "或将这些键加入已适用于该队列的策略。"
+            f"或将这些键加入已适用于该队列的策略。{_SET_MIRRORING_POLICY}"
         ),
     ),
-    "definitions.not-durable": ("非持久的队列或交换机在重启时丢失", "将其声明为持久的（durable）。"),
-    "definitions.guest-user": ("定义中含有默认用户 guest", "用您自己的用户取代 guest。"),
-    "definitions.no-permissions": ("应用程序的用户都没有权限", "为应用程序的用户授予其虚拟主机上的权限。"),
+    "definitions.not-durable": (
+        "非持久的队列或交换机在重启时丢失",
+        f"将其声明为持久的（durable）。{_REDECLARE}交换机也要在其发布者停止期间以同样的方式替换。",
+    ),
+    "definitions.guest-user": (
+        "定义中含有默认用户 guest",
+        f"用您自己的用户取代 guest。{_DELETE_GUEST}",
+    ),
+    "definitions.no-permissions": (
+        "应用程序的用户都没有权限",
+        "为应用程序的用户授予其虚拟主机上的权限；在运行中的集群上使用 'rabbitmqctl set_permissions'。",
+    ),
     "definitions.unsynced-stream": (
         "所有主机同时断电时，流会丢失最新的消息",
         "请决定能否接受这种丢失：如果能，请在约定文件的 recovery_points 中列出该流；如果不能，请改用仲裁队列。",
     ),
     "definitions.drops-messages": (
         "消费者离线期间，队列会丢弃消息",
-        "提高或取消该上限，或将死信转发到持久队列。如果丢弃是有意的，请在约定文件的 lossy_queues 中列出该队列。",
+        (
+            "提高或取消该上限，或将死信转发到持久队列。如果丢弃是有意的，请在约定文件的 lossy_queues 中列出该队列。"
+            f"{_SET_POLICY_OR_REDECLARE}"
+        ),
     ),
     "definitions.unbound-dead-letter-route": (
         "死信无法到达任何队列",
-        "用该路由键把持久队列绑定到死信交换机，或更正路由键或交换机。",
+        (
+            "用该路由键把持久队列绑定到死信交换机（运行中的集群也要如此），或更正路由键或交换机。"
+            f"{_SET_POLICY_OR_REDECLARE}"
+        ),
     ),
     "definitions.lost-dead-letter-route": (
         "队列失去了死信路由",
-        "在队列参数或对其生效的那一条策略中重新设置 dead-letter-exchange。",
+        f"在队列参数或对其生效的那一条策略中重新设置 dead-letter-exchange。{_SET_POLICY_OR_REDECLARE}",
     ),
     "definitions.binding-without-queue": ("绑定指向未定义的队列", "定义该队列，或删除该绑定。"),
     "definitions.dead-letter-cycle": (
         "死信循环导致消息被丢弃",
-        "删除消费者所读队列的 TTL，改由消费者拒绝需要重试的消息。",
+        f"删除消费者所读队列的 TTL，改由消费者拒绝需要重试的消息。{_SET_POLICY_OR_REDECLARE}",
     ),
-    "definitions.wildcard-on-direct": ("direct 交换机的绑定含有通配符", "按名称逐一绑定路由键，或改用 topic 交换机。"),
+    "definitions.wildcard-on-direct": (
+        "direct 交换机的绑定含有通配符",
+        "按名称逐一绑定路由键（运行中的集群也要如此），或迁移到新的 topic 交换机，因为现有交换机的类型无法更改。",
+    ),
     "definitions.single-copy": (
         "镜像策略只保留一个副本",
-        '使用 "ha-mode": "all"，或使用 "exactly" 并至少保留 2 个副本。',
+        f'使用 "ha-mode": "all"，或使用 "exactly" 并至少保留 2 个副本。{_SET_MIRRORING_POLICY}',
     ),
     "definitions.classic-queue": (
         "经典队列只有一个副本",
         (
-            '队列的类型无法更改，因此先消费完消息并删除该队列，再以 "x-queue-type": "quorum" 声明；'
-            "如有 reject-publish-dlx 则改为 reject-publish，并去掉 'rmqha verify --plan -v' 列为不支持的设置；"
-            "客户端中的声明也要同样修改。"
+            '以 "x-queue-type": "quorum" 声明该队列；如有 reject-publish-dlx 则改为 reject-publish，'
+            f"并去掉 auto_delete 以及 'rmqha verify --plan -v' 列为不支持的其他设置。{_REDECLARE}"
         ),
     ),
     "deployment.data-not-kept": (
@@ -367,7 +431,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     ),
     "deployment.brokers-not-joined": (
         "没有任何配置将各节点组成集群",
-        "在节点首次启动之前，在 cluster_formation.classic_config.nodes 中列出各节点的节点名。",
+        f"在节点首次启动之前，在 cluster_formation.classic_config.nodes 中列出各节点的节点名。{_JOINING_ERASES}",
     ),
     "deployment.data-erased-at-start": ("容器在每次启动时清除节点的数据", "删除该命令，并通过节点发现组建集群。"),
     "deployment.broker-in-background": (
@@ -421,16 +485,22 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     ),
     "deployment.no-replication": (
         "队列默认不会被复制",
-        '节点不允许更改现有队列的类型，因此请迁移到带有 "x-queue-type": "quorum" 的新队列，并将导出的定义加入文件夹。',
+        (
+            '节点不允许更改现有队列的类型，因此请迁移到带有 "x-queue-type": "quorum" 的新队列，'
+            "并将导出的定义加入文件夹。只有在发布者已迁走、消费者已消费完消息之后，才能删除旧队列。"
+        ),
     ),
     "deployment.script-mirrors-in-vain": (
         "脚本依赖镜像，而 RabbitMQ 4 已不支持镜像",
-        "改用仲裁队列，并从命令中删除 ha-* 键。",
+        f"改用仲裁队列，并从命令中删除 ha-* 键。{_REDECLARE}",
     ),
-    "deployment.script-manual-sync": ("脚本所设策略的镜像不会自动同步", '在策略中添加 "ha-sync-mode": "automatic"。'),
+    "deployment.script-manual-sync": (
+        "脚本所设策略的镜像不会自动同步",
+        f'在策略中添加 "ha-sync-mode": "automatic"。{_SET_MIRRORING_POLICY}',
+    ),
     "deployment.narrow-mirroring": (
         "镜像策略可能遗漏队列",
-        "放宽匹配模式，或将导出的定义加入文件夹，以便检查您的队列。",
+        f"放宽匹配模式，或将导出的定义加入文件夹，以便检查您的队列。{_SET_POLICY}",
     ),
     "deployment.script-not-executable": (
         "启动脚本不可执行",
@@ -449,4 +519,36 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "延迟消息只有一个副本",
         "用带有 TTL 和 at-least-once 死信转发的仲裁队列来延迟消息；待插件中不再有消息之后才禁用插件。",
     ),
+}
+
+FIX_VARIANTS_ZH: dict[tuple[str, Circumstance], str] = {
+    ("definitions.declared-before-clustering", remedies.NO_SIZE_HINT): (
+        f"将队列从启动时加载的定义中移出，待集群组建完成后再导入。{_ADD_REPLICAS}"
+    ),
+    ("definitions.declared-before-clustering", remedies.ERLANG_TERMS): (
+        "在 rabbit 的列表中，将 {target_cluster_size_hint, N} 加入 {cluster_formation, [...]}，"
+        f"其中 N 是节点的数量。{_ADD_REPLICAS}"
+    ),
+    ("rabbitmq.ram-node", remedies.NO_NODE_TYPES): "将节点类型设为 disc，这是该版本唯一的类型。",
+    ("rabbitmq.no-peers", remedies.ERLANG_TERMS): f"{_LIST_NODES_IN_TERMS}{_JOINING_ERASES}",
+    ("deployment.brokers-not-joined", remedies.ERLANG_TERMS): f"{_LIST_NODES_IN_TERMS}{_JOINING_ERASES}",
+    ("rabbitmq.peer-discovery", remedies.ERLANG_TERMS): (
+        f"{_LIST_NODES_IN_TERMS}如有 peer_discovery_backend，请将其删除。{_JOINING_ERASES}"
+    ),
+    ("rabbitmq.long-ticktime", remedies.ERLANG_TERMS): (
+        "在每个节点上，于 kernel（而不是 rabbit）的列表中设置 {net_ticktime, 10}。"
+    ),
+    ("rabbitmq.no-partition-recovery", remedies.ERLANG_TERMS): (
+        "使用 pause_minority，或 {pause_if_all_down, [...], autoheal}（会丢弃其中一侧的消息）。"
+    ),
+    ("haproxy.check-fails-during-election", remedies.ERLANG_TERMS): (
+        "在每个节点上，添加与 rabbit 的列表并列的 {aten, [{poll_interval, 1000}]}。"
+    ),
+    ("haproxy.sends-proxy-protocol", remedies.ERLANG_TERMS): (
+        "删除 send-proxy，或在节点的 rabbit 列表中设置 {proxy_protocol, true}（此后节点会拒绝直接连接的客户端）。"
+    ),
+    ("deployment.removed-variable", remedies.ERLANG_TERMS): "将该设置移到节点的 Erlang 项式中，并删除该环境变量。",
+    ("keepalived.master-cancels-nopreempt", remedies.DIVIDED_VIPS): f"{_USE_BACKUP}{_ENDS_DIVISION}",
+    ("keepalived.delayed-preemption", remedies.DIVIDED_VIPS): f"将其替换为 nopreempt，{_USE_BACKUP}{_ENDS_DIVISION}",
+    ("keepalived.preemption", remedies.DIVIDED_VIPS): f"添加 nopreempt，{_USE_BACKUP}{_ENDS_DIVISION}",
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from pytest_rmqha.config.diagnosis.rule import Circumstance
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.report.locales import breaking_changes_zh, causes_zh, texts_en, texts_zh
 from pytest_rmqha.scenarios import catalogue
@@ -24,6 +25,8 @@ class Words:
     """What a scenario is about, in a few words that stand beside its id."""
     causes: Mapping[str, tuple[str, str]] = field(default_factory=dict)
     """Translations only: the title and the remedy, by the id of the rule."""
+    fix_variants: Mapping[tuple[str, Circumstance], str] = field(default_factory=dict)
+    """Translations only, by the id of the rule and the circumstance."""
     breaking_changes: Mapping[str, str] = field(default_factory=dict)
     """Translations only: the English texts are in the manifest."""
     untested: Mapping[str, str] = field(default_factory=dict)
@@ -62,6 +65,17 @@ class Words:
         rule = RULES_BY_ID[rule_id]
         return self.causes.get(rule.cause, (rule.title, rule.fix))
 
+    def remedy(self, rule_id: str, fix: str) -> str:
+        """Translate a rule's fix, or one of its variants. A remedy that a check has computed stays in English."""
+        rule = RULES_BY_ID[rule_id]
+        if fix == rule.fix:
+            _, translation = self.cause(rule_id)
+            return translation
+        for circumstance, variant in rule.fix_variants.items():
+            if fix == variant:
+                return self.fix_variants.get((rule.cause, circumstance), fix)
+        return fix
+
     def note(self, text: str) -> str:
         return self.notes.get(text, text)
 
@@ -91,6 +105,7 @@ CHINESE = Words(
     titles={**ENGLISH.titles, **texts_zh.TITLES},
     situations=texts_zh.TITLES,
     causes=causes_zh.CAUSES_ZH,
+    fix_variants=causes_zh.FIX_VARIANTS_ZH,
     breaking_changes=breaking_changes_zh.TEXTS,
     untested=texts_zh.UNTESTED,
     notes=texts_zh.NOTES,

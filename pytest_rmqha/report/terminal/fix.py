@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import wrap, wrap_all
-from pytest_rmqha.config.diagnosis.rule import Prediction
+from pytest_rmqha.config.diagnosis.rule import Prediction, Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES, RULES_BY_ID
 from pytest_rmqha.config.diagnosis.rules.definitions_streams import UNSYNCED_STREAM
 from pytest_rmqha.config.source.findings import Finding, describe_expected_failure
@@ -121,7 +121,7 @@ def format_plan(plan: FixPlan, originals: Revision, width: int) -> list[str]:
     edits = [(judged.repair, describe_proof(judged)) for judged in plan.repairs]
     decisions = [(decision, describe_question(decision)) for decision in plan.decisions]
     deferred = _add_titles((edit.rule.id, f"{edit.purpose} {describe_deferral(edit)}") for edit in plan.deferred)
-    suggestions = [_describe_defect(finding) for finding in plan.without_edit] + _list_obstacles(plan.not_editable)
+    suggestions = [_describe_defect(finding) for finding in plan.without_edit] + _list_obstacles(plan)
     sections = {
         "Edits that need no run (not tested; nothing was written):": _format_repairs(edits, originals, width),
         "Left until after a run:": _format_items(deferred, width),
@@ -199,27 +199,42 @@ def _format_repairs(repairs: Iterable[tuple[Repair, str]], originals: Revision, 
 
 
 def _get_advice(finding: Finding) -> str:
-    return RULES_BY_ID[finding.rule].fix
+    return finding.fix_variant or RULES_BY_ID[finding.rule].fix
+
+
+def _list_wordings(rules: Iterable[Rule]) -> set[str]:
+    wordings = set()
+    for rule in rules:
+        wordings.update([rule.fix, *rule.fix_variants.values()])
+    return wordings
 
 
 def _describe_defect(finding: Finding) -> str:
     return escape(f"{_format_title(finding.rule)}. {_get_advice(finding)} Found: {clean(finding.text)}.")
 
 
-def _list_obstacles(reasons_by_rule: Mapping[str, str]) -> list[str]:
+def _list_obstacles(plan: FixPlan) -> list[str]:
     """Return the advice of each rule whose edit could not be made, with the reason."""
-    rules = [rule for rule in ALL_RULES if rule.id in reasons_by_rule]
-    return _add_titles((rule.id, f"{rule.fix} No edit was made, because {reasons_by_rule[rule.id]}.") for rule in rules)
+    obstacles = []
+    for rule in ALL_RULES:
+        if rule.id in plan.not_editable:
+            advice = rule.choose_fix(finding.fix_variant for finding in plan.findings)
+            obstacles.append((rule.id, f"{advice} No edit was made, because {plan.not_editable[rule.id]}."))
+    return _add_titles(obstacles)
 
 
 def _list_suggestions(outcome: SearchResult, gate: Manifest) -> list[str]:
     """Return the advice of the remaining failures, except what an edit or a decision has taken up."""
     drafted = [*outcome.decisions, *(judged.repair for judged in outcome.dropped)]
-    taken_up = {repair.rule.fix for repair in drafted} | {rule.fix for rule in outcome.settled_by_decisions}
-    obstacles = {rule.fix: outcome.not_editable[rule.id] for rule in ALL_RULES if rule.id in outcome.not_editable}
+    taken_up = _list_wordings([*(repair.rule for repair in drafted), *outcome.settled_by_decisions])
 
     causes = collect_causes(gate)
     advised = {cause.fix for cause in causes}
+    # A rule that is only suspect has no finding, so its variant comes from the run.
+    variants = advised | {finding.fix_variant for finding in outcome.findings}
+    not_editable = [rule for rule in ALL_RULES if rule.id in outcome.not_editable]
+    obstacles = {rule.choose_fix(variants): outcome.not_editable[rule.id] for rule in not_editable}
+
     suggestions = [_describe_defect(finding) for finding in outcome.without_edit if _get_advice(finding) not in advised]
     for cause in causes:
         text = describe_cause(ENGLISH, gate, cause)

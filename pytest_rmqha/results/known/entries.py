@@ -49,6 +49,8 @@ class ComparedFailure:
     listed_as: FailureKey | None = None
     """Its key beneath a cause, which names no host, section or file."""
     extent: Extent = NO_EXTENT
+    fix_variant: str = ""
+    """For a defect: the remedy that replaces the rule's usual one, if any."""
 
 
 def find_cause(rule_id: str) -> str:

@@ -14,6 +14,7 @@ from experiments.restart.power_cut import PowerCut
 from experiments.restart.recovery_points import MIN_LOAD_TIME, find_agreed_point
 from experiments.workloads.queue_loss import MAX_LOCATED, QueueLoss, name_losing_queues
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
+from pytest_rmqha.config.diagnosis.remedies import REDECLARE
 from pytest_rmqha.config.diagnosis.replication import UNMIRRORED_QUEUE, find_replication_rule
 from pytest_rmqha.config.diagnosis.rules.definitions_streams import ACCEPT_OR_REPLACE, UNSYNCED_STREAM
 from pytest_rmqha.model.queues.plan import list_represented
@@ -23,7 +24,7 @@ from pytest_rmqha.testing import History, Outcome, Stage, Stream, Verdict, check
 
 REMEDY = (
     "Use a quorum queue, which syncs before it confirms, or accept the loss under recovery_points in the "
-    "--rmq-agreement file"
+    f"--rmq-agreement file. {REDECLARE}"
 )
 FIND_SETTING = "A quorum queue syncs before it confirms: look for a setting that disables that"
 

@@ -166,7 +166,7 @@ def explain_refusal(description: str, entry: Entry, refusal: Refusal, sources: S
     if TRANSIENT_QUEUES in refusal.reply:
         location = locate_transient_queue(description, entry["name"], sources)
     elif argument:
-        fix = f"Remove or replace {argument}, in the applications too. That requires deleting and declaring it again."
+        fix = f"Remove or replace {argument}, in the applications too. Drain it, then delete and declare it again."
         location = sources.locate_object(description, fix, key=argument)
     else:
         location = sources.locate_object(description, "Change what the reply names, in the applications too.")

@@ -13,12 +13,14 @@ from pytest_rmqha.config.diagnosis.queue_settings import (
     omit_other_queues,
     omit_working_policies,
 )
+from pytest_rmqha.config.diagnosis.remedies import SET_POLICY_OR_REDECLARE
 from pytest_rmqha.config.diagnosis.replication import UNMIRRORED_QUEUE, advise_replication, find_replication_rule
 from pytest_rmqha.config.diagnosis.rules.definitions_dropping import (
     BREAK_CYCLE,
     CYCLE_IS_DROPPED,
     DEAD_LETTER_CYCLE,
     RELAX_LIMIT,
+    REMOVE_AUTO_DELETE,
     TTL,
 )
 from pytest_rmqha.config.diagnosis.rules.definitions_routes import BIND_ROUTE, UNBOUND_ROUTE
@@ -41,7 +43,10 @@ from pytest_rmqha.testing import (
 )
 
 IF_INTENDED = "If that is intended, list the queue under lossy_queues in the --rmq-agreement file"
-USE_REJECT_PUBLISH = "Use reject-publish in both argument and policy: quorum queues do not support reject-publish-dlx."
+USE_REJECT_PUBLISH = (
+    "Use reject-publish in both argument and policy: quorum queues do not support reject-publish-dlx. "
+    f"{SET_POLICY_OR_REDECLARE}"
+)
 SHOWN = 3  # the most queues that a message or a diagnosis names
 MAX_LOCATED = 50  # the most queues whose replication is diagnosed; each takes a search of the definitions
 DEAD_LETTERING_LIMITS = ("message-ttl", "delivery-limit", *LENGTH_LIMITS)  # a deleted queue dead-letters nothing
@@ -130,7 +135,8 @@ class QueueLoss:
                 obstacles = locate_unapplied(files, queue, "dead-letter-exchange")
             if limit in LENGTH_LIMITS and not obstacles:
                 obstacles = locate_unapplied(files, queue, "overflow", REJECTING)
-            locations += obstacles or self.locate(queue, [limit], fix=RELAX_LIMIT)
+            fix = REMOVE_AUTO_DELETE if limit == "auto_delete" else RELAX_LIMIT
+            locations += obstacles or self.locate(queue, [limit], fix=fix)
         return list(dict.fromkeys(locations))
 
     def locate_unapplied_mirroring(self, queues: Sequence[Queue]) -> tuple[Location, ...]:

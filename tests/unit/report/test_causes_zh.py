@@ -7,7 +7,7 @@ import re
 import pytest
 
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES, RULES_BY_ID
-from pytest_rmqha.report.locales.causes_zh import CAUSES_ZH
+from pytest_rmqha.report.locales.causes_zh import CAUSES_ZH, FIX_VARIANTS_ZH
 
 CAUSES = {rule.cause for rule in ALL_RULES}
 
@@ -74,6 +74,8 @@ def test_translation_has_the_same_settings_commands_and_numbers(cause):
     assert CHINESE_CHARACTER.search(remedy)
     assert not find_differences(rule.title, title)
     assert not find_differences(rule.fix, remedy)
+    for circumstance, variant in rule.fix_variants.items():
+        assert not find_differences(variant, FIX_VARIANTS_ZH[cause, circumstance])
 
 
 @pytest.mark.parametrize(

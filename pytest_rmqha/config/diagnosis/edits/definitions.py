@@ -51,7 +51,10 @@ DRAFTED_TTL_MILLISECONDS = 3_600_000
 MAX_NAMES_PER_POLICY = 50
 """PCRE refuses a pattern of much more than 30,000 characters, and a name can have 255."""
 
-_REDECLARE = "Can every client declare it in this way? An existing one must be emptied and deleted first."
+_REDECLARE = (
+    "Can every client declare it in this way? An existing one must be emptied and deleted first, while its publishers "
+    "are stopped."
+)
 _BLOCKS_WHILE_SYNCHRONISING = "A queue serves no client while a mirror copies its backlog."
 
 
@@ -218,7 +221,13 @@ def _read_overflow(queue: _Item, policy: Entry) -> object:
     return queue.get_object("arguments").get("x-overflow", from_policy)
 
 
-@edit("Give each quorum queue three members.", question=_REDECLARE)
+@edit(
+    "Give each quorum queue three members.",
+    question=(
+        "Can every client declare it passively? An existing queue keeps its old argument, and its size until you run "
+        "'rabbitmq-queues add_member -p VHOST QUEUE NODE'."
+    ),
+)
 def enlarge_quorum(_: Match, files: Configuration) -> Iterator[Change]:
     key = "x-quorum-initial-group-size"
     for queue in _list_items(files, "queues"):
@@ -236,6 +245,7 @@ def make_durable(_: Match, files: Configuration) -> Iterator[Change]:
 
 @edit(
     "Keep messages for an hour, so that they outlast an outage of their consumers.",
+    caution="An existing queue keeps its arguments until it is emptied, deleted and declared again.",
     question="Are messages of that age still wanted? If not, list the queue under lossy_queues in an agreement.",
 )
 def keep_messages_longer(_: Match, files: Configuration) -> Iterator[Change]:

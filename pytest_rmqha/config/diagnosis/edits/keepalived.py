@@ -57,7 +57,7 @@ _STOP_COMMAND = (
     r"\s*(?:;|$)"  # and its end
 )
 """Matches the command in ``BACKUP) systemctl stop haproxy ;;``, but none that also stops something else."""
-_IN_ONE_STEP = "Change both balancers at once: while they differ, both hold the VIP."
+_IN_ONE_STEP = "Change all balancers at once: while they differ, several hold the VIP."
 _IS_OWN_ADDRESS = "Is that the address of your balancer, as it is in the tested stack?"
 _WITHOUT_WEIGHT = "If a check fails on both balancers, neither holds the VIP."
 NEEDS_OF_REQUEST = (

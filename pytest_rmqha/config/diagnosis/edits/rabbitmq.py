@@ -164,7 +164,7 @@ def correct_peer_name(match: Match, _: Configuration) -> Iterator[Change]:
 
 @edit(
     "Import the definitions only once all brokers have joined, so that each queue gets its replicas.",
-    caution="An existing queue keeps its single replica until you run 'rabbitmq-queues grow'.",
+    caution="An existing queue keeps its single replica until you run 'rabbitmq-queues grow NODE all' for each broker.",
 )
 def await_all_brokers(match: Match, files: Configuration) -> Iterator[Change]:
     yield from _set_size_hint(match, files)

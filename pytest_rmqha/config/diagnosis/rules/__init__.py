@@ -47,7 +47,11 @@ from pytest_rmqha.model.expectations.problems import Symptom
 
 def _share_titles_and_fixes() -> list[Rule]:
     by_id = {rule.id: rule for rule in DECLARED}
-    return [replace(rule, title=by_id[rule.cause].title, fix=by_id[rule.cause].fix) for rule in DECLARED]
+    rules = []
+    for rule in DECLARED:
+        cause = by_id[rule.cause]
+        rules.append(replace(rule, title=cause.title, fix=cause.fix, fix_variants=cause.fix_variants))
+    return rules
 
 
 def _sort_rules() -> list[Rule]:

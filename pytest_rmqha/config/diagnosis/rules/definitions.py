@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import definitions as edits
 from pytest_rmqha.config.diagnosis.edits.definitions import (
@@ -106,7 +107,7 @@ def _place_policy_key(policy: DefinedEntry, key: str, effect: str, context: Cont
     claims={Certainty.RISK: always},
     depends_on="whether the leader stops before a mirror has caught up",
     message="a mirror that lacks messages can become the leader",
-    fix='Set it to "when-synced".',
+    fix=f'Set it to "when-synced". {remedies.SET_POLICY}',
     edit=edits.promote_when_synchronised,
     example=Example(
         before=policy_json({"ha-promote-on-failure": "always"}),
@@ -167,7 +168,7 @@ def find_manual_synchronisation(context: Context) -> Iterator[Place]:
     claims={Certainty.DEFECT: always},
     predicts=_MANUAL_SYNC_FAILS,
     message="by default mirrors are only synchronised by hand",
-    fix='Set "ha-sync-mode": "automatic" in the policy.',
+    fix=f'Set "ha-sync-mode": "automatic" in the policy. {remedies.SET_MIRRORING_POLICY}',
     edit=edits.synchronise_automatically,
     example=Example(
         before=policy_json({"ha-mode": "all"}),
@@ -189,7 +190,11 @@ def find_policies_without_sync_mode(context: Context) -> Iterator[Place]:
     symptoms=[Symptom.REPLICAS],
     predicts=Prediction("G3", confirmed_on=("3.10",)),
     message="a quorum queue needs three members to survive the loss of one",
-    fix="Set it to at least 3, or remove it.",
+    fix=(
+        "Set it to at least 3, or remove it. An existing queue does not grow from that: run 'rabbitmq-queues "
+        "add_member -p VHOST QUEUE NODE' until it has three members. It keeps its old argument and refuses a "
+        "declaration that differs, so let your clients declare it passively."
+    ),
     edit=edits.enlarge_quorum,
     values=measure_too_low,
     example=Example(
@@ -227,6 +232,9 @@ def _advise_waiting(context: Context) -> str:
     series = context.stack.series
     if series is not None and releases.CLUSTER_SIZE_HINT.is_missing_from(series.name):
         return "import the queues after the cluster has formed"  # an unknown setting would prevent the boot
+    if remedies.has_only_terms(context.settings):
+        term = f"{{cluster_formation, [{{target_cluster_size_hint, {len(context.stack.brokers)}}}]}}"
+        return f"set {term} to wait for all brokers"
     return f"set {SIZE_HINT} = {len(context.stack.brokers)} to wait for all brokers"
 
 
@@ -240,7 +248,17 @@ def _advise_waiting(context: Context) -> str:
     source="rabbit_definitions.erl",
     predicts=Prediction("G3", confirmed_on=("3.10",), when=_stays_too_small),
     message="the first broker declares this queue before the others have joined",
-    fix="Set cluster_formation.target_cluster_size_hint to the number of brokers, if your release has that setting.",
+    fix=f"Set cluster_formation.target_cluster_size_hint to the number of brokers. {remedies.ADD_REPLICAS}",
+    fix_variants={
+        remedies.NO_SIZE_HINT: (
+            "Take the queues out of the definitions that are loaded at boot, and import them after the cluster has "
+            f"formed. {remedies.ADD_REPLICAS}"
+        ),
+        remedies.ERLANG_TERMS: (
+            "Add {target_cluster_size_hint, N} to {cluster_formation, [...]} in the list of rabbit, where N is the "
+            f"number of brokers. {remedies.ADD_REPLICAS}"
+        ),
+    },
     edit=await_all_brokers,
     example=Example(
         before=queue_json({"x-queue-type": "quorum"}),
@@ -322,7 +340,7 @@ def _refuses_mirroring_keys(match: Match) -> bool:
     claims={Certainty.DEFECT: _refuses_mirroring_keys, Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="whether applications still use classic queues",
     message="mirroring was removed in 4.0",
-    fix="Use quorum queues, and remove the ha-* keys, or the whole policy if it has no others.",
+    fix=f"Use quorum queues, and remove the ha-* keys, or the whole policy if it has no others. {remedies.REDECLARE}",
     edit=edits.remove_mirroring,
     example=Example(
         before=policy_json({"ha-mode": "all", "max-length": 5000}),
@@ -359,7 +377,7 @@ def find_mirroring_keys(context: Context) -> Iterator[Place]:
     claims={Certainty.DEFECT: always},
     predicts=_ONE_COPY_FAILS,
     message="can leave a queue without a mirror",
-    fix='Use "ha-mode": "all", or "exactly" with at least 2 replicas.',
+    fix=f'Use "ha-mode": "all", or "exactly" with at least 2 replicas. {remedies.SET_MIRRORING_POLICY}',
     edit=edits.keep_two_copies,
     example=Example(
         before=policy_json({"ha-mode": "exactly", "ha-params": 1}),
@@ -388,8 +406,8 @@ def find_policies_with_one_copy(context: Context) -> Iterator[Place]:
     predicts=_ONE_COPY_FAILS,
     message="a classic queue that no policy mirrors has one copy",
     fix=(
-        'Give the queue a policy in its vhost with "ha-mode": "all" and "ha-sync-mode": "automatic", or add these '
-        "keys to the policy that already applies to it."
+        'Give the queue a policy in its vhost with "ha-mode": "all" and "ha-sync-mode": "automatic", or add these keys '
+        f"to the policy that already applies to it. {remedies.SET_MIRRORING_POLICY}"
     ),
     edit=edits.mirror_queues,
     example=Example(before=queue_json({}), after=policy_json({"ha-mode": "all"})),
@@ -447,9 +465,9 @@ rule(
     predicts=_ONE_COPY_FAILS,
     message="RabbitMQ 4 keeps a classic queue on one broker",
     fix=(
-        'Drain and delete the queue, because its type cannot change, and declare it with "x-queue-type": "quorum", '
-        "in your clients too, with reject-publish in place of any reject-publish-dlx, and without the settings that "
-        "'rmqha verify --plan -v' lists as unsupported."
+        'Declare the queue with "x-queue-type": "quorum", with reject-publish in place of any reject-publish-dlx, and '
+        "without auto_delete and the other settings that 'rmqha verify --plan -v' lists as unsupported. "
+        f"{remedies.REDECLARE}"
     ),
     edit=edits.use_quorum_queues,
     example=Example(before=queue_json({}), after=queue_json({"x-queue-type": "quorum"}), series="4.0"),
@@ -555,7 +573,10 @@ def _leave_unmirrored(policies: list[Entry], queue: Entry, effective_policy: Ent
     source="rabbitmq.com/docs/queues",
     predicts=Prediction("G11", confirmed_on=("3.10",)),
     message="is deleted when its broker stops",
-    fix="Declare it as durable.",
+    fix=(
+        f"Declare it as durable. {remedies.REDECLARE} Replace an exchange in the same way, while its publishers are "
+        "stopped."
+    ),
     edit=edits.make_durable,
     example=Example(before=queue_json({}, durable=False), after=queue_json({})),
 )

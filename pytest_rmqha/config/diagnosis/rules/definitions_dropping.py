@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import definitions as edits
 from pytest_rmqha.config.diagnosis.edits.definitions import MIN_TTL_MILLISECONDS
@@ -22,10 +23,17 @@ from pytest_rmqha.model.severity import Severity
 DROPS_MESSAGES = "definitions.drops-messages"
 DEAD_LETTER_CYCLE = "definitions.dead-letter-cycle"
 CYCLE_IS_DROPPED = "the broker drops a message that expires back into a queue in which it has already expired"
-BREAK_CYCLE = "Remove the TTL of the queue that consumers read, and let them reject the messages to be retried."
+BREAK_CYCLE = (
+    "Remove the TTL of the queue that consumers read, and let them reject the messages to be retried. "
+    f"{remedies.SET_POLICY_OR_REDECLARE}"
+)
 RELAX_LIMIT = (
     "Raise or remove the limit, dead-letter to a durable queue or, if the loss is intended, list the queue under "
-    "lossy_queues in the agreement."
+    f"lossy_queues in the agreement. {remedies.SET_POLICY_OR_REDECLARE}"
+)
+REMOVE_AUTO_DELETE = (
+    'Declare the queue with "auto_delete": false or, if the loss is intended, list it under lossy_queues in the '
+    f"agreement. {remedies.REDECLARE}"
 )
 
 TTL = "message-ttl"
@@ -182,7 +190,10 @@ def _build_wildcard_binding(exchange_type: str) -> FileTexts:
     depends_on="the keys that publishers use",
     source="rabbitmq.com/docs/exchanges",
     message="a direct exchange compares keys literally, so # and * are no wildcards",
-    fix="Bind each routing key by its name, or use a topic exchange.",
+    fix=(
+        "Bind each routing key by its name, on a running cluster too, or move to a new topic exchange, because the "
+        "type of an existing one cannot change."
+    ),
     example=Example(before=_build_wildcard_binding("direct"), after=_build_wildcard_binding("topic")),
 )
 def find_wildcards_on_direct_exchanges(context: Context) -> Iterator[Place]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import lru_cache
 
+from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.examples import Example, policy_json
 from pytest_rmqha.config.diagnosis.rule import FIRST, Certainty, Place, always, finder_rule
@@ -23,7 +24,7 @@ from pytest_rmqha.config.source.patterns import compile_policy_pattern, select_m
     rank=FIRST,
     source="rabbitmq.com/docs/parameters",
     message="a policy has no effect on the defined queues if it matches none in its own vhost",
-    fix="Correct the policy's pattern or its vhost.",
+    fix=f"Correct the policy's pattern or its vhost. {remedies.SET_POLICY}",
     example=Example(
         before=policy_json({"max-length": 100000}, pattern="^order$"),
         after=policy_json({"max-length": 100000}, pattern="^orders$"),

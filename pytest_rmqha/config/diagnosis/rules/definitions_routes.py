@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.entries import list_defined
 from pytest_rmqha.config.diagnosis.examples import Example, FileTexts, definitions_json, queue_json
@@ -22,7 +23,10 @@ from pytest_rmqha.model.severity import Severity
 
 UNBOUND_ROUTE = "definitions.unbound-dead-letter-route"
 LOST_ROUTE = "definitions.lost-dead-letter-route"
-BIND_ROUTE = "Bind a durable queue to the dead-letter exchange with this key, or correct the key or the exchange."
+BIND_ROUTE = (
+    "Bind a durable queue to the dead-letter exchange with this key, in the running cluster too, or correct the key or "
+    f"the exchange. {remedies.SET_POLICY_OR_REDECLARE}"
+)
 MAX_SHOWN = 3
 
 
@@ -75,7 +79,10 @@ def _name_setting(route: DeadLetterRoute, section: str) -> str:
     claims={Certainty.DEFECT: always},
     source="rabbitmq.com/docs/dlx",
     message="a queue whose dead-letter exchange a change has removed drops the messages that are rejected or expire",
-    fix="Set dead-letter-exchange again, in the queue's arguments or in the one policy that applies to it.",
+    fix=(
+        "Set dead-letter-exchange again, in the queue's arguments or in the one policy that applies to it. "
+        f"{remedies.SET_POLICY_OR_REDECLARE}"
+    ),
     example=Example(before=queue_json({}), after=queue_json({"x-dead-letter-exchange": "failed"})),
 )
 def find_queues_without_route(context: Context) -> Iterator[Place]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.broker_certainty import has_default_login
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import definitions as edits
@@ -36,7 +37,7 @@ from pytest_rmqha.model.severity import Severity
     claims={Certainty.RISK: always},
     depends_on="whether guest may log in from other hosts, as the official image allows",
     message="defines the well-known default user",
-    fix="Replace guest with a user of your own.",
+    fix=f"Replace guest with a user of your own. {remedies.DELETE_GUEST}",
     edit=edits.replace_guest,
     example=Example(
         before=definitions_json(users=[{"name": "guest"}]),
@@ -67,7 +68,10 @@ def _has_users_without_permissions(match: Match) -> bool:
     claims={Certainty.RISK: _has_users_without_permissions},
     depends_on="whether something else grants permissions",
     message="none of your users has permissions, and a broker that loads definitions creates no default user",
-    fix="Grant your application's user permissions on its vhost.",
+    fix=(
+        "Grant your application's user permissions on its vhost, on a running cluster with 'rabbitmqctl "
+        "set_permissions'."
+    ),
     edit=edits.grant_permissions,
     example=Example(before=definitions_json(permissions=[]), after=definitions_json(permissions=[{"user": "app"}])),
 )

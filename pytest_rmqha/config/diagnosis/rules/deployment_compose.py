@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 
+from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.broker_certainty import BRANCH
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.deployment_examples import (
@@ -213,6 +214,9 @@ def _may_replace_entrypoint(service: Service) -> bool:
     claims={Certainty.DEFECT: always},
     message="the official image, since 3.9, exits if a variable that it no longer supports is set",
     fix="Move the setting to rabbitmq.conf, and remove the variable.",
+    fix_variants={
+        remedies.ERLANG_TERMS: "Move the setting to the brokers' Erlang terms, and remove the variable.",
+    },
     source="docker-entrypoint.sh of the official image",
     example=Example(
         before=compose_project("environment: {RABBITMQ_VM_MEMORY_HIGH_WATERMARK: '0.6'}"), after=compose_project()
@@ -241,7 +245,13 @@ def find_removed_variables(files: Configuration, context: Context) -> Iterator[P
     severity=Severity.INCONSISTENCY,
     claims={Certainty.RISK: always},
     message="brokers that nothing joins are separate clusters, each with queues of its own",
-    fix="List the brokers' node names in cluster_formation.classic_config.nodes before their first start.",
+    fix=(
+        "List the brokers' node names in cluster_formation.classic_config.nodes before their first start. "
+        f"{remedies.JOINING_ERASES}"
+    ),
+    fix_variants={
+        remedies.ERLANG_TERMS: f"{remedies.LIST_NODES_IN_TERMS} {remedies.JOINING_ERASES}",
+    },
     example=Example(
         before=compose_project(HOSTNAME),
         after=compose_project(HOSTNAME, "volumes: [./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf]")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.deployment_examples import (
     compose_project,
@@ -81,7 +82,8 @@ def _has_replicating_default(files: Configuration, context: Context) -> bool:
     message="a queue that an application declares without a type has one copy, however many brokers there are",
     fix=(
         'Move to new queues with "x-queue-type": "quorum", because the broker refuses another type for an existing '
-        "queue, and add an export of the definitions to the folder."
+        "queue, and add an export of the definitions to the folder. Delete an old queue only when its publishers have "
+        "moved and its consumers have emptied it."
     ),
     example=Example(before=compose_project(), after=compose_project() | text_file("setup.sh", _QUORUM_VHOST)),
 )
@@ -111,7 +113,7 @@ def find_no_replication(files: Configuration, context: Context) -> Iterator[Plac
     severity=Severity.LOSS,
     claims={Certainty.RISK: always},
     message="RabbitMQ 4 has no mirrored queues, so a classic queue that relies on this policy has one copy",
-    fix="Use quorum queues, and remove the ha-* keys from the command.",
+    fix=f"Use quorum queues, and remove the ha-* keys from the command. {remedies.REDECLARE}",
     example=Example(
         before=compose_project() | text_file("setup.sh", _MIRROR_ALL),
         after=compose_project() | text_file("setup.sh", _QUORUM_VHOST),
@@ -134,7 +136,7 @@ def find_removed_mirroring(files: Configuration, context: Context) -> Iterator[P
     severity=Severity.LOSS,
     claims={Certainty.RISK: always},
     message="by default, a mirror that returns does not get the messages that are already in its queue",
-    fix='Add "ha-sync-mode": "automatic" to the policy.',
+    fix=f'Add "ha-sync-mode": "automatic" to the policy. {remedies.SET_MIRRORING_POLICY}',
     example=Example(
         before=compose_project() | text_file("setup.sh", """rabbitmqctl set_policy ha '.*' '{"ha-mode": "all"}'"""),
         after=compose_project() | text_file("setup.sh", _MIRROR_ALL),
@@ -172,7 +174,10 @@ def _list_mirroring_policies(files: Configuration) -> list[SourceLine]:
     severity=Severity.LOSS,
     claims={Certainty.RISK: always},
     message="a classic queue whose name matches no mirroring policy has one copy",
-    fix="Widen the pattern, or add an export of the definitions to the folder, so that your queues are checked.",
+    fix=(
+        "Widen the pattern, or add an export of the definitions to the folder, so that your queues are checked. "
+        f"{remedies.SET_POLICY}"
+    ),
     example=Example(
         before=compose_project() | text_file("setup.sh", _MIRROR_ALL.replace(".*", "^ha-")),
         after=compose_project() | text_file("setup.sh", _MIRROR_ALL),

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from pytest_rmqha.config.diagnosis import certainty, elections
+from pytest_rmqha.config.diagnosis import certainty, elections, remedies
 from pytest_rmqha.config.diagnosis import haproxy_evidence as evidence
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import haproxy as edits
@@ -244,6 +244,9 @@ rule(
     depends_on="how long an election takes",
     message="this check fails on every broker during an election in the metadata store, which can outlast fall checks",
     fix=f"Set {elections.POLL_INTERVAL} = {elections.SHORT_POLL_MILLISECONDS} on every broker.",
+    fix_variants={
+        remedies.ERLANG_TERMS: "Add {aten, [{poll_interval, 1000}]} beside the list of rabbit on every broker.",
+    },
     edit=shorten_elections,
     example=Example(
         before=haproxy_cfg("option httpchk PUT /api/vhosts/check"),

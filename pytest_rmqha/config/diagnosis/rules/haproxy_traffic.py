@@ -8,7 +8,7 @@ from __future__ import annotations
 import statistics
 from collections.abc import Collection, Iterator, Sequence
 
-from pytest_rmqha.config.diagnosis import certainty
+from pytest_rmqha.config.diagnosis import certainty, remedies
 from pytest_rmqha.config.diagnosis import haproxy_evidence as evidence
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import haproxy as edits
@@ -187,7 +187,16 @@ def misses_the_amqp_port(line: str, context: Context) -> bool:
     claims={Certainty.DEFECT: evidence.contradicts_broker_settings, Certainty.RISK: evidence.concerns_clients},
     depends_on="the brokers' settings, which are not among the files",
     message="sends the PROXY protocol, but not every broker expects it",
-    fix="Set proxy_protocol = true on the brokers, or remove send-proxy.",
+    fix=(
+        "Remove send-proxy, or set proxy_protocol = true on the brokers, which then refuse clients that connect "
+        "directly."
+    ),
+    fix_variants={
+        remedies.ERLANG_TERMS: (
+            "Remove send-proxy, or set {proxy_protocol, true} in the list of rabbit on the brokers, which then refuse "
+            "clients that connect directly."
+        ),
+    },
     edit=edits.stop_sending_proxy,
     example=Example(
         before=haproxy_cfg(server=f"{SERVER_LINE} send-proxy"),

@@ -42,7 +42,7 @@ rule(
     claims={Certainty.DEFECT: evidence.keeps_standby_in_fault, Certainty.RISK: evidence.has_tested_vip},
     depends_on="whether something starts HAProxy again before a takeover",
     message="stops HAProxy, and a balancer without HAProxy cannot take the VIP",
-    fix="Keep HAProxy running on both balancers.",
+    fix="Keep HAProxy running on every balancer.",
     example=Example(
         before=keepalived_conf('notify_backup "pkill haproxy"'),
         after=keepalived_conf('notify_stop "pkill haproxy"'),

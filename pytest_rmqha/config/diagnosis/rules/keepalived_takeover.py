@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from pytest_rmqha.config.diagnosis import certainty
+from pytest_rmqha.config.diagnosis import certainty, remedies
 from pytest_rmqha.config.diagnosis import keepalived_evidence as evidence
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import keepalived as edits
@@ -550,7 +550,7 @@ rule(
     claims={Certainty.DEFECT: evidence.takes_over_late, Certainty.RISK: evidence.may_take_over_late},
     depends_on="how quickly the clients reconnect",
     message="the backup takes over only after it has missed down_timer_adverts (by default three) advertisements",
-    fix="Set advert_int 1 on both balancers, and down_timer_adverts to 3 at most.",
+    fix=f"Set advert_int 1 on every balancer, and down_timer_adverts to 3 at most. {remedies.CHANGE_BALANCERS_AT_ONCE}",
     edit=edits.advertise_every_second,
     values=measure_too_high,
     example=Example(before=on_both_balancers("advert_int 10"), after=on_both_balancers("advert_int 1")),
@@ -576,7 +576,7 @@ def _leaves_vip_alone(match: Match) -> bool:
     severity=Severity.OUTAGE,
     claims={Certainty.DEFECT: _leaves_vip_alone, Certainty.WARNING: always},
     message="no other balancer has this address",
-    fix="Configure the same VIP on both balancers.",
+    fix="Configure the same VIP on every balancer.",
     edit=edits.correct_vip,
     example=Example(before=keepalived_conf(vips="198.18.0.8"), after=keepalived_conf(vips=VIP)),
 )

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from pytest_rmqha.config.diagnosis import certainty
+from pytest_rmqha.config.diagnosis import certainty, remedies
 from pytest_rmqha.config.diagnosis import keepalived_evidence as evidence
 from pytest_rmqha.config.diagnosis.context import Context, Partner
 from pytest_rmqha.config.diagnosis.edits import keepalived as edits
@@ -50,9 +50,13 @@ _NUMBER = re.compile(r"\d+(\.\d*)?", re.ASCII)
 """Matches ``051`` and ``1.0``."""
 _DISAGREEMENT_SYMPTOMS = (Symptom.ONE_HOLDER, Symptom.HELD_ONCE, Symptom.RETURN)
 _INCONSISTENT = "is inconsistent with the other balancer"
-_REMOVE_WEIGHTS = (
-    "remove any weight from the checks, provided that they pass on both, because with nopreempt a weighted check "
-    "never moves the VIP"
+_USE_BACKUP = (
+    "state BACKUP on every balancer, and remove any weight from the checks, provided that they pass everywhere, "
+    "because with nopreempt a weighted check never moves the VIP."
+)
+_ENDS_DIVISION = (
+    "Your balancers then no longer divide the VIPs: after a failover, one can keep them all, and must be able to serve "
+    "every client. If you need that division, keep preemption and list this cause under known_failures."
 )
 _EFFECT = "so both balancers will hold the VIP"
 
@@ -67,7 +71,7 @@ _EFFECT = "so both balancers will hold the VIP"
     predicts=Prediction(START, confirmed_on=("3.10",)),
     severity=Severity.OUTAGE,
     message=_INCONSISTENT,
-    fix="Use the same router id and VRRP version on both balancers.",
+    fix="Use the same router id and VRRP version on every balancer.",
     edit=edits.align_router_id,
     example=Example(
         before=keepalived_conf("virtual_router_id 7") | keepalived_conf("virtual_router_id 8", on="lb2"),
@@ -89,7 +93,7 @@ def find_differing_routers(context: Context) -> Iterator[Place]:
     predicts=Prediction(START, confirmed_on=("3.10",)),
     severity=Severity.OUTAGE,
     message=_INCONSISTENT,
-    fix="Use the same authentication on both balancers.",
+    fix="Use the same authentication on every balancer.",
     edit=edits.align_password,
     example=Example(
         before=keepalived_conf(block("authentication", "auth_type PASS", "auth_pass first"))
@@ -137,7 +141,7 @@ def find_wrong_sources(context: Context) -> Iterator[Place]:
     severity=Severity.OUTAGE,
     claims={Certainty.DEFECT: evidence.misses_known_peer, Certainty.WARNING: always},
     message=_INCONSISTENT,
-    fix="List the other balancer's address in unicast_peer.",
+    fix="List the address of every other balancer in unicast_peer.",
     edit=edits.correct_peer,
     example=Example(
         before=on_both_balancers(block("unicast_peer", LB2_ADDRESS)),
@@ -171,7 +175,7 @@ def find_missing_peers(context: Context) -> Iterator[Place]:
     claims={Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="your version of keepalived",
     message=_INCONSISTENT,
-    fix="List the same addresses in virtual_ipaddress on both balancers.",
+    fix="List the same addresses in virtual_ipaddress on every balancer.",
     example=Example(before=keepalived_conf(vips=f"{VIP}\n198.18.0.8"), after=keepalived_conf(vips=VIP)),
 )
 def find_differing_addresses(context: Context) -> Iterator[Place]:
@@ -199,7 +203,7 @@ def find_differing_addresses(context: Context) -> Iterator[Place]:
     predicts=Prediction(START, confirmed_on=("3.10",)),
     severity=Severity.OUTAGE,
     message="VRRP version 2 ignores a peer with a different interval",
-    fix="Set advert_int 1 on both balancers.",
+    fix="Set advert_int 1 on every balancer.",
     edit=edits.advertise_every_second,
     example=Example(before=keepalived_conf("advert_int 3"), after=keepalived_conf("advert_int 1")),
 )
@@ -323,7 +327,7 @@ rule(
     symptoms=[Symptom.ONE_HOLDER],
     severity=Severity.OUTAGE,
     message="after a split brain, both balancers can keep the VIP for this long",
-    fix="Set advert_int 1 on both balancers.",
+    fix=f"Set advert_int 1 on every balancer. {remedies.CHANGE_BALANCERS_AT_ONCE}",
     edit=edits.advertise_every_second,
     example=Example(before=on_both_balancers("advert_int 10"), after=on_both_balancers("advert_int 1")),
 )
@@ -337,7 +341,10 @@ rule(
     predicts=Prediction("G8", confirmed_on=("3.10",), when=certainty.takes_vip_back),
     severity=Severity.OUTAGE,
     message="cancels nopreempt",
-    fix=f"Use state BACKUP on both balancers, and {_REMOVE_WEIGHTS}.",
+    fix=f"Use {_USE_BACKUP}",
+    fix_variants={
+        remedies.DIVIDED_VIPS: f"Use {_USE_BACKUP} {_ENDS_DIVISION}",
+    },
     edit=edits.stop_preempting,
     example=Example(
         before=keepalived_conf("state MASTER", "nopreempt"),
@@ -357,7 +364,10 @@ rule(
     predicts=Prediction("G8", confirmed_on=("3.10",), when=certainty.takes_vip_back),
     severity=Severity.OUTAGE,
     message="taking the VIP back later still disconnects clients",
-    fix=f"Replace it with nopreempt, use state BACKUP on both balancers, and {_REMOVE_WEIGHTS}.",
+    fix=f"Replace it with nopreempt and use {_USE_BACKUP}",
+    fix_variants={
+        remedies.DIVIDED_VIPS: f"Replace it with nopreempt and use {_USE_BACKUP} {_ENDS_DIVISION}",
+    },
     edit=edits.stop_preempting,
     example=Example(before=on_both_balancers("preempt_delay 10"), after=on_both_balancers("nopreempt")),
 )
@@ -370,7 +380,10 @@ rule(
     predicts=Prediction("G8", confirmed_on=("3.10", "4.3"), when=certainty.takes_vip_back),
     severity=Severity.OUTAGE,
     message="a returning balancer takes the VIP back, which disconnects clients",
-    fix=f"Add nopreempt, use state BACKUP on both balancers, and {_REMOVE_WEIGHTS}.",
+    fix=f"Add nopreempt and use {_USE_BACKUP}",
+    fix_variants={
+        remedies.DIVIDED_VIPS: f"Add nopreempt and use {_USE_BACKUP} {_ENDS_DIVISION}",
+    },
     edit=edits.stop_preempting,
     example=Example(before=on_both_balancers(), after=on_both_balancers("nopreempt")),
 )

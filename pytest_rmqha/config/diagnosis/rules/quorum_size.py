@@ -32,7 +32,10 @@ def _applies_to_declared_queue(match: Match) -> bool:
     claims={Certainty.DEFECT: _applies_to_declared_queue, Certainty.RISK: always},
     depends_on="whether quorum queues are declared without a size of their own",
     message="a quorum queue needs three members to survive the loss of one",
-    fix="Set it to at least 3, and add members to the existing queues with 'rabbitmq-queues grow NODE all'.",
+    fix=(
+        "Set it to at least 3. Existing queues do not grow from that: for each broker, run 'rabbitmq-queues grow NODE "
+        "all'."
+    ),
     edit=raise_quorum_size,
     values=measure_too_low,
     example=changed_setting(QUORUM_SIZE_KEY, before=2, after=3, series="4.3"),

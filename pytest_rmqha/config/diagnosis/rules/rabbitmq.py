@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.broker_certainty import (
     has_default_login,
 )
@@ -134,7 +135,7 @@ def _opens_default_login(match: Match) -> bool:
     severity=Severity.EXPOSURE,
     predicts=Prediction("G9", confirmed_on=("3.10",), when=_opens_default_login),
     message="allows remote login as the default user",
-    fix="Restrict guest to loopback, or replace it with a user of your own.",
+    fix=f"Restrict guest to loopback, or replace it with a user of your own. {remedies.DELETE_GUEST}",
     edit=edits.replace_default_user,
     example=changed_setting("loopback_users.guest", before="false", after="true"),
 )

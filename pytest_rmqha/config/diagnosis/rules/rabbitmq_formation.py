@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.examples import BROKERS, Example, changed_setting, rabbitmq_conf
 from pytest_rmqha.config.diagnosis.rule import FIRST, Certainty, Place, always, finder_rule
@@ -32,7 +33,13 @@ _PEER_LINES = [f"{NODES}{number} = rabbit@{host}" for number, host in enumerate(
     rank=FIRST,
     source="rabbitmq.com/docs/clustering",
     message="RAM nodes are deprecated, and Khepri does not support them",
-    fix="Make the broker a disc node.",
+    fix=(
+        "Make the broker a disc node. If it has already joined as a RAM node, run 'rabbitmqctl "
+        "change_cluster_node_type disc' on it, between stop_app and start_app."
+    ),
+    fix_variants={
+        remedies.NO_NODE_TYPES: "Set the node type to disc, which is the only type that this release has.",
+    },
     example=replace(changed_setting(NODE_TYPE, before="ram", after="disc"), series="4.2"),
 )
 def find_ram_nodes(context: Context) -> Iterator[Place]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_rmqha.checkers.verdict import RECOVERS
+from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.broker_certainty import (
     is_clustered,
 )
@@ -84,6 +85,9 @@ def mishandles_partitions(line: str, context: Context) -> bool:
     depends_on="how long your clients can wait",
     message="a silent partition is detected after up to 1.25 times this many seconds",
     fix="Set net_ticktime to about 10 on every broker.",
+    fix_variants={
+        remedies.ERLANG_TERMS: "Set {net_ticktime, 10} in the list of kernel, and not of rabbit, on every broker.",
+    },
     edit=edits.shorten_ticktime,
     example=changed_setting("net_ticktime", before=120, after=10),
 )
@@ -214,6 +218,11 @@ rule(
     depends_on="whether a partition can separate the listed nodes",
     message="brokers that did not pause stay split after a partition",
     fix="Use pause_minority, or set recover to autoheal, which discards the messages of one side.",
+    fix_variants={
+        remedies.ERLANG_TERMS: (
+            "Use pause_minority, or {pause_if_all_down, [...], autoheal}, which discards the messages of one side."
+        ),
+    },
     edit=edits.pause_minority,
     example=changed_setting(f"{STRATEGY_KEY}.pause_if_all_down.recover", before="ignore", after="autoheal"),
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
+from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits import rabbitmq as edits
 from pytest_rmqha.config.diagnosis.examples import (
@@ -48,7 +49,15 @@ _MAY_NOT_JOIN = "a new broker may not find or join its peers with this setting"
     symptoms=[Symptom.CLUSTER_FORMATION],
     severity=Severity.NO_START,
     message=_MAY_NOT_JOIN,
-    fix="Use classic_config discovery with disc nodes, and list the brokers' exact node names.",
+    fix=(
+        "Use classic_config discovery with disc nodes, and list the brokers' exact node names. "
+        f"{remedies.JOINING_ERASES}"
+    ),
+    fix_variants={
+        remedies.ERLANG_TERMS: (
+            f"{remedies.LIST_NODES_IN_TERMS} Remove any peer_discovery_backend. {remedies.JOINING_ERASES}"
+        ),
+    },
     example=changed_setting(BACKEND, before="dns", after="classic_config"),
 )
 def may_prevent_joining(line: str, _: Context) -> bool:
@@ -103,7 +112,10 @@ def find_unknown_peers(context: Context) -> Iterator[Place]:
     severity=Severity.NO_START,
     claims={Certainty.RISK: always, Certainty.WARNING: always},
     message="a new broker boots alone unless it lists a member of the cluster",
-    fix="List the brokers' node names in cluster_formation.classic_config.nodes.",
+    fix=f"List the brokers' node names in cluster_formation.classic_config.nodes. {remedies.JOINING_ERASES}",
+    fix_variants={
+        remedies.ERLANG_TERMS: f"{remedies.LIST_NODES_IN_TERMS} {remedies.JOINING_ERASES}",
+    },
     edit=edits.list_peers,
     example=Example(before=BASE_STACK, after=rabbitmq_conf(f"{NODES}1 = rabbit@rmq1")),
 )

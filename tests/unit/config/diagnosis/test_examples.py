@@ -95,7 +95,8 @@ def test_every_symptom_has_a_rule() -> None:
 def test_the_failing_example_is_reported_with_a_fix(rule: Rule, tmp_path: Path) -> None:
     locations = [locate_match(match) for match in match_example(rule, rule.example.before, tmp_path)]
 
-    assert {(location.why, location.fix) for location in locations} == {(rule.message, rule.fix)}
+    fix = rule.choose_fix(location.fix for location in locations)
+    assert {(location.why, location.fix) for location in locations} == {(rule.message, fix)}
     if rule.symptoms:  # the others give only warnings, which may concern a whole file
         assert all(location.line or location.text.endswith(rule.absence or " is not set") for location in locations)
 
@@ -146,12 +147,13 @@ def test_imported_definitions_get_the_same_findings_as_those_of_a_broker(defect:
 @pytest.mark.parametrize("rule", ALL_RULES, ids=lambda rule: rule.id)
 def test_a_rule_is_well_formed(rule: Rule) -> None:
     assert re.fullmatch(r"[a-z]+\.[a-z]+(-[a-z]+)*", rule.id)
-    assert re.fullmatch(r"[A-Z].*\.", rule.fix) and ". " not in rule.fix
+    for fix in (rule.fix, *rule.fix_variants.values()):
+        assert re.fullmatch(r"[A-Z].*\.", fix)
+        assert clean(fix) == fix, "masking takes a word of the fix for a secret"
     assert rule.symptoms or rule.claims or rule.predicts
     assert rule.pattern or rule.required or (rule.finder and not rule.symptoms)
     assert bool(rule.setting) == bool(rule.required)
     assert rule.source or not rule.can_claim(Certainty.WARNING)
-    assert clean(rule.fix) == rule.fix, "masking takes a word of the fix for a secret"
     if rule.finder:
         assert not any((rule.required, rule.also_in, rule.only_if, rule.unless, rule.entries)), "these have no effect"
 

@@ -258,3 +258,15 @@ def test_change_that_other_sections_of_haproxy_inherit_is_noticed(setting, doubt
 
     actual_doubts = measure_reach(before, workspace.files).doubts
     assert all(expected in doubt for expected, doubt in zip(doubts, actual_doubts, strict=True))
+
+
+def test_nopreempt_is_a_decision_if_the_balancers_divide_the_vips(tmp_path):
+    folder = copy_example(TYPICAL_PAIR, tmp_path)
+    for balancer, priority in (("gw1", 100), ("gw2", 150)):
+        router = ROUTER.replace("    interface", f"    priority {priority}\n    interface")
+        replace_text(folder / balancer / "keepalived.conf", *append(router))
+
+    (applied,) = apply_rules(open_workspace(tmp_path / "copy", folder), PREEMPTION, series="4.3")
+
+    (doubt,) = applied.reach.doubts
+    assert "keep all the VIPs" in doubt

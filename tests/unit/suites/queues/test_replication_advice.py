@@ -33,13 +33,13 @@ def prepare():
 @pytest.mark.parametrize(
     ("series", "fields", "advice"),
     [
-        ("4.3", {}, 'does not replicate classic queues. Declare the queue with "x-queue-type": "quorum". A queue'),
+        ("4.3", {}, 'does not replicate classic queues. Declare the queue with "x-queue-type": "quorum". An existing'),
         ("4.3", PRIORITY, "and without x-max-priority. A quorum queue always has the priorities 0 to 31"),
         ("4.2", PRIORITY, "and without x-max-priority. A quorum queue always has two priorities"),
         ("4.0", {"auto_delete": True, "arguments": {"x-queue-mode": "lazy"}}, "without x-queue-mode, auto_delete"),
         ("4.0", {"arguments": {"x-overflow": "reject-publish-dlx"}}, "Replace reject-publish-dlx"),
-        ("3.13", {}, 'Or delete it and declare it with "x-queue-type": "quorum"'),
-        ("3.13", PRIORITY, '"ha-sync-mode": "automatic". Quorum queues have no priorities'),
+        ("3.13", {}, 'Or declare it with "x-queue-type": "quorum"'),
+        ("3.13", PRIORITY, "copies its backlog. Quorum queues have no priorities"),
         ("3.10", {"policy": "limits"}, "in the policy limits"),
         ("3.10", MIRRORS | PRIORITY, "Upgrade to RabbitMQ 4.0"),
         ("3.10", MIRRORS, "A mirrored queue can lose messages"),
@@ -61,3 +61,13 @@ def test_queue_that_no_file_declares_gets_the_change_too(prepare):
     checks, queue = prepare("4.3", {}, is_defined=False)
 
     assert '"x-queue-type": "quorum"' in checks.check_replicas([queue], 3).fix
+
+
+def test_auto_delete_is_not_advised_on_as_a_limit(prepare):
+    checks, queue = prepare("3.13", {"auto_delete": True})
+    loss = importlib.import_module("queue_checks").QueueLoss(checks.stack)
+
+    (location,) = loss.locate_drops(queue, ["auto_delete"])
+
+    assert location.fix.startswith('Declare the queue with "auto_delete": false')
+    assert "let its consumers empty it, and only then delete it" in location.fix

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.location import MAX_SHOWN
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.expectations.scenarios import describe_test
 from pytest_rmqha.model.leads import Lead
 from pytest_rmqha.model.severity import Severity
@@ -111,9 +110,8 @@ def name_scenario(words: Words, manifest: Manifest, name: str, nodeid: str) -> s
 
 
 def _find_fix(words: Words, cause: Cause) -> str:
-    if cause.rule and cause.fix == RULES_BY_ID[cause.rule].fix:
-        _, fix = words.cause(cause.rule)
-        return fix
+    if cause.rule:
+        return words.remedy(cause.rule, cause.fix)
     if cause.kind is CauseKind.BROKER_BUG:
         return words("fix_broker_bug")
     is_diagnosed_elsewhere = cause.problems[0].source == "earlier_run"

@@ -59,6 +59,8 @@ class Finding:
     """What it is about, without a line number. With ``rule``, it identifies the finding across edits."""
     depends_on: str = field(default="", compare=False)
     """For a risk: what the files do not show, unless ``text`` says it."""
+    fix_variant: str = field(default="", compare=False)
+    """The remedy that replaces the rule's usual one for this stack, if any."""
 
     @property
     def statement(self) -> str:

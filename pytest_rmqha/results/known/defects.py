@@ -61,6 +61,7 @@ class Defects:
             causes=(listed_as.rule,),
             listed_as=listed_as,
             extent=defect.extent,
+            fix_variant=defect.fix_variant,
         )
         candidates += self._entries.find_single(item.key)
         candidates += self._find_deviation(defect)

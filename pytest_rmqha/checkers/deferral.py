@@ -1,4 +1,4 @@
-"""Lets a test go on after a check that did not pass, so that a known failure cannot hide a new one."""
+"""Lets a test go on after a check that did not pass, so that one failure cannot hide another."""
 
 from __future__ import annotations
 

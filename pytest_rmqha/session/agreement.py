@@ -41,13 +41,17 @@ def accept_deviations(item: pytest.Item) -> AbstractContextManager[None]:
     return install_hook(HOOKS.accept, lambda verdict: apply_deviations(agreement, item.stash[MARKS].ids, verdict, day))
 
 
+def runs_profile_on_copy(config: pytest.Config) -> bool:
+    settings = config.stash[SETTINGS]
+    return not (settings.servers or settings.campaign or settings.replay or settings.upgrade_to)
+
+
 def compares_failures(config: pytest.Config) -> bool:
     """Return whether the session tells known failures from new ones. Only a profile on a copy can."""
-    settings = config.stash[SETTINGS]
-    if settings.servers or settings.campaign or settings.replay or settings.upgrade_to:
+    if not runs_profile_on_copy(config):
         return False
     terms = config.stash.get(AGREEMENT, AgreementTerms())
-    return settings.fail_on_new or bool(terms.known_failures or terms.made_for)
+    return config.stash[SETTINGS].fail_on_new or bool(terms.known_failures or terms.made_for)
 
 
 def wants_only_answer(config: pytest.Config) -> bool:

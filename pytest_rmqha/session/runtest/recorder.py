@@ -44,8 +44,8 @@ from pytest_rmqha.results.model import (
 )
 from pytest_rmqha.results.repairs import mark_faults, mark_test
 from pytest_rmqha.results.runs import manifest
-from pytest_rmqha.scenarios.catalogue import PROMISE
-from pytest_rmqha.session.agreement import accept_deviations, compares_failures
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, PROFILES, PROMISE
+from pytest_rmqha.session.agreement import accept_deviations, compares_failures, runs_profile_on_copy
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.runtest import inapplicable
 from pytest_rmqha.session.runtest.leads import collect_leads
@@ -206,8 +206,14 @@ def require_verdict(item: pytest.Item) -> Iterator[None]:
 
 
 def _make_every_check(item: pytest.Item) -> contextlib.AbstractContextManager[None]:
-    """Let a promise go on after a failure if failures are compared. Otherwise its first one says enough."""
-    if item.stash[MARKS].kind == PROMISE and compares_failures(item.config):
+    """Let a promise of the gate go on after a failure on a copy, so that one subject cannot hide another.
+
+    Any other promise does so only if failures are compared. A user's own may rely on ``judge`` to raise.
+    """
+    marks = item.stash[MARKS]
+    is_in_gate = marks.profile == PROFILES[0] and any(name in CATALOGUE for name in marks.ids)
+    goes_on = runs_profile_on_copy(item.config) if is_in_gate else compares_failures(item.config)
+    if marks.kind == PROMISE and goes_on:
         return defer_failures(lambda verdicts: save_failures(item, verdicts))
     return contextlib.nullcontext()
 

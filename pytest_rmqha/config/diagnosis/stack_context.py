@@ -264,8 +264,20 @@ class StackContext:
     @cached_property
     def has_guest(self) -> bool:
         """Whether a broker may have the user guest."""
-        is_defined = any(user.get("name") == GUEST for user in self.definitions.list_entries("users"))
-        return is_defined or any(_find_default_user(files) == GUEST for files in self._broker_files)
+        if any(user.get("name") == GUEST for user in self.definitions.list_entries("users")):
+            return True
+        if self._export_lists_every_user():
+            return False
+        return any(_find_default_user(files) == GUEST for files in self._broker_files)
+
+    def _export_lists_every_user(self) -> bool:
+        """Return whether an export shows which users exist. A set-up job only adds to those of a new broker."""
+        if self.configuration is None or self.configuration.imported is None:
+            return False
+        deployment = self.configuration.deployment
+        if deployment.is_imported_by_setup or deployment.uses_reference_files:
+            return False
+        return bool(read_definitions(self.configuration.imported).get("users"))
 
     @cached_property
     def boot_users(self) -> frozenset[str]:

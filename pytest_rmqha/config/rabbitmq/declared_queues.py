@@ -71,7 +71,10 @@ def resolve_queues(definitions: Definitions) -> list[DeclaredQueue]:
     for (vhost, name), entry in entries.items():
         if entry.get("durable") is False or entry.get("exclusive") or name.startswith("amq."):
             continue
-        queue_type = _choose_type(get_queue_type(entry), vhost_types.get(vhost), definitions.default_queue_type)
+        if entry.get("auto_delete") is True:  # the broker ignores a default type that does not support this
+            queue_type = _choose_type(get_queue_type(entry))
+        else:
+            queue_type = _choose_type(get_queue_type(entry), vhost_types.get(vhost), definitions.default_queue_type)
         queues.append(_resolve_queue(entry, queue_type, policies[vhost, name], operator_policies[vhost, name]))
     return queues
 

@@ -13,7 +13,12 @@ from pytest_rmqha.config.diagnosis.queue_settings import (
     omit_other_queues,
     omit_working_policies,
 )
-from pytest_rmqha.config.diagnosis.replication import UNMIRRORED_QUEUE, advise_replication, find_replication_rule
+from pytest_rmqha.config.diagnosis.replication import (
+    CLASSIC_QUEUE,
+    UNMIRRORED_QUEUE,
+    advise_replication,
+    find_replication_rule,
+)
 from pytest_rmqha.config.diagnosis.rules.definitions_dropping import (
     BREAK_CYCLE,
     CYCLE_IS_DROPPED,
@@ -46,6 +51,7 @@ SHOWN = 3  # the most queues that a message or a diagnosis names
 MAX_LOCATED = 50  # the most queues whose replication is diagnosed; each takes a search of the definitions
 DEAD_LETTERING_LIMITS = ("message-ttl", "delivery-limit", *LENGTH_LIMITS)  # a deleted queue dead-letters nothing
 REJECTING = ("reject-publish", "reject-publish-dlx")
+AUTO_DELETE = "auto_delete"
 
 
 @dataclass(frozen=True)
@@ -108,6 +114,10 @@ class QueueLoss:
                     locations += [replace(line, rule=DEAD_LETTER_CYCLE) for line in lines]
                 if unbound_route:  # these limits are meant to pass a message on
                     limits = [limit for limit in limits if limit not in DEAD_LETTERING_LIMITS]
+                if AUTO_DELETE in limits and find_replication_rule(queue, self.stack.series) == CLASSIC_QUEUE:
+                    limits.remove(AUTO_DELETE)  # the queue must lose it to become a quorum queue, which is one change
+                    lines = self.locate_drops(queue, [AUTO_DELETE])
+                    locations += [replace(line, rule=CLASSIC_QUEUE) for line in lines]
                 locations += self.locate_drops(queue, limits)
         return tuple(dict.fromkeys(locations))
 

@@ -30,6 +30,7 @@ from experiments.baseline.healthy_stack import (
     GuestLogin,
     HealthyStack,
     inspect_healthy_stack,
+    is_probed_as_guest,
 )
 from experiments.baseline.idle_connections import IDLE_FOR, IdleClients, connect_idle_clients
 from experiments.baseline.queue_leader_killed import (
@@ -271,29 +272,30 @@ def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diag
         "the broker's response did not show whether guest can log in over AMQP",
     )
 
-    exposed = baseline.open_endpoints
-    probed = format_count(baseline.endpoints_answered, "endpoint")
-    if exposed:
-        reason = f"{'; '.join(exposed.values())} ({probed} probed; all must require a valid login)"
-        diagnosis = rmq_diagnose(Symptom.OPEN_ENDPOINTS)
-    else:
-        reason = f"{probed} probed; all require a valid login"
-        diagnosis = None
-    judge(
-        check(
-            "no_open_doors",
-            not exposed,
-            reason,
-            diagnosis,
-            Count(len(exposed), "endpoints"),
-            severity=Severity.EXPOSURE,
-        ).about(exposed)
-    )
+    judge(*check_endpoints(baseline, rmq_diagnose))
 
     require_no_gap(baseline.endpoint_gaps)
     require_no_omitted_rule(baseline.omitted_rules)
     unread = "; ".join(baseline.unread)
     require_testable(not unread, f"not probed, because the port could not be determined: {unread}")
+
+
+def check_endpoints(baseline: HealthyStack, diagnose: Diagnoser) -> Iterator[Verdict]:
+    """Yield a failure for each kind of open endpoint, because each has lines of its own, or else one pass."""
+    probed = format_count(baseline.endpoints_answered, "endpoint")
+    if not baseline.open_endpoints:
+        reason = f"{probed} probed; all require a valid login"
+        yield check("no_open_doors", True, reason, count=Count(0, "endpoints"), severity=Severity.EXPOSURE)
+
+    findings_by_symptom: dict[Symptom, dict[str, str]] = {}
+    for address, finding in baseline.open_endpoints.items():
+        symptom = Symptom.DEFAULT_LOGIN if is_probed_as_guest(address) else Symptom.OPEN_PAGE
+        findings_by_symptom.setdefault(symptom, {})[address] = finding
+    for symptom, findings in findings_by_symptom.items():
+        reason = f"{'; '.join(findings.values())} ({probed} probed; all must require a valid login)"
+        count = Count(len(findings), "endpoints")
+        verdict = check("no_open_doors", False, reason, diagnose(symptom), count, severity=Severity.EXPOSURE)
+        yield verdict.about(findings)
 
 
 @pytest.mark.rmq_scenario(
@@ -511,8 +513,16 @@ def test_each_balancer_takes_over_the_vip_and_serves_clients(rmq_observe, rmq_bu
     symptoms = [Symptom.TAKE_OVER]
     if any(takeover.served is False for takeover in failovers.turns):
         symptoms.append(Symptom.CONNECTIONS_SERVED)
+    diagnose = rmq_diagnose
+    late_faults = {takeover.how for takeover in failovers.turns if measure_takeover(takeover) >= limit.seconds}
+    if late_faults == {TakeoverCause.HAPROXY_FROZEN}:
+        diagnose = rule_out(diagnose, Symptom.SILENT_HOLDER)
     for history in failovers.histories:
-        verify(history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose, symptoms=symptoms))
+        verify(history, *build_checkers(rmq_budget, BALANCER_FAILOVER, diagnose, symptoms=symptoms))
+
+
+def measure_takeover(takeover: Takeover) -> float:
+    return math.inf if takeover.taken_after is None else takeover.taken_after
 
 
 def check_takeover(
@@ -521,8 +531,10 @@ def check_takeover(
     """Check that a successor took the VIP in time, and then served its clients."""
     successor = " or ".join(takeover.successors)
     cause = f"fault on {takeover.failed}, which held {takeover.address}: {takeover.how}"
-    took = math.inf if takeover.taken_after is None else takeover.taken_after
-    if takeover.how is not TakeoverCause.HAPROXY_FROZEN:
+    took = measure_takeover(takeover)
+    if takeover.how is TakeoverCause.HAPROXY_FROZEN:
+        diagnose = rule_out(diagnose, Symptom.SILENT_HOLDER)
+    else:
         diagnose = rule_out(diagnose, *PROXY_CHECKS)
     diagnosis = diagnose(Symptom.TAKE_OVER, takeover.slow_hosts) if took >= limit.seconds else None
     in_time = check_time(

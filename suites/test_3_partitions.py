@@ -87,6 +87,7 @@ from pytest_rmqha.testing import (
     one_way_cut,
     pair_cut,
     require,
+    rule_out,
     seconds,
     slowed,
     verify,
@@ -660,6 +661,8 @@ def judge_isolated_broker(isolation: IsolatedBackend, budget: Budgets, diagnose:
         check("new_clients_are_served", not isolation.waiting, new_clients, diagnosis, timed=True),
         check("nobody_else_is_drained", not isolation.others, others, diagnose(Symptom.WRONGLY_DOWN), timed=True),
     )
+    if isolation.drained_after is None:  # a check that passes is not too slow; one that writes has a rule of its own
+        diagnose = rule_out(diagnose, Symptom.DEAD_BROKER)
     verify(isolation.through_the_vip, *build_checkers(budget, ISOLATED_BROKER, diagnose))
     isolation.user_traffic.verify_waits(budget.of(ISOLATED_BROKER, "publishing"), diagnose, ISOLATED_BROKER)
 

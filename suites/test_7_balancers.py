@@ -222,7 +222,7 @@ def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_
 
     old_holder = run_failover(rmq_stage, workload, kill.make_fault)
 
-    diagnose = rule_out(rmq_diagnose, Symptom.FROZEN_PROXY)
+    diagnose = rule_out(rmq_diagnose, Symptom.FROZEN_PROXY, Symptom.SILENT_HOLDER)
     if kill.was_restarted and rmq_stage.count_vip_moves() == 0:
         text = "the VIP's move after a kill of HAProxy, which something on the host started again first"
         rmq_note(Note(NOT_TESTED, text, (str(old_holder),)))
@@ -240,9 +240,16 @@ def describe_preemption(stage: Stage, old: Balancer) -> list[Note]:
 
 
 def check_vip_moves_once(failover: VipFailover, takeover_diagnosis: Diagnosis | None, diagnose: Diagnoser) -> Verdict:
-    """Check the number of moves. A second one points to the old holder's preemption, and none to the takeover."""
-    diagnosis = diagnose(Symptom.RETURN, host=failover.old_holder) if failover.moves > 1 else takeover_diagnosis
+    """Check the number of moves. Who made a further one decides what is suspect; none points to the takeover."""
     reason = f"the VIP had {format_count(failover.moves, 'interruption')}; expected exactly 1 failover"
+    diagnosis = takeover_diagnosis
+    if failover.moves > 1:
+        if not failover.has_old_holder_returned:
+            diagnose = rule_out(diagnose, Symptom.PREEMPTION)
+        diagnosis = diagnose(Symptom.RETURN, host=failover.old_holder)
+        if len(failover.successors) > 1:
+            reason += f", but {' and '.join(failover.successors)} each took it"
+            diagnosis = combine_diagnoses([diagnosis, diagnose(Symptom.RIVAL_STANDBYS)])
     return check("the_vip_moves_once", failover.moves == 1, reason, diagnosis, timed=True, severity=Severity.OUTAGE)
 
 

@@ -62,6 +62,11 @@ class Symptom(StrEnum):
     DEAD_PROXY = "dead proxy"  # keepalived keeps the VIP although HAProxy has exited
     FAILING_CHECK = "failing check"  # no balancer takes the VIP, because a check fails although HAProxy works
     FROZEN_PROXY = "frozen proxy"  # keepalived's check notices an HAProxy that has exited, but not one that hangs
+    SILENT_HOLDER = "silent holder"  # the standby is late to notice a holder that has stopped advertising
+    PREEMPTION = "preemption"  # a former holder takes the VIP back
+    RIVAL_STANDBYS = "rival standbys"  # several standbys take the VIP in one failover
+    DEFAULT_LOGIN = "default login"  # guest can log in with the default password
+    OPEN_PAGE = "open page"  # a page needs no login
 
     # Released names.
     FORMED = CLUSTER_FORMATION

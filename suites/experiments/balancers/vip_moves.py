@@ -62,18 +62,24 @@ class VipFailover:
     took: float  # seconds from the fault until another balancer held the VIP
     old_holder: str
     slow_host: str  # the balancer that contributed more to that time
+    successors: tuple[str, ...] = ()  # the standbys that took the VIP before the fault was healed
+    has_old_holder_returned: bool = False  # it took the VIP back, other than by an expected preemption
 
 
 def measure_failover(stage: Stage, old_holder: Balancer) -> VipFailover:
     window = (stage.started, clock.now())
     events = tuple(stage.timeline.events)
     moves = stage.count_vip_moves()
+    healed_at = _find_heal_time(stage)
+    expected_back_at = math.inf
     if has_preempted(stage, old_holder):  # that move is for G8 to judge
         moves -= 1
+        expected_back_at = healed_at
 
     injected_at = find_event(stage.events, EventKind.FAULT_INJECTED).at
     standbys = [balancer for balancer in stage.balancers if balancer != old_holder]
     new_holder = min(standbys, key=lambda standby: takeover_time(stage, standby, injected_at))
+    successors = [standby for standby in standbys if takeover_time(stage, standby, injected_at) < healed_at]
     return VipFailover(
         events=events,
         window=window,
@@ -81,6 +87,8 @@ def measure_failover(stage: Stage, old_holder: Balancer) -> VipFailover:
         took=takeover_time(stage, new_holder, injected_at) - injected_at,
         old_holder=old_holder.service,
         slow_host=find_slow_balancer(stage.events, stage.vip.address, old_holder.service, new_holder.service),
+        successors=tuple(map(str, successors)),
+        has_old_holder_returned=takeover_time(stage, old_holder, injected_at) < expected_back_at,
     )
 
 

@@ -44,6 +44,8 @@ MAX_BATCHES = 6
 SERVED_WITHIN = seconds(10)
 STATS_PATHS = ("/haproxy?stats", "/haproxy-stats", "/stats", "/")
 
+GUEST_PATH = "/api/whoami"
+
 # Runs on the load client's host, and prints a GuestLogin. The error names the AMQP method that did not arrive:
 # without connection.tune (10.30) the login was refused; without connection.open-ok (10.41), only the vhost was.
 GUEST_BY_AMQP = """
@@ -339,8 +341,14 @@ def _list_requests(stage: Stage, address: str) -> list[tuple[str, str]]:
     management = stage.services.management_at_vip if stage.balancers else stage.services.management
     if management:
         url = management.url(address)
-        requests += [(f"{url}/api/whoami", "guest:guest"), (f"{url}/api/overview", "")]
+        requests += [(f"{url}{GUEST_PATH}", "guest:guest"), (f"{url}/api/overview", "")]
     return requests
+
+
+def is_probed_as_guest(address: str) -> bool:
+    """Return whether an open endpoint has accepted guest, over AMQP or HTTP. Any other one needs no login."""
+    is_amqp = "://" not in address
+    return is_amqp or address.endswith(GUEST_PATH)
 
 
 def _describe_open_pages(answers: Sequence[ProbeAnswer]) -> dict[str, str]:

@@ -105,7 +105,7 @@ PROXY_PROCESS = Topic(
     unrelated_scope=None,
 )
 ACCESS = Topic(
-    symptoms=(Symptom.OPEN_ENDPOINTS, Symptom.LOGINS),
+    symptoms=(Symptom.OPEN_ENDPOINTS, Symptom.DEFAULT_LOGIN, Symptom.OPEN_PAGE, Symptom.LOGINS),
     programs={Component.HAPROXY: 1, Component.RABBITMQ: 1},
     words=r"stats|auth|login|loopback|http-request",
     unrelated_scope=Scope.AMQP,
@@ -116,13 +116,14 @@ TAKEOVER = Topic(
         Symptom.DEAD_PROXY,
         Symptom.FROZEN_PROXY,
         Symptom.FAILING_CHECK,
+        Symptom.SILENT_HOLDER,
         Symptom.STOPPED_BY_SCRIPT,
     ),
     programs={Component.KEEPALIVED: 1, Component.HAPROXY: 0.2},
     words=r"garp|advert|track|script|weight|interval|fall|delay|down_timer|monitor",
 )
 ELECTION = Topic(
-    symptoms=(Symptom.HELD_ONCE, Symptom.ONE_HOLDER, Symptom.RETURN),
+    symptoms=(Symptom.HELD_ONCE, Symptom.ONE_HOLDER, Symptom.RETURN, Symptom.PREEMPTION, Symptom.RIVAL_STANDBYS),
     programs={Component.KEEPALIVED: 1},
     words=r"garp|advert|preempt|state|vmac|unicast|strict|prio",
 )

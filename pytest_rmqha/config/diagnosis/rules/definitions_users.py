@@ -31,7 +31,7 @@ from pytest_rmqha.model.severity import Severity
     id="definitions.guest-user",
     title="The default user guest is defined",
     pattern=r'.*"name":\s*"guest"',
-    symptoms=[Symptom.OPEN_ENDPOINTS],
+    symptoms=[Symptom.OPEN_ENDPOINTS, Symptom.DEFAULT_LOGIN],
     severity=Severity.EXPOSURE,
     claims={Certainty.RISK: always},
     depends_on="whether guest may log in from other hosts, as the official image allows",

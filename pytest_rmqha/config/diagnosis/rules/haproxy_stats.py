@@ -29,7 +29,7 @@ from pytest_rmqha.model.expectations.problems import Symptom
     title="HAProxy's statistics page needs no login",
     pattern=r"\s*stats\s+(uri|auth)\b",
     all_sections=True,
-    symptoms=[Symptom.OPEN_ENDPOINTS],
+    symptoms=[Symptom.OPEN_ENDPOINTS, Symptom.OPEN_PAGE],
     claims={Certainty.RISK: evidence.admits_everyone},
     depends_on="who can reach its port",
     message="the statistics page requires no login",

@@ -545,7 +545,7 @@ rule(
     title="The standby is slow to take over the VIP",
     pattern=f"{SLOW_ADVERTS}|{_LONG_DOWN_TIMER}",
     rank=2,
-    symptoms=[Symptom.TAKE_OVER, Symptom.STALL],
+    symptoms=[Symptom.TAKE_OVER, Symptom.STALL, Symptom.SILENT_HOLDER],
     severity=Severity.OUTAGE,
     claims={Certainty.DEFECT: evidence.takes_over_late, Certainty.RISK: evidence.may_take_over_late},
     depends_on="how quickly the clients reconnect",
@@ -555,6 +555,32 @@ rule(
     values=measure_too_high,
     example=Example(before=on_both_balancers("advert_int 10"), after=on_both_balancers("advert_int 1")),
 )
+
+
+@rule(
+    id="keepalived.slow-takeover-after-check",
+    part_of="keepalived.slow-takeover",
+    pattern=f"{SLOW_ADVERTS}|{_LONG_DOWN_TIMER}",
+    rank=1,  # before the rule above, which a failure of HAProxy rules out for the same line
+    symptoms=[Symptom.TAKE_OVER],
+    severity=Severity.OUTAGE,
+    message="before it takes over, the backup waits for a time that grows with this value",
+    edit=edits.advertise_every_second,
+    example=Example(
+        before=on_both_balancers("advert_int 10", track="chk weight -60"),
+        after=on_both_balancers("advert_int 1", track="chk weight -60"),
+    ),
+)
+def delays_takeover_after_check(_: str, context: Context) -> bool:
+    """Return whether the standby's timer matters although the holder's keepalived runs.
+
+    A check without a weight makes the holder resign. In VRRP version 2, the standby then waits for less than a second.
+    """
+    for instance in context.instances:
+        has_weight = any(weight.value for weight in instance.tracked.weights.values())
+        if has_weight or instance.version != "2":
+            return True
+    return False
 
 
 def _leaves_vip_alone(match: Match) -> bool:

@@ -18,6 +18,7 @@ from pytest_rmqha.config.diagnosis.examples import (
     LB2_ADDRESS,
     VIP,
     Example,
+    FileTexts,
     block,
     keepalived_conf,
     on_both_balancers,
@@ -333,7 +334,7 @@ rule(
     id="keepalived.master-cancels-nopreempt",
     title="A balancer takes the VIP back despite nopreempt",
     pattern=r"\s*state\s+MASTER",
-    symptoms=[Symptom.RETURN],
+    symptoms=[Symptom.RETURN, Symptom.PREEMPTION],
     predicts=Prediction("G8", confirmed_on=("3.10",), when=certainty.takes_vip_back),
     severity=Severity.OUTAGE,
     message="cancels nopreempt",
@@ -353,7 +354,7 @@ rule(
     title="A returning balancer disconnects all clients after a delay",
     pattern=r"\s*preempt_delay\b",
     unless=r"\s*nopreempt\b",
-    symptoms=[Symptom.RETURN],
+    symptoms=[Symptom.RETURN, Symptom.PREEMPTION],
     predicts=Prediction("G8", confirmed_on=("3.10",), when=certainty.takes_vip_back),
     severity=Severity.OUTAGE,
     message="taking the VIP back later still disconnects clients",
@@ -366,7 +367,7 @@ rule(
     title="A returning balancer disconnects all clients",
     required=r".*\b(nopreempt|preempt_delay)\b",
     setting="nopreempt or preempt_delay",
-    symptoms=[Symptom.RETURN],
+    symptoms=[Symptom.RETURN, Symptom.PREEMPTION],
     predicts=Prediction("G8", confirmed_on=("3.10", "4.3"), when=certainty.takes_vip_back),
     severity=Severity.OUTAGE,
     message="a returning balancer takes the VIP back, which disconnects clients",
@@ -374,3 +375,34 @@ rule(
     edit=edits.stop_preempting,
     example=Example(before=on_both_balancers(), after=on_both_balancers("nopreempt")),
 )
+
+
+def _build_balancers(*priorities: int) -> FileTexts:
+    files: dict[str, str] = {}
+    for number, priority in enumerate(priorities, 1):
+        files |= keepalived_conf(f"priority {priority}", on=f"lb{number}")
+    return files
+
+
+@finder_rule(
+    id="keepalived.equal-standbys",
+    title="Two standbys take the VIP at once",
+    pattern=r"\s*priority\b",
+    symptoms=[Symptom.RIVAL_STANDBYS],
+    severity=Severity.OUTAGE,
+    claims={Certainty.RISK: evidence.has_tested_vip},
+    depends_on="whether both are standbys when the holder fails",
+    message="standbys of equal priority take over at the same moment, and clients may follow the one that then yields",
+    fix=(
+        "Give each balancer its own priority, such as 150, 100 and 50, and keep the first from taking the VIP back: "
+        f"add nopreempt, use state BACKUP on all balancers, and {_REMOVE_WEIGHTS}."
+    ),
+    example=Example(before=_build_balancers(100, 100, 100), after=_build_balancers(150, 100, 50)),
+)
+def find_equal_standbys(context: Context) -> Iterator[Place]:
+    """Yield each priority that another balancer has too, if a third one can hold the VIP meanwhile."""
+    for instance in context.instances:
+        priorities = [partner.instance.healthy_priority for partner in context.find_partners(instance)]
+        if len(priorities) > 1 and instance.healthy_priority in priorities:
+            setting = instance.values.get("priority")
+            yield Place.at_line(setting.line if setting else instance.line)

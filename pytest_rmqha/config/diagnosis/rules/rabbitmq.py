@@ -130,7 +130,7 @@ def _opens_default_login(match: Match) -> bool:
     id="rabbitmq.remote-guest",
     title="The default user guest can log in from anywhere",
     pattern=r"\s*(loopback_users|default_user|default_pass)\b",
-    symptoms=[Symptom.OPEN_ENDPOINTS],
+    symptoms=[Symptom.OPEN_ENDPOINTS, Symptom.DEFAULT_LOGIN],
     severity=Severity.EXPOSURE,
     predicts=Prediction("G9", confirmed_on=("3.10",), when=_opens_default_login),
     message="allows remote login as the default user",

@@ -53,7 +53,8 @@ def load_example(rule: Rule, files: FileTexts, folder: Path) -> dict[str, Member
         members[name] = MemberFiles(load_member_files([folder], name, "broker").values(), name, is_broker=True)
         if rule.file == START_SCRIPTS:  # only a Compose file can name such a script
             members[name].append(read_file(folder / "start.sh", "/start.sh"))
-    for name, address in BALANCER_ADDRESSES.items():
+    third_balancer = {"lb3": "198.18.0.3"} if "lb3/keepalived.conf" in files else {}
+    for name, address in (BALANCER_ADDRESSES | third_balancer).items():
         members[name] = MemberFiles(load_member_files([folder], name, "balancer").values(), name, address)
     return members
 

@@ -17,7 +17,7 @@ from pytest_rmqha.config.diagnosis.suspects import find_symptoms
         ("20-limits.conf", "heartbeat = 5", {"idle client", "silent client"}),
         ("/etc/haproxy/conf.d/amqp.cfg", "  balance source", {"connections spread"}),
         ("rabbitmq-env.conf", "heartbeat = 5", set()),
-        ("keepalived.conf", "    preempt_delay 30", {"return"}),
+        ("keepalived.conf", "    preempt_delay 30", {"return", "preemption"}),
         ("exported.json", '  "ha-sync-mode": "manual"', {"synchronisation"}),
         ("check_haproxy.sh", "killall -0 haproxy", {"take-over", "frozen proxy"}),
     ],

@@ -273,7 +273,7 @@ def test_failed_round_has_the_same_subjects_whoever_holds_the_vip_first(suite, s
     check_takeover = suite("test_0_promises").check_takeover
     failed = set()
     for turn in vip_round.turns:
-        for verdict in check_takeover(turn, seconds(10), lambda *_: None):
+        for verdict in check_takeover(turn, seconds(10), lambda *_, host=None: None):
             failed.update(verdict.subjects.failed)
 
     assert failed == {f"VIP {MAIN} with haproxy frozen on {name}" for name in PRIORITIES}

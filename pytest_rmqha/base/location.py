@@ -27,6 +27,7 @@ class Location:
     why: str = ""
     fix: str = ""
     rule: str = ""
+    subject: str = ""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "text", clean(self.text))

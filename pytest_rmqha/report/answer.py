@@ -105,6 +105,17 @@ def answer_run(words: Words, manifest: Manifest) -> Answer:
     )
 
 
+def describe_other_defects(words: Words, manifest: Manifest) -> list[CauseText]:
+    """Return the new defects of the files that are the cause of no failure. They fail ``--fail-on-new`` too."""
+    blamed_rules = {cause.rule for cause in collect_causes(manifest)}
+    texts = []
+    for cause, items in group_items(compare_run(manifest)).get(Standing.NEW, {}).items():
+        defects = [item for item in items if item.key.rule]
+        if defects and cause not in blamed_rules:
+            texts.append(_describe_items(words, cause, defects))
+    return texts
+
+
 def _list_to_remove(words: Words, items: Sequence[ComparedFailure]) -> dict[Standing, list[ComparedCause]]:
     return describe_groups(words, None, [item for item in items if item.standing in TO_REMOVE])
 

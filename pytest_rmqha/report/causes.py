@@ -16,7 +16,7 @@ from pytest_rmqha.model.leads import Lead
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.causes import Cause, CauseKind, Effect
-from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.model import Manifest, RunProblem
 
 MAX_IDS = 8
 MAX_MESSAGE = 160
@@ -63,7 +63,7 @@ def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
         more_lines=words.count("n_more_lines", omitted) if omitted > 0 else "",
         seen=list(dict.fromkeys(_list_seen(words, manifest, cause))),
         state=list(cause.observed),
-        fix=_find_fix(words, cause),
+        fix=_add_step(words, _find_fix(words, cause), cause),
         leads=[_describe_lead(words, manifest, lead) for lead in cause.leads],
     )
 
@@ -110,6 +110,18 @@ def name_scenario(words: Words, manifest: Manifest, name: str, nodeid: str) -> s
     return words.title(name) or manifest.own_scenarios.get(name) or describe_test(nodeid)
 
 
+def _add_step(words: Words, fix: str, cause: Cause) -> str:
+    if not cause.partners:
+        return fix
+    return f"{fix} {describe_step(words, cause.step, cause.partners)}"
+
+
+def describe_step(words: Words, promise: str, partners: Sequence[str]) -> str:
+    """Return the sentence which says that a remedy belongs together with those of the rules in ``partners``."""
+    titles = [f"“{words.cause(rule)[0]}”" for rule in partners]
+    return words("fix_in_one_step", promise=promise, titles=", ".join(titles))
+
+
 def _find_fix(words: Words, cause: Cause) -> str:
     if cause.rule and cause.fix == RULES_BY_ID[cause.rule].fix:
         _, fix = words.cause(cause.rule)
@@ -150,7 +162,7 @@ def _list_seen(words: Words, manifest: Manifest, cause: Cause) -> list[str]:
 
     texts = []
     for effect in cause.effects:
-        first, *others = _list_messages(effect)
+        first, *others = _list_messages(words, effect)
         harm = words("cause_effect", fault=_name_fault(words, manifest, effect), harm=first)
         texts += [_add_ids(words, harm, effect.ids), *others]
     return texts
@@ -160,7 +172,9 @@ def _describe_harm(words: Words, manifest: Manifest, effect: Effect) -> str:
     """Return the fault, and the worst that the clients experienced under it."""
     worst = effect.problems[0]
     is_outage = worst.severity is Severity.OUTAGE
-    if effect.lost:
+    if worst in effect.shares:
+        harm = _describe_problem(words, effect, worst)
+    elif effect.lost:
         harm = words("n_lost_one" if effect.lost == 1 else "n_lost", n=f"{effect.lost:,}")
     elif is_outage and effect.unrecovered_faults:
         return words("harm_no_recovery", fault=effect.unrecovered_faults[0])
@@ -173,11 +187,21 @@ def _describe_harm(words: Words, manifest: Manifest, effect: Effect) -> str:
     return words("cause_effect", fault=_name_fault(words, manifest, effect), harm=harm)
 
 
-def _list_messages(effect: Effect) -> list[str]:
+def _describe_problem(words: Words, effect: Effect, problem: RunProblem) -> str:
+    """Return its message, unless that also covers the subjects of another cause."""
+    if problem not in effect.shares:
+        return problem.message
+    subjects = words.format_list(effect.shares[problem], MAX_SHOWN)
+    if problem.lost:
+        return words("share_of_loss", subjects=subjects)
+    return words("share_of_check", check=words.check(problem.name), subjects=subjects)
+
+
+def _list_messages(words: Words, effect: Effect) -> list[str]:
     """Return each message once. The clients' waits describe one outage, so the longest stands for them all."""
     longest_wait = effect.longest_wait
     problems = [problem for problem in effect.problems if problem.waited is None or problem is longest_wait]
-    return list(dict.fromkeys(problem.message for problem in problems))
+    return list(dict.fromkeys(_describe_problem(words, effect, problem) for problem in problems))
 
 
 def _name_fault(words: Words, manifest: Manifest, effect: Effect) -> str:

@@ -2,7 +2,8 @@
 
 A problem belongs to each cause that its diagnosis names, but a failed start has only one. An outage without a diagnosis
 joins the cause that explains the same fault. Other such problems share an item if they share their experiment or their
-first lead, and otherwise get one of their own, so none is dropped.
+first lead, and otherwise get one of their own, so none is dropped. If a check has failed for the queues of several
+causes, each cause has its share of them.
 
 Causes only order the reports: no verdict depends on them.
 """
@@ -11,16 +12,18 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from enum import StrEnum, auto
 from itertools import zip_longest
 from typing import NamedTuple
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.config.diagnosis.steps import find_step, keep_steps_together
 from pytest_rmqha.model.leads import MAX_LEADS, Lead
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.results.experiments import list_ids
+from pytest_rmqha.results.known.entries import find_cause
 from pytest_rmqha.results.model import FAILED, WAIT_CHECKS, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
@@ -46,6 +49,8 @@ class Effect:
     lost: int
     unrecovered_faults: tuple[str, ...]
     """The faults from which the clients of these problems did not recover until the repair."""
+    shares: Mapping[RunProblem, tuple[str, ...]] = field(default_factory=dict, hash=False)
+    """This cause's subjects in each problem whose message and figures also cover those of another cause."""
 
     @property
     def ids(self) -> list[str]:
@@ -76,6 +81,8 @@ class Cause:
     """Unless a rule fully explains it: the state of the stack at the failure, and what the hosts reported."""
     leads: tuple[Lead, ...] = ()
     """If no remedy is known: the settings that are worth a look. Unlike ``locations``, they are not blamed."""
+    partners: tuple[str, ...] = ()
+    """The rules of the other causes in its ``step``."""
 
     @property
     def ids(self) -> list[str]:
@@ -86,13 +93,18 @@ class Cause:
         return list(dict.fromkeys(location.position for location in self.locations))
 
     @property
+    def step(self) -> str:
+        """The promise whose causes are to be changed together with this one, or ""."""
+        return find_step(self.rule, self.ids)
+
+    @property
     def clearest_effect(self) -> Effect:
-        """The worst effect with a problem that has no other cause, or else the worst of all."""
+        """The worst effect with a problem that has no other cause, or else that of its step, or else the worst."""
         own_lines = set(self.locations)
         for effect in self.effects:
             if any(own_lines.issuperset(problem.locations) for problem in effect.problems):
                 return effect
-        return self.effects[0]
+        return next((effect for effect in self.effects if self.step in effect.ids), self.effects[0])
 
     @property
     def breaks_promise(self) -> bool:
@@ -120,12 +132,15 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
 
     problems_by_cause: dict[_Identity, list[RunProblem]] = {}
     locations_by_cause: dict[_Identity, list[Location]] = {}
+    shares_by_cause: dict[_Identity, dict[RunProblem, tuple[str, ...]]] = {}
     attributions = [(problem, _attribute(problem, records)) for problem in problems]
     attributions = list(_join_consequences(attributions, records, manifest))
     for problem, attribution in _join_by_first_lead(attributions, records):
         for identity, locations in attribution.items():
             problems_by_cause.setdefault(identity, []).append(problem)
             locations_by_cause.setdefault(identity, []).extend(locations)
+        for identity, subjects in _share_subjects(problem, attribution, manifest):
+            shares_by_cause.setdefault(identity, {})[problem] = subjects
 
     causes = []
     for identity, own_problems in problems_by_cause.items():
@@ -138,12 +153,47 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
             fix=_choose_fix(identity, own_problems),
             locations=tuple(dict.fromkeys(locations_by_cause[identity])),
             problems=tuple(own_problems),
-            effects=tuple(_list_effects(own_problems, records, manifest)),
+            effects=tuple(_list_effects(own_problems, shares_by_cause.get(identity, {}), records, manifest)),
             observed=_list_observations(unexplained, records),
             leads=_merge_leads(own_problems, records) if _takes_leads(identity) else (),
         )
         causes.append(cause)
-    return sorted(causes, key=_rank)
+    ordered = keep_steps_together(sorted(causes, key=_rank), lambda cause: cause.step)
+    return [replace(cause, partners=_list_partners(cause, ordered)) for cause in ordered]
+
+
+def _list_partners(cause: Cause, causes: Sequence[Cause]) -> tuple[str, ...]:
+    if not cause.step:
+        return ()
+    return tuple(other.rule for other in causes if other.step == cause.step and other.rule != cause.rule)
+
+
+def _share_subjects(
+    problem: RunProblem, attribution: _Attribution, manifest: Manifest
+) -> Iterator[tuple[_Identity, tuple[str, ...]]]:
+    """Yield each cause that explains only some of the problem's subjects, with those.
+
+    A cause whose lines name none of them, such as a policy, has those that no other cause names.
+    """
+    if len(attribution) < 2:
+        return
+    named: dict[_Identity, set[str]] = {}
+    for identity, locations in attribution.items():
+        named[identity] = _name_subjects(identity, locations, manifest).intersection(problem.subjects)
+    unnamed = set(problem.subjects).difference(*named.values())
+
+    for identity, subjects in named.items():
+        share = tuple(subject for subject in problem.subjects if subject in (subjects or unnamed))
+        if 0 < len(share) < len(problem.subjects):
+            yield identity, share
+
+
+def _name_subjects(identity: _Identity, locations: Sequence[Location], manifest: Manifest) -> set[str]:
+    """Return what a cause's lines are about. In the runs of earlier releases, only the files' defects say that."""
+    subjects = {location.subject for location in locations if location.subject}
+    if subjects or manifest.baseline is None:
+        return subjects
+    return {defect.subject for defect in manifest.baseline.defects if find_cause(defect.rule) == identity.rule}
 
 
 def _join_consequences(
@@ -267,7 +317,10 @@ def _name_experiment(problem: RunProblem, records: Mapping[str, ScenarioRecord])
 
 
 def _list_effects(
-    problems: Sequence[RunProblem], records: Mapping[str, ScenarioRecord], manifest: Manifest
+    problems: Sequence[RunProblem],
+    shares: Mapping[RunProblem, tuple[str, ...]],
+    records: Mapping[str, ScenarioRecord],
+    manifest: Manifest,
 ) -> Iterator[Effect]:
     """Yield an effect for each experiment. The variants of one scenario, such as two kinds of cut, share one."""
     by_experiment: dict[str, list[RunProblem]] = {}
@@ -285,7 +338,7 @@ def _list_effects(
             if any(problem.needed_repair for problem in by_experiment[experiment]):
                 unrecovered += [fault.fault for fault in manifest.outages.get(experiment, ()) if fault.needed_repair]
         lost = sum(_count_lost(by_experiment[experiment]) for experiment in experiments)
-        yield Effect(problems=tuple(combined), lost=lost, unrecovered_faults=tuple(unrecovered))
+        yield Effect(problems=tuple(combined), lost=lost, unrecovered_faults=tuple(unrecovered), shares=shares)
 
 
 def _count_lost(problems: Sequence[RunProblem]) -> int:

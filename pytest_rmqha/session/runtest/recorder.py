@@ -16,6 +16,7 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.checkers.deferral import UNCHECKED_REST, defer_failures
 from pytest_rmqha.checkers.verdict import CLEANS_UP, Outcome, Verdict, recording
+from pytest_rmqha.config.source.shipped import suites_folder
 from pytest_rmqha.errors import (
     DiagnosedError,
     HarnessError,
@@ -44,7 +45,7 @@ from pytest_rmqha.results.model import (
 )
 from pytest_rmqha.results.repairs import mark_faults, mark_test
 from pytest_rmqha.results.runs import manifest
-from pytest_rmqha.scenarios.catalogue import CATALOGUE, PROFILES, PROMISE
+from pytest_rmqha.scenarios.catalogue import PROFILES, PROMISE
 from pytest_rmqha.session.agreement import accept_deviations, compares_failures, runs_profile_on_copy
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.runtest import inapplicable
@@ -210,12 +211,14 @@ def _make_every_check(item: pytest.Item) -> contextlib.AbstractContextManager[No
 
     Any other promise does so only if failures are compared. A user's own may rely on ``judge`` to raise.
     """
-    marks = item.stash[MARKS]
-    is_in_gate = marks.profile == PROFILES[0] and any(name in CATALOGUE for name in marks.ids)
-    goes_on = runs_profile_on_copy(item.config) if is_in_gate else compares_failures(item.config)
-    if marks.kind == PROMISE and goes_on:
+    if item.stash[MARKS].kind == PROMISE and (compares_failures(item.config) or _is_gate_on_copy(item)):
         return defer_failures(lambda verdicts: save_failures(item, verdicts))
     return contextlib.nullcontext()
+
+
+def _is_gate_on_copy(item: pytest.Item) -> bool:
+    is_shipped = item.path.resolve().is_relative_to(suites_folder().resolve())
+    return is_shipped and item.stash[MARKS].profile == PROFILES[0] and runs_profile_on_copy(item.config)
 
 
 def add_verdicts(item: pytest.Item, verdicts: Sequence[Verdict]) -> None:

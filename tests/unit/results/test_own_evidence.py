@@ -20,6 +20,7 @@ from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.model import Check, Manifest
 from pytest_rmqha.session.output.findings import format_problems
+from tests.mutation.scenarios import SUITES
 from tests.support import stored_gates
 from tests.support.stored_gates import FOLDER, GATES, StoredTest, read_baseline, read_gate, replay
 from tests.support.summaries import make_failed_record, summarise
@@ -127,10 +128,11 @@ def test_summary_shows_a_new_defect_that_has_caused_no_failure():
 
 
 @pytest.mark.parametrize(
-    ("scenario", "servers", "checks"),
-    [("G4", None, ["first", "second"]), ("G4", "servers.yaml", ["first"]), ("X1", None, ["first"])],
+    ("folder", "servers", "checks"),
+    [(SUITES, None, ["first", "second"]), (SUITES, "servers.yaml", ["first"]), (FOLDER, None, ["first"])],
+    ids=["copy", "servers", "own test"],
 )
-def test_gate_on_a_copy_judges_every_subject_without_known_failures(monkeypatch, scenario, servers, checks):
+def test_gate_on_a_copy_judges_every_subject_without_known_failures(monkeypatch, folder, servers, checks):
     make_item = stored_gates._make_item
 
     def make_plain_item(test):
@@ -138,8 +140,7 @@ def test_gate_on_a_copy_judges_every_subject_without_known_failures(monkeypatch,
         settings = item.config.stash[stored_gates.SETTINGS]
         settings.fail_on_new = False
         settings.servers = servers
-        marks = item.stash[stored_gates.MARKS]
-        item.stash[stored_gates.MARKS] = replace(marks, scenarios=(replace(marks.scenarios[0], id=scenario),))
+        item.path = folder / "test_gate.py"
         return item
 
     monkeypatch.setattr(stored_gates, "_make_item", make_plain_item)

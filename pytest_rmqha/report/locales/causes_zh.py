@@ -51,6 +51,14 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
             "请在 stop_app 与 start_app 之间对其执行 'rabbitmqctl change_cluster_node_type disc'。"
         ),
     ),
+    "keepalived.equal-standbys": (
+        "两台备用负载均衡器同时接管 VIP",
+        (
+            "为每台负载均衡器设置不同的 priority，例如 150、100 和 50，并防止第一台夺回 VIP：添加 nopreempt，"
+            "在所有负载均衡器上使用 state BACKUP，并在各项检查都能通过的前提下删除其 weight，"
+            "因为使用 nopreempt 时，带 weight 的检查不会转移 VIP。"
+        ),
+    ),
     "rabbitmq.platform-discovery": ("节点发现所需的 API 在测试中不可用", "为本次运行直接列出各节点。"),
     "rabbitmq.small-quorum": (
         "仲裁队列的默认成员数过少",

@@ -216,6 +216,10 @@ TEXTS: Mapping[str, str] = {
     "fix_review": "Review these lines.",
     "fix_try_leads": "No rule knows a remedy. The leads are unproven: change one at a time, and run again.",
     "fix_read_logs": "No rule knows a remedy. The logs are in the run's evidence folder.",
+    "fix_in_one_step": "Make this change in one step with the fixes for {titles}: alone, it may not repair {promise}.",
+    "share_of_loss": "confirmed messages were lost in {subjects}",
+    "share_of_check": "the check “{check}” failed for {subjects}",
+    "other_defects": "defects in the files to which no failure of this run was traced:",
     "failed_checks": "All checks that did not pass",
     "observed_state": "State during the fault",
     # Failures

@@ -204,6 +204,10 @@ TEXTS: Mapping[str, str] = {
     "fix_review": "请检查这些行。",
     "fix_try_leads": "没有规则能给出修复方法。线索未经证实：请每次修改一项，然后重新运行。",
     "fix_read_logs": "没有规则能给出修复方法。日志位于本次运行的 evidence 文件夹中。",
+    "fix_in_one_step": "请将此修改与{titles}的修复一并完成：单独修改可能无法修复 {promise}。",
+    "share_of_loss": "{subjects} 丢失了已确认的消息",
+    "share_of_check": "检查“{check}”在 {subjects} 上未通过",
+    "other_defects": "配置文件中的其他缺陷（本次运行的失败均未归因于它们）：",
     "failed_checks": "所有未通过的检查",
     "observed_state": "故障期间的状态",
     # Failures

@@ -14,7 +14,7 @@ from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, format_table, measure_columns, wrap, wrap_all
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.waits import Precision
-from pytest_rmqha.report.answer import answer_run
+from pytest_rmqha.report.answer import answer_run, describe_other_defects
 from pytest_rmqha.report.assumptions import describe_assumptions
 from pytest_rmqha.report.at_risk import explain_at_risk
 from pytest_rmqha.report.campaign import sum_coverage
@@ -310,7 +310,12 @@ def _format_causes(manifest: Manifest, width: int) -> list[list[str]]:
         blocks.append(format_cause(number, describe_cause_briefly(ENGLISH, manifest, cause), width))
     if blocks:
         blocks[0].insert(0, "causes, worst first:")
-    return blocks
+
+    defects = describe_other_defects(ENGLISH, manifest)
+    further_blocks = [format_cause(number, text, width) for number, text in enumerate(defects, len(blocks) + 1)]
+    if further_blocks:
+        further_blocks[0].insert(0, ENGLISH("other_defects"))
+    return blocks + further_blocks
 
 
 def _format_checks(manifest: Manifest, width: int) -> Iterator[list[str]]:

@@ -13,6 +13,7 @@ from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.base.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.config.diagnosis.rule import Rule
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.config.diagnosis.steps import find_step, keep_steps_together
 from pytest_rmqha.config.source.findings import (
     ERROR,
     WARNING,
@@ -25,6 +26,8 @@ from pytest_rmqha.config.source.findings import (
 )
 from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.report.causes import describe_step
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.causes import HANGING, INDENT, format_quote
 from pytest_rmqha.report.terminal.summary import MAX_PREFLIGHT
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
@@ -62,6 +65,10 @@ class PlanItem:
         return worst.harm if worst.kind else Severity.OTHER
 
     @property
+    def step(self) -> str:
+        return find_step(self.cause.id, {finding.promise for finding in self.findings})
+
+    @property
     def heading(self) -> str:
         rule_ids = ", ".join(dict.fromkeys(finding.rule for finding in self.findings))
         return f"{self.cause.title} ({self.kind}) [{rule_ids}]"
@@ -73,7 +80,8 @@ def group_by_cause(findings: Sequence[Finding]) -> list[PlanItem]:
     for finding in sort_worst_first(findings):
         if finding.rule:
             findings_by_cause.setdefault(RULES_BY_ID[finding.rule].cause, []).append(finding)
-    return [PlanItem(RULES_BY_ID[cause], its_findings) for cause, its_findings in findings_by_cause.items()]
+    items = [PlanItem(RULES_BY_ID[cause], its_findings) for cause, its_findings in findings_by_cause.items()]
+    return keep_steps_together(items, lambda item: item.step and (item.step, item.harm))
 
 
 def format_problems(findings: Sequence[Finding], *, verbose: bool, folder: Path | None = None) -> list[str]:
@@ -81,12 +89,14 @@ def format_problems(findings: Sequence[Finding], *, verbose: bool, folder: Path 
     findings = _shorten_findings(findings, folder)
     lines = _format_without_rule(select_errors(findings), verbose=verbose)
     current_heading = OTHER_HEADING  # it is needed only after another one
-    for number, item in enumerate(group_by_cause(findings), 1):
+    items = group_by_cause(findings)
+    for number, item in enumerate(items, 1):
         heading = HARMS.get(item.harm, OTHER_HEADING)
         if heading != current_heading:
             lines += ["", f"{heading}:"] if lines else [f"{heading}:"]
             current_heading = heading
         lines += _format_item(number, item, verbose=verbose)
+        lines += _format_step(item, items)
 
     remarks = _format_without_rule([finding for finding in findings if finding.severity != ERROR], verbose=verbose)
     if lines and remarks:
@@ -133,6 +143,14 @@ def _format_item(number: int, item: PlanItem, *, verbose: bool) -> list[str]:
     lines += wrap_all(predictions, width, first=INDENT, rest=HANGING_INDENT)
     fix = item.cause.choose_fix(finding.fix_variant for finding in item.findings)
     return lines + wrap(fix, width, first=FIX_PREFIX, rest=" " * len(FIX_PREFIX))
+
+
+def _format_step(item: PlanItem, items: Sequence[PlanItem]) -> list[str]:
+    partners = [other.cause.id for other in items if other is not item and other.step == item.step]
+    if not item.step or not partners:
+        return []
+    margin = " " * len(FIX_PREFIX)
+    return wrap(describe_step(ENGLISH, item.step, partners), get_width(), first=margin, rest=margin)
 
 
 def _format_statements(item: PlanItem, *, verbose: bool) -> list[str]:

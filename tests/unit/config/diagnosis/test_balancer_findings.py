@@ -122,7 +122,7 @@ def build_project(image="haproxy:2.8", *, has_fixed_addresses=False):
         ([PREEMPTING_STANDBY, *on_both("interval 1", "weight -60")], None),
         ([*SMALL_WEIGHT, *on_failure("systemctl restart haproxy")], "defect small-weight"),
         ([*SMALL_WEIGHT, *on_failure("/opt/react")], "risk small-weight"),
-        ([*SMALL_WEIGHT, *on_failure("systemctl stop keepalived")], None),
+        ([*SMALL_WEIGHT, *on_failure("systemctl stop keepalived")], "risk script-stops-keepalived"),
         ([(EAST, "        probe", "        prob")], "defect unknown-check"),
         ([(EAST, "        probe", "        probe\n        other")], "warning unknown-check"),
         ([(EAST, COMMAND, "/bin/nc -z localhost 5672")], "defect connect-only-command"),

@@ -16,9 +16,10 @@ REJECTED_DEFINITION = "definitions.rejected"
 class Location:
     """A suspect line, or a file that lacks a setting. It is a hint: no outcome depends on it.
 
-    ``text`` quotes the line with secrets masked. If ``line`` is None, it names what is missing instead. ``why``
-    explains how this causes the failure, ``fix`` is the change to make, and ``rule`` is the id of the diagnosis rule,
-    if one found it.
+    ``file`` opens from the folder that the user has named. ``text`` quotes the line with secrets masked, or names what
+    is missing from its section or file. ``why`` explains how this causes the failure, ``fix`` is the change to make,
+    and ``rule`` is the id of the diagnosis rule, if one found it. ``subject`` names the entry of the definitions, such
+    as "queue orders in vhost /", because an export may have all of them on one line.
     """
 
     file: str
@@ -27,6 +28,7 @@ class Location:
     why: str = ""
     fix: str = ""
     rule: str = ""
+    subject: str = ""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "text", clean(self.text))
@@ -36,9 +38,14 @@ class Location:
     def position(self) -> str:
         return self.file if self.line is None else f"{self.file}:{self.line}"
 
+    @property
+    def quote(self) -> str:
+        """The text, after the entry that has it."""
+        return f"{self.subject}: {self.text}" if self.subject else self.text
+
     def __str__(self) -> str:
         reason = f" ({self.why})" if self.why else ""
-        return f"{self.position}: {self.text}{reason}"
+        return f"{self.position}: {self.quote}{reason}"
 
 
 @dataclass(frozen=True)

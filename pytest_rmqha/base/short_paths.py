@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Iterable
 from pathlib import Path
 
 from pytest_rmqha.base.masking.known import clean, exempt_path
@@ -27,3 +28,31 @@ def shorten_paths(text: str, folder: Path | None) -> str:
     # For /srv/mq, this matches in "(/srv/mq/a.cfg:3)" and "/srv/mq: ...", but not in /old/srv/mq or /srv/mq-2.
     mention = re.compile(rf"(?<![\w./-]){re.escape(str(folder))}(?:(?P<slash>/)(?=\S)|(?![\w/-]|\.\w))")
     return mention.sub(lambda match: "" if match["slash"] else shorten_path(folder), text)
+
+
+def join_copies(positions: Iterable[str]) -> list[str]:
+    """Name a line once if several hosts' folders have it: ``lb1/haproxy.cfg:19 (also lb2, lb3)``.
+
+    The caller gives the positions of one text. They are copies if their paths differ in one folder only.
+    """
+    other_folders: dict[str, list[str]] = {}
+    depths: dict[str, int] = {}  # of the folder in which the copies differ
+    for position in dict.fromkeys(positions):
+        for first, folders in other_folders.items():
+            depth = _find_differing_folder(first, position)
+            if depth is not None and depths.setdefault(first, depth) == depth:
+                folders.append(position.split("/")[depth])
+                break
+        else:
+            other_folders[position] = []
+    return [f"{first} (also {', '.join(folders)})" if folders else first for first, folders in other_folders.items()]
+
+
+def _find_differing_folder(first: str, second: str) -> int | None:
+    """Return the depth of the only folder in which two positions differ, or None if they differ otherwise."""
+    *first_folders, first_line = first.split("/")
+    *second_folders, second_line = second.split("/")
+    if first_line != second_line or len(first_folders) != len(second_folders):
+        return None
+    depths = [depth for depth, folder in enumerate(first_folders) if folder != second_folders[depth]]
+    return depths[0] if len(depths) == 1 else None

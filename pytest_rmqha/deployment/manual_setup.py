@@ -86,7 +86,9 @@ def list_setup_commands(deployment: Deployment) -> Iterator[SourceLine]:
     for path in dict.fromkeys(paths):
         text = read_head(path)
         if _CLUSTER_COMMAND.search(text):
-            file = ConfigFile(name=path.name, origin=path, target="", content=text.encode(), mode=0o644)
+            file = ConfigFile(
+                name=path.name, origin=path, target="", content=text.encode(), mode=0o644, folder=deployment.folder
+            )
             yield from _select_cluster_commands(file)
 
 

@@ -137,7 +137,7 @@ def note_missing_routers(pool: AddressPool, addresses: Iterable[str], notes: Not
 
 
 def _format_position(statement: Statement) -> str:
-    return statement.line.file.short_position(statement.line.number)
+    return statement.line.file.position(statement.line.number)
 
 
 def list_source_addresses(statements: Iterable[Statement]) -> list[str]:

@@ -50,7 +50,7 @@ class Assumption:
     file: str = ""
     line: int = 0
     position: str = ""
-    """The short form of the file and the line."""
+    """The file and the line, from the user's folder."""
     is_essential: bool = False
     """Whether HAProxy's start or a tracked check depends on it."""
     command: str = ""

@@ -111,6 +111,8 @@ class FileDefect:
     part: str = ""
     """The subject as it is listed beneath a cause, such as "port 5672"."""
     extent: Extent = NO_EXTENT
+    shown_path: str = ""
+    """The file, from the user's folder."""
 
 
 @dataclass(frozen=True)

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from pathlib import Path
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.base.short_paths import shorten_path
+from pytest_rmqha.base.short_paths import join_copies
 from pytest_rmqha.model.assumptions import Assumption, group_assumptions
 from pytest_rmqha.report.locales.translator import Words
 
@@ -50,7 +49,7 @@ def describe_assumptions(words: Words, assumptions: Sequence[Assumption]) -> lis
 def describe_assumption(words: Words, group: Sequence[Assumption], *, with_places: bool = True) -> AssumptionText:
     first = group[0]
     statement = f"{first.text}."
-    places = list(dict.fromkeys(_format_place(assumption) for assumption in group if assumption.file))
+    places = join_copies(assumption.position for assumption in group if assumption.position)
     if places and with_places:
         statement = f"{words.format_list(places, MAX_PLACES)}: {statement}"
 
@@ -66,8 +65,3 @@ def describe_assumption(words: Words, group: Sequence[Assumption], *, with_place
 
 def name_hosts(group: Sequence[Assumption]) -> str:
     return ", ".join(dict.fromkeys(assumption.host for assumption in group))
-
-
-def _format_place(assumption: Assumption) -> str:
-    file = shorten_path(Path(assumption.file))
-    return f"{file}:{assumption.line}" if assumption.line else file

@@ -5,11 +5,11 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import PurePath
 from typing import NamedTuple
 
 from pytest_rmqha.base.location import MAX_SHOWN
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.short_paths import join_copies
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.expectations.scenarios import describe_test
 from pytest_rmqha.model.leads import Lead
@@ -55,7 +55,7 @@ class CauseText:
 
 
 def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
-    lines = _quote_lines(words, manifest, cause)
+    lines = _quote_lines(words, cause)
     omitted = len(lines) - MAX_SHOWN
     return CauseText(
         title=_find_title(words, manifest, cause),
@@ -64,7 +64,7 @@ def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
         seen=list(dict.fromkeys(_list_seen(words, manifest, cause))),
         state=list(cause.observed),
         fix=_find_fix(words, cause),
-        leads=[_describe_lead(words, manifest, lead) for lead in cause.leads],
+        leads=[_describe_lead(words, lead) for lead in cause.leads],
     )
 
 
@@ -81,15 +81,8 @@ def omit_folder(manifest: Manifest, message: str) -> str:
     return message.removeprefix(f"{manifest.own_folder}/") if manifest.own_folder else message
 
 
-def _describe_lead(words: Words, manifest: Manifest, lead: Lead) -> str:
-    position = _shorten_position(manifest, lead.position)
-    return words(f"lead_{lead.basis}", position=position, text=lead.text, reference=lead.reference)
-
-
-def _shorten_position(manifest: Manifest, position: str) -> str:
-    """Leave out the name of the user's folder."""
-    folder = f"{PurePath(manifest.own_folder).name}/" if manifest.own_folder else ""
-    return position.removeprefix(folder)
+def _describe_lead(words: Words, lead: Lead) -> str:
+    return words(f"lead_{lead.basis}", position=lead.position, text=lead.text, reference=lead.reference)
 
 
 def _find_title(words: Words, manifest: Manifest, cause: Cause) -> str:
@@ -124,17 +117,17 @@ def _find_fix(words: Words, cause: Cause) -> str:
     return words("fix_try_leads" if cause.leads else "fix_read_logs")
 
 
-def _quote_lines(words: Words, manifest: Manifest, cause: Cause) -> list[QuotedLine]:
+def _quote_lines(words: Words, cause: Cause) -> list[QuotedLine]:
     if cause.kind is CauseKind.REFUSAL:  # each message begins with its line
         return []
-    positions_by_line: dict[tuple[str, str], dict[str, None]] = {}
+    positions_by_line: dict[tuple[str, str], list[str]] = {}
     for location in cause.locations:
         why = "" if cause.rule else location.why
-        positions_by_line.setdefault((location.text, why), {})[_shorten_position(manifest, location.position)] = None
+        positions_by_line.setdefault((location.quote, why), []).append(location.position)
 
     lines = []
     for (text, why), positions in positions_by_line.items():
-        lines.append(QuotedLine(words.format_list(list(positions), MAX_SHOWN), text, why))
+        lines.append(QuotedLine(words.format_list(join_copies(positions), MAX_SHOWN), text, why))
     return lines
 
 

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 
 from pytest_rmqha.base.escaping import escape
-from pytest_rmqha.base.short_paths import shorten_path
 from pytest_rmqha.base.text_layout import wrap
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.assumptions import Assumption
@@ -125,7 +123,7 @@ def explain_item(words: Words, item: ComparedFailure) -> str:
 
 
 def locate_item(item: ComparedFailure) -> str:
-    file = shorten_path(Path(item.file))
+    file = item.shown_path or item.file  # an old run has only the full path
     return f"{file}:{item.line}" if item.line else file
 
 

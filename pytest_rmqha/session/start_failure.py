@@ -73,25 +73,13 @@ def _rank_locations(error: StackNotUp, suspects: Sequence[Location], findings: S
         suspect = _find_suspect_at(finding, suspects)
         if suspect and len(confirmed) < MAX_LINT_FINDINGS:
             confirmed.append(finding)
-            yield _locate(finding, suspect)
+            yield replace(suspect, text=finding.text, why="", subject="")
 
     # Then the lines that the error names, and the rest of the diagnosis.
     yield from error.locations
     for suspect in suspects:
         if not any(_is_at(finding, suspect) for finding in confirmed):
             yield suspect
-
-
-def _locate(finding: Finding, suspect: Location) -> Location:
-    """Return a finding as a suspect line, with the advice of the suspect on the same line."""
-    _, _, short_path = finding.file.rpartition("/config/")
-    return Location(
-        file=short_path,
-        line=finding.line or None,
-        text=finding.text,
-        fix=suspect.fix,
-        rule=suspect.rule,
-    )
 
 
 def _find_suspect_at(finding: Finding, suspects: Sequence[Location]) -> Location | None:
@@ -102,7 +90,7 @@ def _find_suspect_at(finding: Finding, suspects: Sequence[Location]) -> Location
 
 
 def _is_at(finding: Finding, location: Location) -> bool:
-    """Return whether both name the same line. The location may have only the end of the path."""
+    """Return whether both name the same line. The location's path begins in the user's folder."""
     is_same_file = f"/{finding.file}".endswith(f"/{location.file}")
     line = location.line or 0  # a finding about a whole file has line 0
     return is_same_file and finding.line == line

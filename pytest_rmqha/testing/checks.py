@@ -64,7 +64,7 @@ def combine_diagnoses(diagnoses: Iterable[Diagnosis | None]) -> Diagnosis:
     symptoms: list[str] = []
     for diagnosis in filter(None, diagnoses):
         for location in diagnosis.locations:
-            locations.setdefault((location.position, location.text), location)
+            locations.setdefault((location.position, location.quote), location)
         findings += diagnosis.findings
         symptoms += diagnosis.symptoms
     return Diagnosis(

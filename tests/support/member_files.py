@@ -9,4 +9,4 @@ from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARG
 
 def make_config_file(name: str, text: str) -> ConfigFile:
     target = {**BROKER_TARGETS, **BALANCER_TARGETS}[name]
-    return ConfigFile(name, Path("/mine") / name, target, text.encode(), 0o644)
+    return ConfigFile(name, Path("/mine") / name, target, text.encode(), 0o644, folder=Path("/"))

@@ -19,7 +19,7 @@ Blocks = Sequence[tuple[str, Sequence[str]]]
 
 def file(name: str, content: str | bytes, target: str = "") -> ConfigFile:
     raw = content if isinstance(content, bytes) else content.encode()
-    return ConfigFile(name, Path("/mine") / name, target or f"/etc/keepalived/{name}", raw, 0o644)
+    return ConfigFile(name, Path("/mine") / name, target or f"/etc/keepalived/{name}", raw, 0o644, folder=Path("/"))
 
 
 def generate_variants(

@@ -16,10 +16,11 @@ MEMBERS = {"rmq1": "broker", "rmq2": "broker", "rmq3": "broker", "lb1": "balance
 
 def load_members(folder: Path) -> list[Files]:
     members: list[Files] = [
-        MemberFiles(load_member_files([folder], name, role).values(), name) for name, role in MEMBERS.items()
+        MemberFiles(load_member_files([folder], name, role, own=folder).values(), name)
+        for name, role in MEMBERS.items()
     ]
     if (imported := folder / TOPOLOGY_FILE).is_file():
-        members.append([ConfigFile(imported.name, imported, "", imported.read_bytes(), 0o644)])
+        members.append([ConfigFile(imported.name, imported, "", imported.read_bytes(), 0o644, folder=folder)])
     return members
 
 

@@ -175,7 +175,8 @@ class RunningStack:
         members = list(self.config_files.values())
         if self.imported is not None:
             members.append([self.imported])
-        return find_suspects(symptoms, members, series=self.series, facts=TopologyFacts.of_topology(self.topology))
+        facts = TopologyFacts.of_topology(self.topology, self.configuration)
+        return find_suspects(symptoms, members, series=self.series, facts=facts)
 
     def diagnose(self, symptoms: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis:
         """Collect the evidence and the suspect lines for these symptoms. ``hosts``: the services that misbehaved."""

@@ -103,7 +103,7 @@ def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assu
 
 def _locate(assumption: Assumption, file: ConfigFile, line: int) -> Assumption:
     source, number = file.place(line)
-    return replace(assumption, file=str(source.origin), line=number, position=file.short_position(line))
+    return replace(assumption, file=str(source.origin), line=number, position=file.position(line))
 
 
 def _get_files(scripts: BalancerScripts) -> list[ConfigFile]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.config.lint.checker_output import is_about_syntax
 from pytest_rmqha.config.lint.image_files import ABSENT
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -25,7 +26,8 @@ def raise_for_gaps(findings: Sequence[Finding], files: Configuration, image: str
         return
     locations = []
     for error, remedy in zip(errors, remedies, strict=True):
-        locations.append(Location(_shorten(error.file, files), error.line or None, error.text, fix=remedy))
+        file = shorten_paths(error.file, files.own)
+        locations.append(Location(file, error.line or None, error.text, fix=remedy))
     raise GapInCopy("HAProxy needs something to start that the copy lacks", dict.fromkeys(locations))
 
 
@@ -43,8 +45,3 @@ def _find_remedy(error: Finding, findings: Sequence[Finding], files: Configurati
     is_older_than_users = bool(series) and parse_version(series) < parse_version(files.topology.haproxy_version)
     is_removed_keyword = any(finding.place == error.place and finding.rule for finding in findings)
     return NAME_IMAGE if is_older_than_users and is_about_syntax(error) and not is_removed_keyword else ""
-
-
-def _shorten(path: str, files: Configuration) -> str:
-    names = {str(file.origin): file.short_origin for member in files.balancers.values() for file in member}
-    return names.get(path, path)

@@ -9,6 +9,7 @@ from datetime import date
 from itertools import product
 from typing import NamedTuple
 
+from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.config.agreement.stack_size import count_stack, follow_management_port
 from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.config.diagnosis.context import Context
@@ -17,7 +18,8 @@ from pytest_rmqha.config.diagnosis.rule import Match
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.diagnosis.stack_check import make_warning
 from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
-from pytest_rmqha.config.diagnosis.stack_findings import anchor, list_bound_routes, list_stated_matches
+from pytest_rmqha.config.diagnosis.stack_findings import list_bound_routes, list_stated_matches
+from pytest_rmqha.config.diagnosis.subjects import anchor
 from pytest_rmqha.config.diagnosis.values import read_values
 from pytest_rmqha.config.haproxy.check_timers import read_check_timers
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -79,7 +81,7 @@ def build_baseline(
 
 
 def _read_balancers(files: Configuration, series: Series) -> list[Context]:
-    facts = replace(TopologyFacts.of_topology(files.topology), configuration=files)
+    facts = TopologyFacts.of_topology(files.topology, files)
     stack = StackContext(list(files.members.values()), series, facts)
     return [Context(stack, member) for member in files.balancers.values()]
 
@@ -113,7 +115,7 @@ def _list_occurrences(
     for finding in dict.fromkeys([*findings, *matches]):
         if not finding.rule:
             continue
-        defect = _to_defect(finding)
+        defect = _to_defect(finding, files)
         if finding not in matches:
             yield _Occurrence(defect, service="")
         for match, kind in matches.get(finding, ()):
@@ -123,12 +125,13 @@ def _list_occurrences(
                 yield _Occurrence(own_defect, _find_service(match, files))
 
 
-def _to_defect(finding: Finding) -> FileDefect:
+def _to_defect(finding: Finding, files: Configuration) -> FileDefect:
     return FileDefect(
         rule=finding.rule,
         subject=finding.subject,
         message=finding.text,
         file=finding.file,
+        shown_path=shorten_paths(finding.file, files.own),
         line=finding.line,
         is_proven=finding.kind is FindingKind.DEFECT,
         prevents_start=finding.severity == ERROR or finding.promise == START,

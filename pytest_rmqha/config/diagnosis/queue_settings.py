@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.config.diagnosis.entries import DefinedEntry
 from pytest_rmqha.config.diagnosis.replication import UNMIRRORED_QUEUE
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.diagnosis.rules.definitions_dropping import DROPS_MESSAGES
@@ -44,7 +45,8 @@ class _SettingsSource:
         json_object = json.dumps({key: self.settings[key]}, ensure_ascii=False)
         text = json_object.removeprefix("{").removesuffix("}")
         rule = DROPS_MESSAGES if key.removeprefix("x-") in DROPPING_LIMITS else ""
-        return locate(self.file, line, text, why, fix=fix, rule=rule)
+        subject = DefinedEntry(self.file, self.section, self.entry).subject
+        return replace(locate(self.file, line, text, why, fix=fix, rule=rule), subject=subject)
 
 
 def locate_settings(
@@ -72,14 +74,20 @@ def omit_other_queues(
     All stay if the files say nothing about the queues, because a test queue copies one of the user's policies.
     """
     own_positions: set[str] = set()
+    declared_queues: set[str] = set()
     for queue in queues:
         lines = locate_settings(files, queue, [*_BLAMED_KEYS, *queue.effective_policy], why="", fix=_NOT_SHOWN)
         own_positions.update(line.position for line in lines)
+        declared_queues.update(line.subject for line in lines if line.subject == str(queue))
 
     kept = []
     for suspect in suspects:
         is_in_definitions = suspect.rule.startswith("definitions.")
-        if not is_in_definitions or not own_positions or suspect.position in own_positions:
+        # In an export of one line, only its name tells a queue from the others.
+        names_queue = bool(declared_queues) and suspect.subject.startswith("queue ")
+        is_other_queue = names_queue and suspect.subject not in declared_queues
+        is_own = suspect.position in own_positions and not is_other_queue
+        if not is_in_definitions or not own_positions or is_own:
             kept.append(suspect)
     return kept
 

@@ -13,7 +13,7 @@ from pytest_rmqha.config.diagnosis.import_problems import list_import_problems
 from pytest_rmqha.config.diagnosis.rule import Certainty, Match, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID, WARNING_RULES
 from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
-from pytest_rmqha.config.diagnosis.subjects import DEFINITIONS, name_subject
+from pytest_rmqha.config.diagnosis.subjects import DEFINITIONS, name_entries, name_subject
 from pytest_rmqha.config.diagnosis.suspects import find_matches, locate_match
 from pytest_rmqha.config.lint.consistency import list_unchecked
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -41,7 +41,7 @@ def check_stack(
 
 def match_configuration(rules: Iterable[Rule], files: Configuration, series: Series) -> list[Match]:
     """Return the matches of these rules in a whole stack, for each member that has the defect."""
-    facts = replace(TopologyFacts.of_topology(files.topology), configuration=files)
+    facts = TopologyFacts.of_topology(files.topology, files)
     return find_matches(rules, list_searched_members(files), series, facts=facts)
 
 
@@ -97,7 +97,9 @@ def check_importable(file: ConfigFile, series: str = "") -> list[Finding]:
 def make_warning(match: Match) -> Finding:
     """Return a match as ``rmqha config check`` reports it: as a warning, or as an error if it is fatal."""
     rule = match.rule
-    text = match.detail or f"{match.text}: {rule.message}"
+    entries = "" if match.detail else name_entries(match)
+    quote = f"{entries}: {match.text}" if entries else match.text
+    text = match.detail or f"{quote}: {rule.message}"
     severity = ERROR if match.supports(Certainty.FATAL) else WARNING
     if match.file is None:
         finding = Finding(file=rule.file, line=0, severity=severity, text=text, source=rule.source)

@@ -70,13 +70,14 @@ class TopologyFacts:
     has_balancer_on_server: bool = False  # and not in a container
 
     @classmethod
-    def of_topology(cls, topology: Topology) -> TopologyFacts:
+    def of_topology(cls, topology: Topology, configuration: Configuration | None = None) -> TopologyFacts:
         return cls(
             balancer_addresses={balancer.service: balancer.address for balancer in topology.balancers},
             vip=topology.vip or "",
             is_joined_by_hand=topology.is_joined_by_hand or topology.joined_by == BY_SCRIPT,
             standalone_proxies=frozenset(proxy.address for proxy in topology.standalone_proxies),
             script_accounts={balancer.address: balancer.has_script_account for balancer in topology.balancers},
+            configuration=configuration,
             balancer_image=dict(topology.images).get("balancer", ""),
             movable_brokers=_name_movable_brokers(topology),
             haproxy_version=topology.haproxy_version,

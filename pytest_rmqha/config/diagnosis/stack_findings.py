@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from pytest_rmqha.config.diagnosis.certainty import list_client_backends, list_tested_instances
-from pytest_rmqha.config.diagnosis.rule import WHOLE_FILE, Certainty, Match, Rule
+from pytest_rmqha.config.diagnosis.rule import Match, Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.diagnosis.rules.definitions_routes import LOST_ROUTE, UNBOUND_ROUTE
 from pytest_rmqha.config.diagnosis.stack_check import (
@@ -16,8 +15,7 @@ from pytest_rmqha.config.diagnosis.stack_check import (
     match_configuration,
 )
 from pytest_rmqha.config.diagnosis.stack_context import StackContext
-from pytest_rmqha.config.diagnosis.subjects import name_entry
-from pytest_rmqha.config.diagnosis.whole_deployment import BROKERS, locate_brokers
+from pytest_rmqha.config.diagnosis.subjects import anchor, name_entry
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.variable_gaps import map_hidden_settings
 from pytest_rmqha.config.rabbitmq.dead_letter_routes import DeadLetterRoute, list_bound_names, list_dead_letter_routes
@@ -158,21 +156,3 @@ def _expect_failure(match: Match) -> str:
     if prediction is None or prediction.is_race or not match.is_predicted:
         return ""
     return prediction.promise
-
-
-def anchor(match: Match) -> Match:
-    """Give a missing setting the heading of the section, instance or service in which it belongs."""
-    if match.rule.can_claim(Certainty.WARNING):  # it must equal the warning of ``check_stack``
-        return match
-    files = match.context.stack.configuration
-    has_no_file = match.file is None or match.file.is_generated
-    if has_no_file and match.context.member.is_broker and files and files.deployment.containers:
-        service = locate_brokers(files)
-        return replace(match, file=service.file, number=service.number, subject=match.subject or BROKERS)
-    if match.number != WHOLE_FILE or match.related_line != WHOLE_FILE:
-        return match
-    if match.rule.program == "haproxy" and (backends := list_client_backends(match.context)):
-        return replace(match, related_line=backends[0].lines[0].number)
-    if match.rule.program == "keepalived" and (instances := list_tested_instances(match.context)):
-        return replace(match, file=instances[0].line.file, related_line=instances[0].line.number)
-    return match

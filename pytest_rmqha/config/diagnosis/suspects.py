@@ -13,12 +13,13 @@ from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 
 from pytest_rmqha.base.location import MAX_SHOWN, Location, format_locations
-from pytest_rmqha.config.diagnosis.context import Context, ListenerContext
+from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.rule import WHOLE_FILE as WHOLE_FILE
 from pytest_rmqha.config.diagnosis.rule import Certainty, Match, Place, Rule, describe_unread
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.searched_lines import select_lines
 from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
+from pytest_rmqha.config.diagnosis.subjects import anchor, name_entries
 from pytest_rmqha.config.haproxy.parser import DEFAULT_AMQP_PORTS, Lines, join_words, split_words
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.rabbitmq.broker_settings import has_computed_structure
@@ -70,14 +71,27 @@ def find_suspects(
     for symptom in symptoms:
         rules += RULES[symptom]
 
+    matches = find_matches(rules, members, series, beside, facts)
+    # A run watches the servers of every section, but its clients use only one listener.
+    matches = [match for match in matches if match.context.is_tested or match.rule.all_sections]
+
     distinct: dict[tuple[str, str], Location] = {}
-    for match in find_matches(rules, members, series, beside, facts):
-        # A run watches the servers of every section, but its clients use only one listener.
-        if not match.context.is_tested and not match.rule.all_sections:
-            continue
+    for match in _prefer_planned(matches):
         location = locate_match(match)
-        distinct.setdefault((location.position, location.text), location)
+        distinct.setdefault((location.position, location.quote), location)
     return list(distinct.values())
+
+
+def _prefer_planned(matches: Sequence[Match]) -> Iterator[Match]:
+    """Leave out a rule's mere suspicions if the plan states its defect at other lines.
+
+    They stay if they may concern another queue or another section, whose failure the plan's lines would not explain.
+    """
+    planned_rules = {match.rule.id for match in matches if match.kind}
+    for match in matches:
+        has_other_subjects = match.rule.program == "definitions" or match.rule.all_sections
+        if has_other_subjects or match.rule.id not in planned_rules or match.kind or match.supports(Certainty.WARNING):
+            yield match
 
 
 def find_matches(
@@ -137,15 +151,15 @@ def _find_ignored_nopreempt(context: Context) -> Lines:
 
 
 def locate_match(match: Match) -> Location:
-    """Return a match as a failure lists it, with secrets masked."""
+    """Return a match as a failure lists it: where the plan has it, with secrets masked."""
+    match = anchor(match)
     rule = match.rule
     if match.file is None:
         text = f"{match.text} on the brokers that have no such file"
         return Location(rule.file, text=text, why=rule.message, fix=rule.fix, rule=rule.id)
-    number = match.number
-    if number == WHOLE_FILE and isinstance(match.context, ListenerContext):  # another section may have the setting
-        number = match.context.listener.backend.lines[0].number
-    return locate(match.file, number, match.text, why=rule.message, fix=rule.fix, rule=rule.id)
+    number = match.number or match.related_line
+    location = locate(match.file, number, match.text, why=rule.message, fix=rule.fix, rule=rule.id)
+    return replace(location, subject=name_entries(match))
 
 
 def _apply_to_listeners(rule: Rule, balancer: Context) -> Iterator[Match]:

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.config.diagnosis.subjects import name_entry
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.rabbitmq.definitions import Entry, find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -72,7 +73,7 @@ class _Policy:
         value = self.entry.get(key, self.definition.get(key))
         line = find_entry_line(self.file, "policies", self.entry, key)
         text = f'"{key}": {json.dumps(value, ensure_ascii=False)}'
-        return locate(self.file, line, text, why, fix=fix, rule=rule)
+        return replace(locate(self.file, line, text, why, fix=fix, rule=rule), subject=name_entry("policy", self.entry))
 
 
 def locate_unapplied(files: Sequence[ConfigFile], queue: Queue, key: str, values: Iterable[str] = ()) -> list[Location]:

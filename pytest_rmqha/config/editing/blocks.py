@@ -34,7 +34,7 @@ def add_to_block(heading: ReadLine, lines: Sequence[str]) -> Splice:
     elif len(numbers) > 1 and read_code(file, numbers[1]).strip() == "{":
         _, opening, *body = numbers
     else:
-        raise NotEditable(f"the block at {file.short_origin}:{heading.number} is written on one line")
+        raise NotEditable(f"the block at {file.shown_path}:{heading.number} is written on one line")
 
     outer_indent = read_indent(file, heading.number)
     first_indent = read_indent(file, body[0]) if body else ""

@@ -35,7 +35,7 @@ def set_settings(settings: BrokerSettings, values: Mapping[str, object]) -> list
 
 def remove_setting(setting: BrokerSetting) -> Splice:
     if _is_in_terms(setting.file) or not _is_whole_line(setting):
-        raise NotEditable(f"{setting.key} is not on a line of its own in {setting.file.short_origin}")
+        raise NotEditable(f"{setting.key} is not on a line of its own in {setting.file.shown_path}")
     return remove_line(setting.file, setting.line)
 
 
@@ -70,7 +70,7 @@ def _add_terms(file: ConfigFile, values: Mapping[str, object]) -> Splice:
     """Add settings at the start of the list of the application ``rabbit``."""
     headings = [number for number, text in file.bare_lines if re.search(_RABBIT_LIST, text)]
     if len(headings) != 1 or not set(values) <= set(_SAME_IN_TERMS):
-        raise NotEditable(f"{', '.join(values)} cannot be added to the Erlang terms of {file.short_origin}")
+        raise NotEditable(f"{', '.join(values)} cannot be added to the Erlang terms of {file.shown_path}")
 
     terms = ", ".join(f"{{{key}, {value}}}" for key, value in values.items())
     all_code = " ".join(text for _, text in file.bare_lines)

@@ -63,7 +63,7 @@ def remove_children(file: ConfigFile, path: JsonPath, names: Collection[str | in
     text = _read_text(file)
     for start, end in spans:
         if any(token["comment"] for token in TOKEN.finditer(text, start, end)):
-            raise NotEditable(f"{file.short_origin} has a comment in what would be removed")
+            raise NotEditable(f"{file.shown_path} has a comment in what would be removed")
     return [Splice(file, start, end, "") for start, end in spans if start < end]
 
 
@@ -134,7 +134,7 @@ def _find(file: ConfigFile, path: JsonPath) -> JsonSpan:
     for step in path:
         child = value.find(step) if isinstance(step, str) else value.children[step]
         if child is None:
-            raise NotEditable(f"an entry of {file.short_origin} has no key {step}")
+            raise NotEditable(f"an entry of {file.shown_path} has no key {step}")
         value = child
     return value
 

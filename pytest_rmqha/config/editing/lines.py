@@ -35,7 +35,7 @@ def _find_line(file: ConfigFile, number: int) -> _WrittenLine:
     part, number_in_part = file.find_part(number)
     source = decode(part.content)
     if not 0 < number_in_part <= len(source.lines):
-        raise NotEditable(f"the setting is on no line of {part.short_origin}")
+        raise NotEditable(f"the setting is on no line of {part.shown_path}")
     span = source.lines[number_in_part - 1]
     return _WrittenLine(part, span, source.text[span.start : span.end])
 
@@ -55,7 +55,7 @@ def replace_words(file: ConfigFile, number: int, pattern: str, replacement: str)
     match = re.search(pattern, line.code)
     if match is None:  # as with a value that comes from a variable
         _, number_in_part = file.place(number)
-        raise NotEditable(f"{line.file.short_origin}:{number_in_part} is not written in the usual way")
+        raise NotEditable(f"{line.file.shown_path}:{number_in_part} is not written in the usual way")
     start, end = match.span("old" if "old" in match.re.groupindex else 0)
     return Splice(line.file, line.span.start + start, line.span.start + end, replacement)
 

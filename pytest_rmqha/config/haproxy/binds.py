@@ -421,7 +421,7 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
                     ranges.append(port_range)
                 else:
                     source, line = file.place(bind.line)
-                    unparsed.append(f"{source.short_origin}:{line}: {bind.text.strip()}")
+                    unparsed.append(f"{source.shown_path}:{line}: {bind.text.strip()}")
 
     ports: set[int] = set()
     for first, last in ranges:

@@ -47,7 +47,7 @@ class UnsetVariable:
 
     @property
     def position(self) -> str:
-        return self.file.short_position(self.line)
+        return self.file.position(self.line)
 
 
 @dataclass

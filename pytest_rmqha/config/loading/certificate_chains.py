@@ -37,7 +37,7 @@ def list_certificate_risks(configuration: Configuration) -> list[Note]:
     for original, chain_files in _list_presented_to_members(configuration):
         for authority in authority_by_content.values():
             if _is_refused(chain_files, authority):
-                position = original.file.short_position(original.line)
+                position = original.file.position(original.line)
                 risks.append(Note(KNOWN_RISK, _describe_risk(chain_files, authority), (position,)))
     return risks
 

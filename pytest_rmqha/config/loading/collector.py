@@ -166,7 +166,7 @@ class Collector:
         for target, origin in origins.items():
             if target in self.targets:
                 continue
-            file = replace(read_file(origin, target), name=PurePosixPath(target).name)
+            file = replace(read_file(origin, target, self.user_folder), name=PurePosixPath(target).name)
             if self._is_for_other_role(file):
                 continue
             key = target if file.name in self.collected else file.name

@@ -125,8 +125,7 @@ def defer_export(brokers: Sequence[list[ConfigFile]], own: Path) -> None:
             continue
         for setting in _find_load_settings(files):
             files[files.index(setting.file)] = _comment_out(setting.file, setting.line)
-        export = Export(name=file.name, origin=file.origin, target=file.target, content=file.content, mode=file.mode)
-        files[files.index(file)] = export
+        files[files.index(file)] = Export.copy_of(file)
 
 
 def _find_load_settings(files: Files) -> list[BrokerSetting]:
@@ -197,4 +196,4 @@ def read_topology_to_import(folders: Sequence[Path], own: Path | None, brokers: 
     path = topology_to_import(folders, own, brokers)
     if path is None:
         return None
-    return read_file(path, target=_NO_TARGET)
+    return read_file(path, target=_NO_TARGET, folder=own)

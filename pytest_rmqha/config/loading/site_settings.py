@@ -108,7 +108,7 @@ def locate_line(file: ConfigFile, line: int, why: str = "", *, fix: str) -> Loca
     """Return a location that quotes the line as the user wrote it."""
     source, number = file.place(line)
     text = source.lines[number - 1].strip() if 0 < number <= len(source.lines) else ""
-    return Location(file=source.short_origin, line=number or None, text=text, why=why, fix=fix)
+    return Location(file=source.shown_path, line=number or None, text=text, why=why, fix=fix)
 
 
 def is_raised(limit: BrokerSetting) -> bool:
@@ -120,7 +120,7 @@ def describe_statistics(brokers: Iterable[Files]) -> list[str]:
     """Return a line for the plan if the brokers' files turn the management statistics off."""
     positions = []
     for files in brokers:
-        positions += [setting.file.short_position(setting.line) for setting in find_disabling_settings(files)]
+        positions += [setting.file.position(setting.line) for setting in find_disabling_settings(files)]
     if not positions:
         return []
     return [f"{_STATISTICS_NOTE} ({format_list(list(dict.fromkeys(positions)))})"]
@@ -196,7 +196,7 @@ def _note_trust_files(site: SiteSettings) -> None:
 def _add_cluster_defaults(site: SiteSettings, brokers: Mapping[str, Files]) -> None:
     for pattern, text in _NOTE_BY_KEY_PATTERN.items():
         for setting in find_settings(brokers, pattern):
-            site.add_note(text, setting.file.short_position(setting.line))
+            site.add_note(text, setting.file.position(setting.line))
     for setting in find_settings(brokers, "default_queue_type"):
         site.default_queue_type = _parse_replicated_type(setting.value)
     site.grows_quorums = any(
@@ -205,7 +205,7 @@ def _add_cluster_defaults(site: SiteSettings, brokers: Mapping[str, Files]) -> N
     for setting in find_settings(brokers, re.escape(QUORUM_SIZE_KEY)):
         if is_small_quorum(setting):
             site.quorum_size = min(site.quorum_size, int(setting.value))
-            site.add_note(_QUORUM_SIZE_NOTE, setting.file.short_position(setting.line))
+            site.add_note(_QUORUM_SIZE_NOTE, setting.file.position(setting.line))
 
 
 def is_small_quorum(size: BrokerSetting) -> bool:
@@ -227,16 +227,16 @@ def _add_broker_settings(site: SiteSettings, broker: BrokerSpec, files: Files) -
     proxy = values.get("proxy_protocol")
     if proxy and proxy.value == "true":
         site.expect_proxy.update((broker.address, listener.port) for listener in read_listeners(files).amqp)
-        site.add_note(_BROKER_HEADER_NOTE, proxy.file.short_position(proxy.line))
+        site.add_note(_BROKER_HEADER_NOTE, proxy.file.position(proxy.line))
 
     stated_limits = [values[key] for key in HEADROOM if key in values]
     site.limits[broker.service] = [limit for limit in stated_limits if limit.value.isdecimal()]
     for limit in filter(is_raised, site.limits[broker.service]):
-        site.add_note(_RAISED_LIMIT_NOTE, limit.file.short_position(limit.line))
+        site.add_note(_RAISED_LIMIT_NOTE, limit.file.position(limit.line))
 
     site.statistics[broker.service] = find_disabling_settings(files)
     for setting in site.statistics[broker.service]:
-        site.add_note(_STATISTICS_NOTE, setting.file.short_position(setting.line))
+        site.add_note(_STATISTICS_NOTE, setting.file.position(setting.line))
 
 
 @dataclass(frozen=True)
@@ -297,7 +297,7 @@ def _add_proxy_protocol(site: SiteSettings, binds: Sequence[Bind], addresses: Se
         for address in addresses:
             if bind.host == address or bind.host in WILDCARD_HOSTS:
                 site.expect_proxy.add((address, bind.port))
-        site.add_note(_BALANCER_HEADER_NOTE, bind.file.short_position(bind.line))
+        site.add_note(_BALANCER_HEADER_NOTE, bind.file.position(bind.line))
 
 
 def _add_local_proxy(site: SiteSettings, service: str, address: str, ports: Sequence[ProxyPort]) -> None:
@@ -308,7 +308,7 @@ def _add_local_proxy(site: SiteSettings, service: str, address: str, ports: Sequ
         forwarded.setdefault(port.port, port.host if is_ipv4(port.host) else "127.0.0.1")
         if port.expects_proxy:
             site.expect_proxy.add((address, port.port))
-            site.add_note(_BALANCER_HEADER_NOTE, port.file.short_position(port.line))
+            site.add_note(_BALANCER_HEADER_NOTE, port.file.position(port.line))
     for port in ports:
         if port.port not in forwarded:
             why = "the test clients can reach a loopback address only over IPv4"
@@ -372,7 +372,7 @@ class _HaproxySiteReader:
             if match["host"] != RESOLVER:  # the copy's own name server needs no stand-in
                 address = (match["host"], int(match["port"] or DNS_PORT))
                 self.site.nameservers.setdefault(self.balancer.service, []).append(address)
-                self.site.add_note(_DNS_NOTE, self.config.short_position(number))
+                self.site.add_note(_DNS_NOTE, self.config.position(number))
 
         if directives and not has_usable_server and not resolvers.find_last("parse-resolv-conf"):
             why = "the copy can stand in only for a name server with an IPv4 address that is asked over UDP"
@@ -398,7 +398,7 @@ class _HaproxySiteReader:
                     unknown_lines.append(line)
                 elif address:
                     self.site.names[name] = address
-                    self.site.add_note(_MATCHED_NAME_NOTE, self.config.short_position(line))
+                    self.site.add_note(_MATCHED_NAME_NOTE, self.config.position(line))
 
             all_are_unknown = len(unknown_lines) == len(names_by_line)
             if all_are_unknown and section in self.amqp_sections:

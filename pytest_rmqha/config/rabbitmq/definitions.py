@@ -80,6 +80,28 @@ def find_entry_line(file: ConfigFile, section: str, entry: Mapping[str, Any], ke
     return find_line(file, member.start)
 
 
+def find_entries_with(file: ConfigFile, section: str, line: int, member: str) -> list[Entry]:
+    """Return the entries of a section that have a key and its value, such as ``"ha-mode": "all"``, on this line."""
+    return _index_members(file, section).get((line, "".join(member.split())), [])
+
+
+@lru_cache(maxsize=32)
+def _index_members(file: ConfigFile, section: str) -> Mapping[tuple[int, str], list[Entry]]:
+    """Return the entries of a section by the line and the text, without spaces, of each plain value within them."""
+    text = file.text
+    entries: dict[tuple[int, str], list[Entry]] = {}
+    for entry in read_definitions(file).get(section, ()):
+        entry_span = _index_entries(file, section).get(json.dumps(entry))
+        spans = list(entry_span.children) if entry_span else []
+        while spans:
+            span = spans.pop()
+            spans += span.children
+            if not span.children:
+                member = "".join(text[span.start : span.end].split())
+                entries.setdefault((find_line(file, span.start), member), []).append(entry)
+    return entries
+
+
 def find_line(file: ConfigFile, offset: int) -> int:
     """Return the number of the line that has this character of the file's text."""
     return bisect_right(_list_line_starts(file), offset)

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import json
-import re
 import stat
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from pytest_rmqha.config.source.comments import get_comment_stripper
 from pytest_rmqha.config.source.limits import refuse_excessive_definitions, refuse_large_file
@@ -34,8 +33,6 @@ TARGETS: Mapping[str, Mapping[str, str]] = {"broker": BROKER_TARGETS, "balancer"
 """The standard path in the container of each main file, by role and file name."""
 DROP_INS: Mapping[str, str] = {"broker": "/etc/rabbitmq/conf.d/*.conf", "balancer": "/etc/haproxy/conf.d/*.cfg"}
 """Files read in name order after the main file (rabbit_env.erl; ``-f`` in HAProxy's haproxy.service.in)."""
-_IN_HOST_FOLDER = re.compile(r"[^/]+/(?:usr/local/)?etc/(?:haproxy|keepalived|rabbitmq)/.+")
-"""Matches ``edge1/etc/haproxy/conf.d/amqp.cfg``."""
 
 
 @lru_cache(maxsize=32)  # members usually have the same files
@@ -52,17 +49,32 @@ class ConfigFile:
     target: str
     content: bytes = field(repr=False, compare=False)
     mode: int
+    folder: Path | None = field(default=None, kw_only=True)
+    """The folder that the user has named, if the file is in it."""
     sha256: str = field(init=False, repr=False)
     """Is compared in place of the content, because a large file is the key of a lookup for each of its entries."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sha256", _compute_digest(self.content))
+        if self.folder and not self.origin.is_relative_to(self.folder):
+            object.__setattr__(self, "folder", None)
+
+    @classmethod
+    def copy_of(cls, file: ConfigFile) -> Self:
+        """Return the same file as one of this kind."""
+        return cls(
+            name=file.name,
+            origin=file.origin,
+            target=file.target,
+            content=file.content,
+            mode=file.mode,
+            folder=file.folder,
+        )
 
     @property
-    def short_origin(self) -> str:
-        """Return the name for reports: ``HOST/etc/...`` in the copy of a server's ``/etc``, or else ``FOLDER/FILE``."""
-        in_host_folder = _IN_HOST_FOLDER.search(self.origin.as_posix())
-        return in_host_folder[0] if in_host_folder else "/".join(self.origin.parts[-2:])
+    def shown_path(self) -> str:
+        """The path in reports. It opens from the user's folder, so that of a file elsewhere is absolute."""
+        return str(self.origin.relative_to(self.folder) if self.folder else self.origin)
 
     @property
     def is_generated(self) -> bool:
@@ -104,13 +116,13 @@ class ConfigFile:
         """Return the file whose content has this line, and the line's number in that."""
         return self, line
 
-    def short_position(self, line: int) -> str:
-        """Format the source position for a report, with ``short_origin`` as the file's name."""
+    def position(self, line: int) -> str:
+        """Format the source position for a report, as ``FILE:LINE``."""
         file, number = self.place(line)
-        return f"{file.short_origin}:{number}" if number else file.short_origin
+        return f"{file.shown_path}:{number}" if number else file.shown_path
 
     def where(self, line: int) -> str:
-        """Format the source position as ``FILE:LINE``."""
+        """Format the source position with the full path, as a ``Finding`` has it."""
         file, number = self.place(line)
         return f"{file.origin}:{number}" if number else str(file.origin)
 
@@ -189,8 +201,8 @@ def convert_to_utf8(content: bytes) -> bytes:
     return content if encoding == "utf-8" else content.decode(encoding, errors="replace").encode()
 
 
-def read_file(path: Path, target: str) -> ConfigFile:
-    """Read a file, or raise UserInputError."""
+def read_file(path: Path, target: str, folder: Path | None = None) -> ConfigFile:
+    """Read a file, or raise UserInputError. If it is in the user's ``folder``, reports name it from there."""
     try:
         refuse_large_file(path, path.stat().st_size)
         content = path.read_bytes()
@@ -200,7 +212,7 @@ def read_file(path: Path, target: str) -> ConfigFile:
         ) from None
     refuse_excessive_definitions(path, convert_to_utf8(content))
     mode = 0o755 if path.stat().st_mode & stat.S_IXUSR else 0o644
-    return ConfigFile(name=path.name, origin=path, target=target, content=content, mode=mode)
+    return ConfigFile(name=path.name, origin=path, target=target, content=content, mode=mode, folder=folder)
 
 
 def find_file(files: Sequence[ConfigFile], name: str) -> ConfigFile | None:
@@ -241,7 +253,13 @@ def _join(main: ConfigFile, drop_ins: Sequence[ConfigFile]) -> ConfigFile:
     parts = (main, *sorted(drop_ins, key=lambda file: file.target))
     content = b"\n".join(part.content for part in parts)
     return JoinedFiles(
-        name=main.name, origin=main.origin, target=main.target, content=content, mode=main.mode, parts=parts
+        name=main.name,
+        origin=main.origin,
+        target=main.target,
+        content=content,
+        mode=main.mode,
+        folder=main.folder,
+        parts=parts,
     )
 
 

@@ -94,9 +94,9 @@ def report_unchecked(file: ConfigFile, line: int, text: str) -> Finding:
 
 
 def locate(file: ConfigFile, number: int, text: str, why: str, fix: str, rule: str = "") -> Location:
-    """Return the location of a line, or of the whole file for 0. The file is named ``FOLDER/FILE``."""
+    """Return the location of a line, or of the whole file for 0."""
     source, number_in_source = file.place(number)
-    return Location(file=source.short_origin, line=number_in_source or None, text=text, why=why, fix=fix, rule=rule)
+    return Location(file=source.shown_path, line=number_in_source or None, text=text, why=why, fix=fix, rule=rule)
 
 
 def select_errors(findings: Iterable[Finding]) -> list[Finding]:

@@ -20,7 +20,7 @@ class LineChange(NamedTuple):
 
     @property
     def position(self) -> str:
-        return self.file.short_position(self.number)
+        return self.file.position(self.number)
 
 
 @dataclass(frozen=True)
@@ -59,6 +59,7 @@ def _replace_lines(file: ConfigFile, replacements: dict[int, tuple[str, ...]]) -
         target=file.target,
         content=b"".join(lines),
         mode=file.mode,
+        folder=file.folder,
         original=file,
         original_numbers=tuple(original_numbers),
     )

@@ -40,7 +40,7 @@ class _ServiceNode(NamedTuple):
 def describe_containers(context: ImportContext, members: list[Candidate]) -> dict[str, Container]:
     """Return the containers by service. One with a shipped image exists only in a run, and is left out."""
     service_nodes = list(_list_service_nodes(context))
-    main_file = read_file(context.compose_files[0].absolute(), target="")
+    main_file = read_file(context.compose_files[0].absolute(), target="", folder=context.absolute_folder)
     containers = {}
     for member in members:
         if member.image.startswith(SHIPPED_IMAGE_PREFIX):
@@ -142,7 +142,7 @@ def _locate_key(definitions: Sequence[_ServiceNode], wanted: str) -> SourceLine 
 def _list_service_nodes(context: ImportContext) -> Iterator[_ServiceNode]:
     """Yield the file, the name and the body of each service in each of the project's files."""
     for path in dict.fromkeys(context.project[FILES_READ]):
-        file = read_file(Path(path), target="")
+        file = read_file(Path(path), target="", folder=context.absolute_folder)
         try:
             root = parse_nodes(file.text)
         except yaml.YAMLError:  # Compose also accepts several documents

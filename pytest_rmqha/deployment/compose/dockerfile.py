@@ -281,7 +281,7 @@ def list_image_files(stage: BuildStage, copier: Copier) -> list[ImageFile]:
             for file in copier.read(source, target):
                 files_by_target[file.target] = file
     return [
-        ImageFile(name=file.name, origin=file.origin, target=file.target, content=file.content, mode=file.mode)
+        ImageFile.copy_of(file)
         for file in files_by_target.values()
         if file.name  # an empty folder has none
     ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
@@ -32,9 +33,9 @@ class JobDefinitions(NamedTuple):
     skipped_setup: list[str]
 
 
-def read_export(path: Path) -> Export:
-    file = read_file(path, BROKER_TARGETS[_NAME])
-    return Export(name=_NAME, origin=file.origin, target=file.target, content=file.content, mode=file.mode)
+def read_export(folder: Path, name: str | Path) -> Export:
+    file = read_file(folder / name, BROKER_TARGETS[_NAME], folder)
+    return replace(Export.copy_of(file), name=_NAME)
 
 
 def find_job_definitions(
@@ -51,7 +52,7 @@ def find_job_definitions(
         return None
 
     [(export, importers)] = importers_by_export.items()
-    file = read_export(folder / export)
+    file = read_export(folder, export)
     if not _is_self_contained(file):
         return None
     skipped = [setup for setup, text in text_by_setup.items() if setup not in importers or has_policy_command(text)]

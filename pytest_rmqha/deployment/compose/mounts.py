@@ -92,7 +92,7 @@ class Copier:
             self.note_outside_link(path)
         elif real_path.is_file():
             self._count(path, size=real_path.stat().st_size)
-            yield replace(read_file(path, target), name=posixpath.basename(target))
+            yield replace(read_file(path, target, self.project_folder), name=posixpath.basename(target))
         elif real_path.is_dir() and real_path not in ancestors:
             self._count(path, size=0)
             entries = sorted(entry for entry in path.iterdir() if entry.name != ".git" and not is_report(entry))

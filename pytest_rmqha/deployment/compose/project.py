@@ -271,7 +271,7 @@ def _read_definitions(context: ImportContext) -> Export | None:
     """Return the definitions that rmqha.yaml names, if any."""
     if not context.overrides.definitions:
         return None
-    return read_export(context.folder / context.overrides.definitions)
+    return read_export(context.folder, context.overrides.definitions)
 
 
 def _list_known_addresses(overrides: Overrides, network: ComposeNetwork | None) -> list[str]:

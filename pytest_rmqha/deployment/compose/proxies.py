@@ -233,7 +233,7 @@ def _arrange_balancer_files(name: str, files: Sequence[ConfigFile]) -> tuple[Con
 def _copy_to(target: str, file: ConfigFile) -> ConfigFile:
     """Return a plain file even for an ``ImageFile``, because the image that holds it is not built."""
     mode = EXECUTABLE_MODE if file.is_script else file.mode
-    return ConfigFile(name=file.name, origin=file.origin, target=target, content=file.content, mode=mode)
+    return replace(ConfigFile.copy_of(file), target=target, mode=mode)
 
 
 def find_vip(instances: Mapping[str, Sequence[Statement]], overrides: Overrides) -> str | None:

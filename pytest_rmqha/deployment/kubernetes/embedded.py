@@ -39,6 +39,7 @@ def extract_file(value: Value, target: str, *, is_base64: bool = False, mode: in
         target=target,
         content=content,
         mode=mode,
+        folder=value.file.folder,
         source_digests=(value.file.sha256, str(value.line)),
         source_lines=source_lines,
         write_back=partial(_write_base64 if is_base64 else _write_block, value),
@@ -65,7 +66,7 @@ def _is_literal_block(value: Value) -> bool:
 
 
 def _write_base64(value: Value, _content: bytes) -> list[Splice]:
-    raise NotEditable(f"{value.key} in {value.file.short_origin}:{value.line} is encoded in base64")
+    raise NotEditable(f"{value.key} in {value.file.shown_path}:{value.line} is encoded in base64")
 
 
 def _write_block(value: Value, content: bytes) -> list[Splice]:
@@ -74,7 +75,7 @@ def _write_block(value: Value, content: bytes) -> list[Splice]:
         assert value.parent is not None
         return [add_lines(value.parent, [f"{value.key}: {LITERAL_STYLE}", *(INDENT + line for line in new_lines)])]
     if not _is_literal_block(value) or not value.text.strip():
-        raise NotEditable(f"{value.key} in {value.file.short_origin}:{value.line} is not a block of text after '|'")
+        raise NotEditable(f"{value.key} in {value.file.shown_path}:{value.line} is not a block of text after '|'")
     require_own_node(value)
     return _replace_lines(value, value.text.splitlines(), new_lines)
 

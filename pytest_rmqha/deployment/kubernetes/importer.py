@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from pytest_rmqha.config.editing.derived import DerivedFile
@@ -262,10 +263,10 @@ def _read_definitions(source: Source, resources: Sequence[Resource], references:
     """Return the export that rmqha.yaml names, which has all that the resources declare, or else their definitions."""
     if not source.overrides.definitions:
         return topology.assemble_definitions(resources, references)
-    file = read_file(source.folder / source.overrides.definitions, target="")
+    file = read_file(source.folder / source.overrides.definitions, target="", folder=source.folder)
     if resources:
         references.notes.substitute(f"{source.overrides.definitions} replaces the topology operator's resources.")
-    return Export(name="definitions.json", origin=file.origin, target="", content=file.content, mode=file.mode)
+    return replace(Export.copy_of(file), name="definitions.json")
 
 
 def _note_omissions(workload: BrokerWorkload, resources: Sequence[Resource], references: References) -> None:

@@ -84,10 +84,7 @@ def find_own_image(manifests: Manifests, notes: Notes) -> OwnImage | None:
     version = read_version(stage.build.base) or (named.version if named else "")
 
     # These are plain files, because the copy may run another image.
-    files = [
-        ConfigFile(name=file.name, origin=file.origin, target=file.target, content=file.content, mode=file.mode)
-        for file in list_image_files(stage, Copier(name, manifests.folder, notes))
-    ]
+    files = [ConfigFile.copy_of(file) for file in list_image_files(stage, Copier(name, manifests.folder, notes))]
     return OwnImage(dockerfile=name, stage=stage, version=version, files=tuple(files))
 
 

@@ -166,7 +166,7 @@ class Manifests:
             if (paths is not None and path not in paths) or not _RESOURCE_KEY.search(read_head(path)):
                 continue
             try:
-                file = read_file(path, target="")
+                file = read_file(path, target="", folder=self.folder)
                 if len(file.content) > MAX_SETTINGS_MEGABYTES * MEGABYTE or not re.search(mentioning, file.text):
                     continue
                 roots = _ManifestReader(str(path)).read_roots(file.text)
@@ -191,7 +191,7 @@ class Manifests:
         return self._resources[path]
 
     def _parse(self, path: Path) -> list[Resource]:
-        file = read_file(path, target="")
+        file = read_file(path, target="", folder=self.folder)
         if len(file.content) > MAX_SETTINGS_MEGABYTES * MEGABYTE:
             got = f"{len(file.content) / MEGABYTE:.1f} MB"
             remedy = "move the resources of RabbitMQ into a folder of their own, and name that folder"

@@ -164,6 +164,7 @@ def assemble_definitions(resources: Sequence[Resource], references: References) 
         target="",
         content=content,
         mode=0o644,
+        folder=sources[origin].folder,
         source_digests=tuple(file.sha256 for file in sources.values()),
         source_lines=[(sources[origin], 0), *(place for _, place in lines)],
         write_back=partial(_write_back, entries),
@@ -295,7 +296,7 @@ def _add_policies(entries: Sequence[_Declaration], policies: Sequence[Mapping[st
     model = next((entry.resource for entry in entries if entry.kind == "Queue"), entries[0].resource)
     assert model.body.node is not None
     if model.body.node.start_mark.column:
-        raise NotEditable(f"the resources in {model.body.file.short_origin} are not documents of their own")
+        raise NotEditable(f"the resources in {model.body.file.shown_path} are not documents of their own")
 
     cluster = _get_reference(model).read_data()
     lines = []

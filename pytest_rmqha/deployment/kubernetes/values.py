@@ -160,7 +160,7 @@ class Value:
             text = f"{self.key}: {truncate(self.node.value, MAX_SHOWN)}"
         else:
             text = self.key
-        return Location(self.file.short_origin, self.line, text, fix=fix)
+        return Location(self.file.shown_path, self.line, text, fix=fix)
 
     def advise_spelling(self, known: Iterable[str], folder: Path) -> str | list[Advice]:
         """Return the correction to the known name that resembles this value, or else a sentence."""

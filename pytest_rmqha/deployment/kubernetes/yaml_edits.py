@@ -107,4 +107,4 @@ def _find_offset(value: Value, mark: yaml.Mark) -> int:
 
 
 def _name(value: Value) -> str:
-    return f"{value.key} in {value.file.short_origin}:{value.line}"
+    return f"{value.key} in {value.file.shown_path}:{value.line}"

@@ -56,7 +56,7 @@ def find_export(
         return ExportSearch(version=_find_first_version(loaded_files))
 
     file = exports[0]  # of several, any shows whether the version is still missing
-    export = Export(name=file.name, origin=file.origin, target="", content=file.content, mode=file.mode)
+    export = Export.copy_of(file)
     try:
         exported_version = _read_version(file)
     except (ValueError, RecursionError):
@@ -67,12 +67,13 @@ def find_export(
 
 def _read_exports(layout: Layout, stated: str) -> list[ConfigFile]:
     """Return the stated export, or else all in the folder. Of identical ones, only the first is returned."""
+    folder = layout.listing.folder
     if stated:
-        return [read_file(layout.listing.folder / stated, target="")]
+        return [read_file(folder / stated, target="", folder=folder)]
     files_by_content = {}
     for path in reversed(layout.list_loose_files().values()):  # so that an earlier file overwrites a later one
         if path.suffix not in (".pem", ".key") and not _is_earlier_version(path) and is_export(path):
-            file = read_file(path, target="")
+            file = read_file(path, target="", folder=folder)
             files_by_content[file.content] = file
     return list(files_by_content.values())
 

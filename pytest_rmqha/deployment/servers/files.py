@@ -216,7 +216,10 @@ class HostFiles:
             return MemberFiles()
 
         self._used.update(paths.values())
-        files = [replace(read_file(path, target), name=PurePosixPath(target).name) for target, path in paths.items()]
+        files = [
+            replace(read_file(path, target, self._folder), name=PurePosixPath(target).name)
+            for target, path in paths.items()
+        ]
         return MemberFiles(files)
 
     def read_system_file(self, *targets: str) -> ConfigFile | None:
@@ -224,7 +227,7 @@ class HostFiles:
         for target in targets:
             if path := self._tree.find_unfiltered(target):
                 self._used.add(path)
-                return read_file(path, target)
+                return read_file(path, target, self._folder)
         return None
 
     def has_account(self, name: str, is_group: bool = False) -> bool | None:

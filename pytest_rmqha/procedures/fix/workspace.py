@@ -97,7 +97,7 @@ def _move_to_sources(changes: Iterable[Change]) -> Iterator[Change]:
         elif isinstance(change, Splice):
             splices_by_file.setdefault(change.file, []).append(change)
         else:
-            raise NotEditable(f"the mode of {change.file.name} is set in {change.file.short_origin}")
+            raise NotEditable(f"the mode of {change.file.name} is set in {change.file.shown_path}")
     for file, splices in splices_by_file.items():
         yield from file.write_back(decode(file.content).apply(splices))
 
@@ -106,7 +106,7 @@ def _change_file(state: FileState, changes: Collection[Change]) -> FileState:
     splices = [change for change in changes if isinstance(change, Splice)]
     for file in {splice.file for splice in splices}:
         if file.content != state.content:
-            raise NotEditable(f"the stack reads only a part or an adaptation of {file.short_origin}")
+            raise NotEditable(f"the stack reads only a part or an adaptation of {file.shown_path}")
     if splices:
         state = replace(state, content=decode(state.content).apply(splices))
     if any(isinstance(change, MakeExecutable) for change in changes):

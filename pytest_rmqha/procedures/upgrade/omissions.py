@@ -49,4 +49,4 @@ def _replace_content(file: ConfigFile, content: bytes) -> ConfigFile:
         return file
     if not isinstance(file, ImageFile):
         return replace(file, content=content)
-    return ConfigFile(name=file.name, origin=file.origin, target=file.target, content=content, mode=file.mode)
+    return replace(ConfigFile.copy_of(file), content=content)

@@ -114,12 +114,14 @@ class Sources:
     def locate_main_file(self, text: str, fix: str) -> Location:
         """Return rabbitmq.conf as a whole, for a finding that no line causes."""
         file = find_file(list(self._iter_settings_files()), "rabbitmq.conf")
-        return Location(file.short_origin if file else "rabbitmq.conf", text=text, fix=fix)
+        return Location(file.shown_path if file else "rabbitmq.conf", text=text, fix=fix)
 
     def _read_state_file(self, name: str) -> ConfigFile:
         assert self.configuration.own is not None
         path = self.configuration.own / name
-        return ConfigFile(name=name, origin=path, target="", content=path.read_bytes(), mode=0)
+        return ConfigFile(
+            name=name, origin=path, target="", content=path.read_bytes(), mode=0, folder=self.configuration.own
+        )
 
     def _iter_settings_files(self) -> Iterator[ConfigFile]:
         for files in self.configuration.brokers.values():

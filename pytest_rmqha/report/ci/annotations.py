@@ -77,7 +77,10 @@ class Checkout:
         return ""
 
     def find(self, name: str) -> str:
-        """Return a file's path from the root, or "" if it is not here. ``name`` is its full path or the end of it."""
+        """Return a file's path from the root, or "" if it is not here.
+
+        ``name`` is its full path, or begins in the configuration folder. Old runs stored only the end of the path.
+        """
         path = PurePosixPath(name)
         if self._folder and path.is_relative_to(self._config):
             path = PurePosixPath(self._folder / path.relative_to(self._config))
@@ -260,7 +263,7 @@ def _format_message(problem: RunProblem, suspects: str) -> str:
 
 
 def _quote(location: Location) -> str:
-    text = location.text
+    text = location.quote
     if location.why:
         text += f" ({location.why})"
     if location.fix:

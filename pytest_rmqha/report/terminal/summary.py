@@ -345,7 +345,7 @@ def _format_suspects(suspects: DividedSuspects, width: int) -> list[str]:
     for repetition in suspects.repetitions:
         lines += wrap(repetition.describe(ENGLISH), width, first="  ", rest=indent)
     for location in suspects.new:
-        lines += wrap(location.text, width, first=sanitise(f"  {location.position}: "), rest=indent)
+        lines += wrap(location.quote, width, first=sanitise(f"  {location.position}: "), rest=indent)
         if location.why:
             lines += wrap(location.why, width, first="    Why: ", rest=indent)
         if location.fix:

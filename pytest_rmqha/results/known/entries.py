@@ -43,6 +43,7 @@ class ComparedFailure:
     """For one that is new, the entry that it exceeds, if any."""
     can_be_listed: bool = True
     file: str = ""
+    shown_path: str = ""
     line: int = 0
     causes: tuple[str, ...] = ()
     """The rules or the scenario under which reports and drafts list it."""

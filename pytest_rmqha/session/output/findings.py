@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.base.short_paths import shorten_paths
+from pytest_rmqha.base.short_paths import join_copies, shorten_paths
 from pytest_rmqha.base.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.config.diagnosis.rule import Rule
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
@@ -196,7 +196,7 @@ def _format_further_places(first: Finding, others: Sequence[Finding], *, verbose
 
 
 def _join_places(places: Sequence[str], *, verbose: bool) -> str:
-    distinct = list(dict.fromkeys(places))
+    distinct = join_copies(places)
     return escape(format_list(distinct, len(distinct) if verbose else MAX_PLACES))
 
 

@@ -84,7 +84,7 @@ def test_terminal_begins_with_the_worst_cause_and_names_it_again_at_the_end():
         f"    Fix:  {RULES_BY_ID[AUTOHEAL.rule].fix}",
         "",
         " 2. The VIP stays on a balancer whose HAProxy hangs",
-        "    lba/keepalived.conf:5, lbb/keepalived.conf:5   script <killall>",
+        "    lba/keepalived.conf:5 (also lbb)   script <killall>",
         "    Seen: haproxy frozen on lba: no recovery until the fault was repaired (G7)",
     ]
     assert 'The worst of 3 causes is "A network partition loses messages". See rabbitmq.conf:5.' in lines[-3]

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
-from pathlib import Path
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -28,16 +27,10 @@ class LimitLine:
     """What an unknown value is at least."""
     uses_per_client: int = 1
     """How many of these connections one client takes."""
-    folder: Path | None = field(default=None, compare=False)
-    """The user's folder, to which ``position`` is relative."""
 
     @property
     def position(self) -> str:
-        source, line = self.file.place(self.line)
-        name = source.short_origin
-        if self.folder and source.origin.is_relative_to(self.folder):
-            name = str(source.origin.relative_to(self.folder))
-        return f"{name}:{line}" if line else name
+        return self.file.position(self.line)
 
     def __str__(self) -> str:
         return f"{self.position} ({self.text})"

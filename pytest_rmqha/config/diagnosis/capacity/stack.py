@@ -46,22 +46,22 @@ def read_client_limits(files: Configuration) -> ClientLimits:
     partial |= {f"in vhost {name}": limit for name, limit in accounts.by_vhost.items()}
     partial |= {f"for user {name}": limit for name, limit in accounts.by_user.items()}
     return ClientLimits(
-        network=_relate_to_folder(reader.read_port(files.services.front.port), files),
-        accounts=_relate_to_folder(accounts.combine(), files),
-        partial={phrase: _relate_to_folder(limit, files) for phrase, limit in partial.items()},
+        network=_omit_borrowed_lines(reader.read_port(files.services.front.port), files),
+        accounts=_omit_borrowed_lines(accounts.combine(), files),
+        partial={phrase: _omit_borrowed_lines(limit, files) for phrase, limit in partial.items()},
         unread_proxies=tuple(proxy.service for proxy in reader.proxies if proxy.program != HAPROXY),
         has_several_brokers=len(files.brokers) > 1,
     )
 
 
-def _relate_to_folder(limit: Limit, files: Configuration) -> Limit:
-    """Give each line the user's folder, and remove those of the reference files that fill its gaps."""
+def _omit_borrowed_lines(limit: Limit, files: Configuration) -> Limit:
+    """Remove the lines of the reference files that fill the gaps of the user's folder."""
     if files.own is None:
         return limit
     if isinstance(limit, LimitLine):
         is_borrowed = files.deployment.uses_reference_files and not is_user_supplied(limit.file, files.own)
-        return UNLIMITED if is_borrowed else replace(limit, folder=files.own)
-    return replace(limit, parts=tuple(_relate_to_folder(part, files) for part in limit.parts))
+        return UNLIMITED if is_borrowed else limit
+    return replace(limit, parts=tuple(_omit_borrowed_lines(part, files) for part in limit.parts))
 
 
 class _StackReader:

@@ -89,7 +89,7 @@ def _remove_statement(line: ReadLine) -> Change:
     """Remove a keyword with at most one value. A further word, such as ``reverse``, has a meaning of its own."""
     has_further_words = len(line.text.split()) > 2 or "{" in line.text or "}" in line.text
     if has_further_words or "$" in read_code(line.file, line.number):
-        raise NotEditable(f"{line.file.short_origin}:{line.number} has more than this setting")
+        raise NotEditable(f"{line.file.shown_path}:{line.number} has more than this setting")
     return remove_line(line.file, line.number)
 
 
@@ -270,7 +270,7 @@ def _track(check: str, instances: Sequence[VrrpInstance], context: Context) -> I
         if statement.heading == instance.line and statement.inner_blocks == ("track_script",):
             line = statement.line
             if "{" in line.text or "}" in line.text:
-                raise NotEditable(f"the block at {line.file.short_origin}:{line.number} is written on one line")
+                raise NotEditable(f"the block at {line.file.shown_path}:{line.number} is written on one line")
             yield insert_after(line.file, line.number, [check])
             return
     yield add_to_block(instance.line, ["track_script {", f"\t{check}", "}"])
@@ -428,7 +428,7 @@ def _require_stated_address(address: str, replaced: Statement, match: Match) -> 
     for context in _list_balancers(match):
         if any(address == instance.source or address in instance.peers for instance in context.instances):
             return
-    place = f"{replaced.line.file.short_origin}:{replaced.line.number}"
+    place = f"{replaced.line.file.shown_path}:{replaced.line.number}"
     raise NeedsChoice(f"Which address is meant at {place}? The tested stack needs {address}.")
 
 
@@ -453,8 +453,8 @@ def correct_vip(match: Match, files: Configuration) -> Iterator[Change]:
         is_confirmed = vip in bound_hosts and bound_hosts.isdisjoint(instance.vips)
         if files.deployment.is_inferred and not is_confirmed:
             raise NeedsChoice(
-                f"Which address do your clients use: {vip} ({holders[0].line.file.short_origin}) or "
-                f"{normalise_address(addresses[0].keyword)} ({addresses[0].line.file.short_origin})? "
+                f"Which address do your clients use: {vip} ({holders[0].line.file.shown_path}) or "
+                f"{normalise_address(addresses[0].keyword)} ({addresses[0].line.file.shown_path})? "
                 "Write that one in both files."
             )
         yield _replace_address(addresses[0], vip)

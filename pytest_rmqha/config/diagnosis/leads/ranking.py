@@ -180,11 +180,11 @@ def _to_lead(difference: _Difference, settings: Sequence[ComparedSetting]) -> Le
     if difference.basis in ("missing", "removed"):
         own_files = (own.file for own in settings if own.program is setting.program)
         file, _ = next(own_files, setting.file).place(0)
-        return Lead(file=file.short_origin, text=text, basis=difference.basis)
+        return Lead(file=file.shown_path, text=text, basis=difference.basis)
 
     file, line = setting.file.place(setting.line)
     reference = _quote(difference.counterpart) if difference.counterpart else ""
-    return Lead(file=file.short_origin, line=line or None, text=text, basis=difference.basis, reference=reference)
+    return Lead(file=file.shown_path, line=line or None, text=text, basis=difference.basis, reference=reference)
 
 
 def _quote(setting: ComparedSetting) -> str:

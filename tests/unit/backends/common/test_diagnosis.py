@@ -79,7 +79,7 @@ def explain(world, configure):
         stack = SimpleNamespace(
             config_files=files.members, imported=files.imported, topology=files.topology, services=files.services,
             series=Series("4.3"), nodes=world.nodes, balancers=world.balancers, timeline=timeline,
-            engine=SimpleNamespace(logs=logs, clock=world.containers.clock),
+            engine=SimpleNamespace(logs=logs, clock=world.containers.clock), configuration=files,
         )  # fmt: skip
         diagnosis = diagnose(stack, measures, hosts, clean)
         return "".join(f"; {finding}" for finding in diagnosis.findings), tuple(map(str, diagnosis.locations))
@@ -139,11 +139,11 @@ def test_check_that_fails_on_the_standby_too_is_named_with_the_log_before_the_re
     evidence, places = explain(edits, ["take-over"], ["lb1"], faulted="lb1", after_repair=keepalived_log(*PASSING))
 
     assert evidence == f"; on lb2, keepalived logged “{' | '.join(FAILING)}”"
-    assert locations(places) == ["config/check_haproxy.sh:3"]
+    assert locations(places) == ["check_haproxy.sh:3"]
     assert "failed on the standby too" in places[0]
 
 
-@pytest.mark.parametrize(("faulted", "expected"), [("lb1", ["config/check_haproxy.sh:3"]), ("rmq1", [])])
+@pytest.mark.parametrize(("faulted", "expected"), [("lb1", ["check_haproxy.sh:3"]), ("rmq1", [])])
 def test_failed_check_explains_unserved_clients_only_after_a_balancers_fault(world, explain, faulted, expected):
     world.containers.lines["lb2"] = keepalived_log(*PASSING, *FAILING)
     symptoms = [Symptom.CONNECTIONS_SERVED]
@@ -160,7 +160,7 @@ def test_new_holder_whose_check_failed_for_a_while_explains_a_second_move(world,
     evidence, places = explain(edits, [Symptom.RETURN], ["lb1"], faulted="lb1")
 
     assert evidence == f"; on lb2, keepalived logged “{' | '.join(FAILING)}”"
-    assert locations(places) == ["config/check_haproxy.sh:3"]
+    assert locations(places) == ["check_haproxy.sh:3"]
 
 
 def test_check_of_a_returning_balancer_does_not_explain_a_second_move(world, explain):
@@ -182,7 +182,7 @@ def test_check_that_passes_without_its_haproxy_is_named_and_a_maintenance_switch
 
     _, places = explain(edits, ["take-over"], ["lb2"], faulted="lb2", kind=FaultKind.HAPROXY)
 
-    assert locations(places) == ["config/check_haproxy.sh:3"]
+    assert locations(places) == ["check_haproxy.sh:3"]
     assert "did not see this check fail" in places[0]
 
 
@@ -212,7 +212,7 @@ def test_shared_check_that_never_passes_is_blamed_first(world, explain):
 
     _, places = explain([Replaced("lb1/keepalived.conf", "advert_int 1", "advert_int 2")], ["take-over"], ["lb1"])
 
-    assert places[0].startswith("config/check_haproxy.sh: the check has never passed on any balancer")
+    assert places[0].startswith("check_haproxy.sh: the check has never passed on any balancer")
 
 
 def test_rules_do_not_point_at_the_healthy_balancer(world, explain):
@@ -444,7 +444,7 @@ def test_check_that_withholds_the_vip_is_named_first(world, explain):
 
     _, places = explain([])
 
-    assert locations(places)[0] == "config/check_haproxy.sh:3"
+    assert locations(places)[0] == "check_haproxy.sh:3"
     assert "the check has never passed on any balancer" in places[0]
 
 

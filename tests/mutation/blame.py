@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from tests.mutation.edits import OwnCopy
 from tests.mutation.mutant import Mutant
 
@@ -39,7 +40,9 @@ def classify_first_suspect(mutant: Mutant, locations: Sequence[Location]) -> str
     if diff is None:
         return ELSEWHERE
 
-    if suspect.line is None or suspect.text.endswith(" is not set"):  # it may name the line beside which it belongs
+    rule = RULES_BY_ID.get(suspect.rule)
+    is_missing = suspect.text.endswith(" is not set") or (rule is not None and suspect.text == rule.absence)
+    if suspect.line is None or is_missing:  # it may name the line beside which it belongs
         removed_words = _WORD.findall(" ".join(diff.gone))
         is_to_blame = any(word in removed_words for word in _WORD.findall(suspect.text))
     else:

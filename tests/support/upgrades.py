@@ -73,6 +73,5 @@ def make_sources(folder, settings="", **definitions):
 
 def read_line(folder, location):
     """Return the line to which a location points, without its indentation and its final comma."""
-    _, _, name = location.file.rpartition("/")
-    lines = (folder / name).read_text().splitlines()
+    lines = (folder / location.file).read_text().splitlines()
     return lines[location.line - 1].strip(" ,")

@@ -53,6 +53,8 @@ def load_files_for(settings: Settings, current: Configuration, series: Series) -
             "the same stack, with corrected settings and definitions",
             "copy the whole deployment, and make only the corrections in the copy",
         )
+    if settings.new_config:
+        files = files.with_full_paths()
     software = find_software_at(series, settings.upgrade_steps, files.deployment.software)
     return replace(files, deployment=replace(files.deployment, software=software))
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from typing import Self
 
 from pytest_rmqha.config.editing.changes import Splice
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -21,6 +22,10 @@ class DerivedFile(ConfigFile):
     """The source of the whole file, followed by that of each line."""
     write_back: Callable[[bytes], list[Splice]] = field(compare=False, repr=False)
     """Returns the changes to the sources that give this file a new content, or raises NotEditable."""
+
+    def with_full_path(self) -> Self:
+        source_lines = [(file.with_full_path(), number) for file, number in self.source_lines]
+        return replace(self, folder=None, source_lines=source_lines)
 
     def place(self, line: int) -> SourceLine:
         return self.source_lines[line if line < len(self.source_lines) else 0]

@@ -88,6 +88,14 @@ class Configuration:
         """Return this configuration with a variant folder layered on top."""
         return Configuration.of_deployment(read_layers(self.deployment, [*self.deployment.layers, folder]))
 
+    def with_full_paths(self) -> Configuration:
+        """Return it as the second of two folders. Relative paths would seem to lead into the first."""
+        services = {}
+        for name, service in self.deployment.services.items():
+            services[name] = replace(service, files=tuple(file.with_full_path() for file in service.files))
+        imported = self.imported.with_full_path() if self.imported else None
+        return Configuration.of_deployment(replace(self.deployment, services=services, imported=imported))
+
     @property
     def own(self) -> Path | None:
         return self.deployment.own_folder

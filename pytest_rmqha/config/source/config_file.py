@@ -6,7 +6,7 @@ import hashlib
 import json
 import stat
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import NamedTuple, Self
@@ -75,6 +75,10 @@ class ConfigFile:
     def shown_path(self) -> str:
         """The path in reports. It opens from the user's folder, so that of a file elsewhere is absolute."""
         return str(self.origin.relative_to(self.folder) if self.folder else self.origin)
+
+    def with_full_path(self) -> Self:
+        """Return the file as reports name it if it belongs to a second folder."""
+        return replace(self, folder=None)
 
     @property
     def is_generated(self) -> bool:

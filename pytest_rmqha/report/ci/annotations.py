@@ -84,6 +84,8 @@ class Checkout:
         path = PurePosixPath(name)
         if self._folder and path.is_relative_to(self._config):
             path = PurePosixPath(self._folder / path.relative_to(self._config))
+        if self._folder and self._folder / path in self._files:
+            return (self._folder / path).relative_to(self._root).as_posix()
         for file in self._files:
             ending = file.parts[-len(path.parts) :]
             if ending == path.parts:

@@ -59,7 +59,7 @@ def test_plan_predicts_the_failure(tmp_path):
     result, position = run(tmp_path, 500, write_agreement(tmp_path, 1000), "--rmq-plan")
 
     assert "This stack is NOT SAFE (G24): the agreement states 1,000 connections" in result.out
-    assert f"see config/{position}: maxconn 500" in result.out
+    assert f"see {position}: maxconn 500" in result.out
 
 
 def test_limits_of_another_proxy_do_not_pass(tmp_path):

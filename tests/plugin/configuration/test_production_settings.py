@@ -50,14 +50,12 @@ def test_unsupported_setting_is_recorded_for_the_first_scenario_only(session, py
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     assert [record["outcome"] for record in records] == ["undecided"]
-    result.stdout.fnmatch_lines(["UNDECIDED:*revocation list*theirs/rabbitmq.conf:1*"])
+    result.stdout.fnmatch_lines(["UNDECIDED:*revocation list*rabbitmq.conf:1*"])
     result.stdout.no_fnmatch_line("*--rmq-resume*")
 
 
 def test_adaptation_is_listed_in_every_record(session, pytester):
     result, records = run(session, pytester, "default_queue_type = quorum\n", "")
 
-    assert ["theirs/rabbitmq.conf:1" in str(record["notes"]) for record in records] == [True, True]
-    result.stdout.fnmatch_lines(
-        ["*assumption: theirs/rabbitmq.conf:1: the run's own virtual hosts state a queue type*"]
-    )
+    assert ["rabbitmq.conf:1" in str(record["notes"]) for record in records] == [True, True]
+    result.stdout.fnmatch_lines(["*assumption: rabbitmq.conf:1: the run's own virtual hosts state a queue type*"])

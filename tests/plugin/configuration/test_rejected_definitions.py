@@ -65,7 +65,7 @@ def test_all_reports_name_the_rejected_line(tmp_path, answer, result, exit_code,
     (run,) = (tmp_path / "reports").iterdir()
     page = (run / "verdict.html").read_text()
     for report in (ending, page, (tmp_path / "junit.xml").read_text()):
-        assert f"theirs/definitions.json:{line}" in report
+        assert f"definitions.json:{line}" in report
         assert reason in report
     assert fix in ending
     assert fix in page

@@ -46,7 +46,7 @@ def test_plan_is_undecided_until_its_draft_is_appended(rmqha, propose, tmp_path)
     first = rmqha(PLAN)
     assert first.code == NO_VERDICT, first.text
     assert HEADLINE in first.text
-    assert "config/haproxy.cfg:2: the copy assumes that the user proxy exists" in first.text
+    assert " haproxy.cfg:2: the copy assumes that the user proxy exists" in first.text
     assert "\n      getent passwd proxy\n" in first.text
 
     append_draft(tmp_path / "agreement.yaml", copy_draft(first))

@@ -37,5 +37,4 @@ def read_first_broker(path):
 
 def quote(folder, location):
     """Return the line that a location names."""
-    name = location.file.partition("/")[2]
-    return (folder / name).read_text().splitlines()[location.line - 1].strip()
+    return (folder / location.file).read_text().splitlines()[location.line - 1].strip()

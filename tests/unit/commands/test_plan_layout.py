@@ -54,16 +54,16 @@ def make_finding(rule, kind=FindingKind.DEFECT, **fields):
 def test_item_has_its_title_places_and_remedy():
     assert format_problems(TIMEOUTS, verbose=False, folder=FOLDER) == [
         " 1. HAProxy can disconnect idle clients (warning) [haproxy.short-idle-timeout]",
-        "    lb1/haproxy.cfg:10, lb2/haproxy.cfg:10   timeout client is short",
-        "    similar in lb1/haproxy.cfg:11, lb2/haproxy.cfg:11 (-v)",
+        "    lb1/haproxy.cfg:10 (also lb2)   timeout client is short",
+        "    similar in lb1/haproxy.cfg:11 (also lb2) (-v)",
         "    Fix:  Raise it to at least three times the heartbeat timeout.",
     ]
 
 
 def test_verbose_plan_shows_each_text_once():
     assert format_problems(TIMEOUTS, verbose=True, folder=FOLDER)[1:-1] == [
-        "    lb1/haproxy.cfg:10, lb2/haproxy.cfg:10   timeout client is short",
-        "    lb1/haproxy.cfg:11, lb2/haproxy.cfg:11   timeout server is short",
+        "    lb1/haproxy.cfg:10 (also lb2)   timeout client is short",
+        "    lb1/haproxy.cfg:11 (also lb2)   timeout server is short",
     ]
 
 

@@ -71,7 +71,7 @@ def test_unhealthy_dependency_is_quoted_with_the_line_that_waits_for_it(stack, t
         "it last logged “DB: virgin node -> run peer discovery”"
     )
     [location] = failure.locations
-    assert (location.position, location.text) == (f"{tmp_path.name}/compose.yaml:13", "depends_on: mq1")
+    assert (location.position, location.text) == ("compose.yaml:13", "depends_on: mq1")
     assert "condition: service_started" in location.fix
 
 

@@ -79,7 +79,7 @@ def test_only_the_lines_of_the_failing_queue_and_its_own_policy_are_named(tmp_pa
     places = locate_settings([file], inventory(*entries).queues[1], ["delivery-limit", "expires"], "", "fix")
 
     limits, timers = ([n for n, line in enumerate(file.lines, 1) if key in line] for key in ("-limit", "expires"))
-    assert [str(place).partition(":")[2] for place in places] == [
+    assert [f"{place.line}: {place.text}" for place in places] == [
         f'{limits[1]}: "x-delivery-limit": 0',
         f'{timers[0]}: "expires": 5',
     ]

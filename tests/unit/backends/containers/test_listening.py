@@ -42,7 +42,12 @@ class Brokers:
             state=lambda _: "running", exec=lambda *_: SimpleNamespace(code=0), logs=lambda _: ""
         )
         conf = ConfigFile(
-            "rabbitmq.conf", Path("/theirs/b/rabbitmq.conf"), "/etc/rabbitmq/rabbitmq.conf", LOOPBACK, 0o644
+            "rabbitmq.conf",
+            Path("/theirs/b/rabbitmq.conf"),
+            "/etc/rabbitmq/rabbitmq.conf",
+            LOOPBACK,
+            0o644,
+            folder=Path("/theirs"),
         )
         self.config_files: dict[str, list[ConfigFile]] = {name: [conf] if name == "b" else [] for name in ports}
 
@@ -99,7 +104,9 @@ def test_listener_in_the_classic_config_file_is_blamed(monkeypatch: pytest.Monke
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672})
     text = b'[{rabbit, [{tcp_listeners, [{"127.0.0.1", 5672}]}]}].'
     place = "/etc/rabbitmq/rabbitmq.config"
-    stack.config_files["b"] = [ConfigFile("rabbitmq.config", Path("/theirs/b/rabbitmq.config"), place, text, 0o644)]
+    stack.config_files["b"] = [
+        ConfigFile("rabbitmq.config", Path("/theirs/b/rabbitmq.config"), place, text, 0o644, folder=Path("/theirs"))
+    ]
 
     with pytest.raises(StackNotUp, match=r"see b/rabbitmq\.config:1: \[\{rabbit, \[\{tcp_listeners"):
         listening.await_listeners(stack)

@@ -111,7 +111,7 @@ def test_run_records_only_the_variables_on_which_a_promise_depends(reuse, tmp_pa
     Stack.start(stack, SimpleNamespace(own_files="folder", reuse=reuse))
 
     assert [part.kind for part in stack.missing_parts] == ["variable"]
-    assert format_parts(stack.missing_parts) == f"the variable LOGIN ({tmp_path.name}/haproxy.cfg:25)"
+    assert format_parts(stack.missing_parts) == "the variable LOGIN (haproxy.cfg:25)"
 
 
 @pytest.mark.parametrize(

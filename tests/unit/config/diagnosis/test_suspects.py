@@ -69,12 +69,12 @@ CHECK = "vrrp_script chk {\n    interval 1\n}\n"
             "R05",
             "isolated broker",
             (
-                "haproxy.cfg: with Khepri an isolated broker keeps running, "
+                ": with Khepri an isolated broker keeps running, "
                 "and no health check tries a write (PUT or POST) on it "
                 "(TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers"
             ),
         ),
-        ("H02b", "isolated broker", "haproxy.cfg: with Khepri an isolated broker keeps running"),
+        ("H02b", "isolated broker", ": with Khepri an isolated broker keeps running"),
         ("H01", "marked down", "server rmq1 198.18.40.40:5672 (this server has no health check)"),
         (
             "H02",
@@ -357,8 +357,7 @@ def test_amqp_section_overrides_a_default_timeout(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text(f"defaults\n    timeout client 5s\n{amqp_section}")
 
     assert describe_suspects("idle client", tmp_path) == (
-        f"; see {tmp_path.name}/haproxy.cfg:5: timeout client 9s "
-        "(leaves too little time for an idle client's next heartbeat)"
+        "; see haproxy.cfg:5: timeout client 9s (leaves too little time for an idle client's next heartbeat)"
     )
 
 
@@ -432,7 +431,7 @@ def test_differing_vrrp_passwords_are_not_shown() -> None:
 def test_the_check_of_another_service_is_not_suspect(tmp_path: Path) -> None:
     lines = describe_suspects("marked down", BY_ID["H03"].write(tmp_path / "config"))
 
-    assert lines.startswith("; see config/haproxy.cfg:35: default-server inter 60s fall 5 rise 2 on-marked-down")
+    assert lines.startswith("; see haproxy.cfg:35: default-server inter 60s fall 5 rise 2 on-marked-down")
     assert "15672" not in lines
     assert "haproxy.cfg:48" not in lines
 
@@ -456,10 +455,11 @@ def test_suspects_come_from_the_definitions_that_the_broker_loads(tmp_path: Path
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/cluster-defs.json\n")
 
     for measure in ("replicas", "loss", "synchronisation"):
-        assert "/cluster-defs.json" in describe_suspects(measure, tmp_path)
-        assert "/definitions.json" not in describe_suspects(measure, tmp_path)
-    assert 'cluster-defs.json:1: "pattern": "^theirs" (leaves a queue without a mirroring policy)' in describe_suspects(
-        "replicas", tmp_path
+        assert " cluster-defs.json" in describe_suspects(measure, tmp_path)
+        assert " definitions.json" not in describe_suspects(measure, tmp_path)
+    assert (
+        'cluster-defs.json:1: policy (unnamed): "pattern": "^theirs" (leaves a queue without a mirroring policy)'
+        in describe_suspects("replicas", tmp_path)
     )
 
     (tmp_path / "rabbitmq.conf").write_text("heartbeat = 20\n")
@@ -583,8 +583,8 @@ def test_script_needs_no_extension_and_a_kill_command_is_not_a_check(script: str
     (tmp_path / "alive").chmod(0o755)
 
     message = describe_suspects("take-over", tmp_path)
-    assert f"/alive:{line}" in message if line else message == ""
-    assert message.count("/alive:") == bool(line)
+    assert f" alive:{line}" in message if line else message == ""
+    assert message.count(" alive:") == bool(line)
 
 
 def test_external_check_of_a_broker_is_not_a_check_of_haproxy(tmp_path: Path) -> None:

@@ -11,7 +11,13 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 
 
 def read_ports(text: str, name: str = "haproxy.cfg") -> tuple[set[int], tuple[str, ...]]:
-    listeners = listens([ConfigFile(name, Path("/mine/lb1") / name, "/etc/haproxy/haproxy.cfg", text.encode(), 0o644)])
+    listeners = listens(
+        [
+            ConfigFile(
+                name, Path("/mine/lb1") / name, "/etc/haproxy/haproxy.cfg", text.encode(), 0o644, folder=Path("/mine")
+            )
+        ]
+    )
     return set(listeners.ports), listeners.unparsed
 
 

@@ -33,7 +33,9 @@ PAGE = ("listen page", "bind :8404", "timeout client 1m")
 
 
 def file(target: str, text: str, mode: int = 0o644) -> ConfigFile:
-    return ConfigFile(Path(target).name, Path("/mine") / target, f"/etc/{target}", text.encode(), mode)
+    return ConfigFile(
+        Path(target).name, Path("/mine") / target, f"/etc/{target}", text.encode(), mode, folder=Path("/mine")
+    )
 
 
 def haproxy(*texts: str) -> list[ConfigFile]:
@@ -44,7 +46,7 @@ def haproxy(*texts: str) -> list[ConfigFile]:
 def test_a_finding_names_the_file_of_its_line() -> None:
     files = haproxy("\n".join(DEFAULTS), "\n".join(AMQP))
 
-    assert listens([*files, *haproxy("listen b\n bind :7\n")]).unparsed == ("conf.d/1.cfg:3: bind $PORT",)
+    assert listens([*files, *haproxy("listen b\n bind :7\n")]).unparsed == ("haproxy/conf.d/1.cfg:3: bind $PORT",)
     assert "haproxy/haproxy.cfg:3: timeout client 5s (leaves" in suspects("idle client", [files])
     assert "conf.d/1.cfg:4: server a 192.0.2.1:5672 check backup" not in suspects("marked down", [files])
     (finding,) = check_members({"rmq1": []}, {"lb1": files}, {}, "3.10")

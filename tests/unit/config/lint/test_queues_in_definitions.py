@@ -56,7 +56,7 @@ def test_replicated_queue_must_be_declared_after_the_cluster_has_formed(
 
     assert [text.partition(":")[0] for text in findings] == (["events"] if is_alone else [])
     assert (
-        f'definitions.json:1: "x-queue-type": "{kind}" '
+        f'definitions.json:1: queue events in vhost /: "x-queue-type": "{kind}" '
         "(the first broker declares this queue before the others have joined" in message
     ) is is_alone
     assert all(f"{HINT}{count} to wait for all brokers" in text for text in findings)

@@ -34,4 +34,4 @@ def test_reference_script_is_collected_only_if_it_is_named(tmp_path, files, scri
         [shipped.compose_folder() / "reference", user_folder], "lb1", "balancer", own=user_folder
     )
 
-    assert sorted(file.shown_path for file in collected.values() if file.is_script) == scripts
+    assert sorted("/".join(file.origin.parts[-2:]) for file in collected.values() if file.is_script) == scripts

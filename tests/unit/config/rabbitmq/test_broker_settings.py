@@ -26,7 +26,9 @@ from tests.support.static_checks import check_members
 def file(target: str, text: str | bytes) -> ConfigFile:
     """Return a file whose ``target`` is relative to /etc/rabbitmq."""
     content = text if isinstance(text, bytes) else text.encode()
-    return ConfigFile(Path(target).name, Path("/mine") / target, f"/etc/rabbitmq/{target}", content, 0o644)
+    return ConfigFile(
+        Path(target).name, Path("/mine") / target, f"/etc/rabbitmq/{target}", content, 0o644, folder=Path("/mine")
+    )
 
 
 def places(*files: ConfigFile) -> dict[str, tuple[str, str, int]]:
@@ -254,7 +256,7 @@ def test_only_the_setting_is_quoted_from_a_long_line() -> None:
     terms = f'[{{rabbit, [{{heartbeat, 0}}, {{x, "{"y" * 200}"}}]}}].'
 
     assert suspects("silent client", [[file("advanced.config", terms)]]).startswith(
-        "; see mine/advanced.config:1: heartbeat = 0 "
+        "; see advanced.config:1: heartbeat = 0 "
         "(a dead client is noticed after two to three heartbeats, and never with 0"
     )
 

@@ -18,11 +18,8 @@ EXPIRY = define_policy({"expires": 60000})
 def predict(old, new=None, *, start="3.13", target="4.3", software=BrokerSoftware.IMAGE):
     """Return the id of each blocker, and the line at which it points."""
     steps = plan_upgrade(Series(start), [Waypoint(target)])
-    blockers = predict_blockers(load_files(old), load_files(new or old), steps, software)
-    return [
-        (blocker.id, read_line(old.parent / blocker.location.file.split("/")[0], blocker.location))
-        for blocker in blockers
-    ]
+    blockers = predict_blockers(load_files(old), load_files(new or old).with_full_paths(), steps, software)
+    return [(blocker.id, read_line(old, blocker.location)) for blocker in blockers]
 
 
 @pytest.mark.slow

@@ -143,7 +143,7 @@ def test_port_that_leads_to_one_broker_fails(checks, host, name, broker):
 
     assert verdict.outcome is Outcome.BROKEN
     assert verdict.reason == f"port 5671 with TLS of {name} did not serve clients within 0 s while {broker} was down"
-    assert verdict.locations[-1].position == "lb2/haproxy.cfg:5"
+    assert verdict.locations[-1].position == "mine/lb2/haproxy.cfg:5"
 
 
 def test_starvation_excuses_a_port_only_if_no_other_served(checks):

@@ -87,7 +87,7 @@ def test_missing_plugin_fails_naming_the_brokers_file(publish):
 
     assert (routes.outcome, types.outcome) == (Outcome.BROKEN, Outcome.BROKEN)
     assert f'exchange e in vhost shop with key "1" failed through rmq3: 400 exchange type {HASH}' in routes.reason
-    assert [location.position for location in types.locations] == ["rmq3/enabled_plugins:2"]
+    assert [location.position for location in types.locations] == ["mine/rmq3/enabled_plugins:2"]
 
 
 def test_missing_plugin_of_an_internal_exchange_is_found(publish):

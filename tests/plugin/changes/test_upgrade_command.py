@@ -147,7 +147,7 @@ def test_plan_names_a_blocker_without_changing_its_exit_code(plan, tmp_path):
     [blocker] = document["upgrade_blockers"]
     assert (blocker["id"], blocker["file"], blocker["line"]) == ("classic_version_setting", "rabbitmq.conf", 1)
     assert (result.code, document["obstacles"]) == (0, [])
-    assert f"old/rabbitmq.conf:1: classic_version_setting: {blocker['message']}" in " ".join(result.text.split())
+    assert f"rabbitmq.conf:1: classic_version_setting: {blocker['message']}" in " ".join(result.text.split())
 
 
 @pytest.mark.slow

@@ -101,7 +101,7 @@ MISTAKES: Mapping[str, Mistake] = {
         what="a balancer that returns takes its VIP back at once",
         edits=(Replaced(VRRP, "    nopreempt\n", "", times=2),),
         seen_by="return",
-        says=r"keepalived\.conf: nopreempt or preempt_delay is not set",
+        says=r"keepalived\.conf(:\d+)?: nopreempt or preempt_delay is not set",
         shown_by=("G8",),
     ),
     "old-listen": Mistake(
@@ -126,14 +126,14 @@ MISTAKES: Mapping[str, Mistake] = {
         what="the check connects and says nothing: a frozen broker stays UP",
         edits=(Replaced(HAPROXY, AMQP_CHECK, ""),),
         seen_by="marked down",
-        says=r"haproxy\.cfg: tcp-check expect, http-check or option httpchk is not set",
+        says=r"haproxy\.cfg(:\d+)?: tcp-check expect, http-check or option httpchk is not set",
         shown_by=("V12",),
     ),
     "sessions-stay": Mistake(
         what="clients stay connected to a broker that is DOWN",
         edits=(Replaced(HAPROXY, " on-marked-down shutdown-sessions", ""),),
         seen_by="sessions",
-        says=r"haproxy\.cfg: on-marked-down shutdown-sessions is not set",
+        says=r"haproxy\.cfg(:\d+)?: on-marked-down shutdown-sessions is not set",
         shown_by=("V12",),
     ),
     "time-outs": Mistake(
@@ -192,7 +192,7 @@ MISTAKES: Mapping[str, Mistake] = {
             Replaced(BROKER, HEARTBEAT, f"{HEARTBEAT}loopback_users = none\n"),
         ),
         seen_by="open doors",
-        says=r'definitions\.json:4: "name": "guest"',
+        says=r'definitions\.json:4: user guest: "name": "guest"',
         shown_by=("G9",),
     ),
 }

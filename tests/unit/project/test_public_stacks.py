@@ -70,7 +70,11 @@ def test_preflight_reports_only_the_expected_findings(name: str, tmp_path: Path)
             "take-over",
             'lb1/keepalived.conf:9: script "/usr/bin/killall -0 haproxy" (only looks for',
         ),
-        ("quorum-loaded-alone", "replicas", 'definitions.json:30: "x-queue-type": "quorum" (the first broker declares'),
+        (
+            "quorum-loaded-alone",
+            "replicas",
+            'definitions.json:30: queue events in vhost orders: "x-queue-type": "quorum" (the first broker declares',
+        ),
         ("nopreempt-weight", "take-over", "lb1/keepalived.conf:15: weight 2 (with nopreempt"),
         ("advanced-heartbeat", "silent client", "advanced.config:6: {heartbeat, 0}, (a dead client"),
         (

@@ -48,7 +48,10 @@ def test_plan_passes_with_its_draft_until_a_defect_is_added(rmqha, tmp_path):
     definitions.write_text(definitions.read_text().replace("quorum", "classic", 1))
     worse = rmqha(["verify", "moved", "--plan", "--agreement=agreement.yaml"], RMQ_FAIL_ON_NEW="1")
     assert worse.code == UNSAFE, worse.text
-    assert "no longer accepted 1. A classic queue has only one copy [definitions.classic-queue] moved/" in unwrap(worse)
+    assert (
+        "no longer accepted 1. A classic queue has only one copy [definitions.classic-queue] definitions.json:"
+        in unwrap(worse)
+    )
     assert "Fix: Drain and delete the queue" in unwrap(worse)
     assert "- queue picks in vhost depot" in worse.text
 

@@ -113,6 +113,8 @@ class FileDefect:
     extent: Extent = NO_EXTENT
     fix_variant: str = ""
     """The remedy that replaces the rule's usual one for this stack, if any."""
+    shown_path: str = ""
+    """The file, from the user's folder."""
 
 
 @dataclass(frozen=True)

@@ -77,10 +77,15 @@ class Checkout:
         return ""
 
     def find(self, name: str) -> str:
-        """Return a file's path from the root, or "" if it is not here. ``name`` is its full path or the end of it."""
+        """Return a file's path from the root, or "" if it is not here.
+
+        ``name`` is its full path, or begins in the configuration folder. Old runs stored only the end of the path.
+        """
         path = PurePosixPath(name)
         if self._folder and path.is_relative_to(self._config):
             path = PurePosixPath(self._folder / path.relative_to(self._config))
+        if self._folder and self._folder / path in self._files:
+            return (self._folder / path).relative_to(self._root).as_posix()
         for file in self._files:
             ending = file.parts[-len(path.parts) :]
             if ending == path.parts:
@@ -260,7 +265,7 @@ def _format_message(problem: RunProblem, suspects: str) -> str:
 
 
 def _quote(location: Location) -> str:
-    text = location.text
+    text = location.quote
     if location.why:
         text += f" ({location.why})"
     if location.fix:

@@ -37,6 +37,7 @@ from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.searched_lines import find_searched_files
 from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
 from pytest_rmqha.config.diagnosis.suspects import find_suspects, locate
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_member
 from pytest_rmqha.errors import HarnessError
@@ -80,6 +81,7 @@ class Diagnosed(Protocol):
     """The part of a stack that a diagnosis reads."""
 
     topology: Topology
+    configuration: Configuration
     config_files: Mapping[str, list[ConfigFile]]
     imported: ConfigFile | None
     series: Series
@@ -366,7 +368,7 @@ class _Case:
         return self._find_suspects(healthy_files, beside=other_files)
 
     def _find_suspects(self, members: Iterable[Files], beside: Iterable[Files]) -> list[Location]:
-        facts = TopologyFacts.of_topology(self.stack.topology)
+        facts = TopologyFacts.of_topology(self.stack.topology, self.stack.configuration)
         return find_suspects(self.symptoms, members, self.stack.series, beside, facts)
 
     def _locate_differences(self, blamed: _BlamedLines) -> _DifferingLines:
@@ -400,7 +402,7 @@ class _Case:
         if not (Symptom.HAPROXY in self.symptoms and is_haproxy_healthy and has_no_passing_check):
             return
         stack = self.stack
-        facts = TopologyFacts.of_topology(stack.topology)
+        facts = TopologyFacts.of_topology(stack.topology, stack.configuration)
         if by_rule := find_suspects([Symptom.FAILING_CHECK], stack.config_files.values(), stack.series, (), facts):
             yield from by_rule
             return

@@ -57,6 +57,7 @@ class Defects:
             key=_identify(defect),
             message=defect.message,
             file=defect.file,
+            shown_path=defect.shown_path,
             line=defect.line,
             causes=(listed_as.rule,),
             listed_as=listed_as,

@@ -30,6 +30,8 @@ from pytest_rmqha.config.diagnosis.script_programs import (
     list_unexecutable_helpers,
     quote_command,
 )
+from pytest_rmqha.config.haproxy.parser import list_variable_uses
+from pytest_rmqha.config.haproxy.variables import SET_BY_RUN
 from pytest_rmqha.config.keepalived import parser as keepalived
 from pytest_rmqha.config.keepalived.processes import read_tracked_processes
 from pytest_rmqha.config.keepalived.vrrp import SCRIPT_ACCOUNT
@@ -90,6 +92,7 @@ def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assu
         *_list_network_settings(scripts),
         *_list_neighbours(scripts),
         *_list_variables(scripts),
+        *_list_supplied_variables(scripts),
         *_list_script_needs(scripts),
         *_list_helper_gaps(scripts),
         *_list_units(scripts),
@@ -324,6 +327,26 @@ def _list_variables(scripts: BalancerScripts) -> Iterator[Assumption]:
                 remedy=gap.location.fix,
             )
             yield _locate(assumption, gap.variable.file, gap.variable.line)
+
+
+def _list_supplied_variables(scripts: BalancerScripts) -> Iterator[Assumption]:
+    """Yield the variables of the reference, which the run sets for any HAProxy, such as the health check's login."""
+    balancer = scripts.balancer
+    config = find_haproxy_config(_get_files(scripts))
+    if balancer.server is None or config is None:
+        return
+    supplied = set(SET_BY_RUN).difference(dict(balancer.environment))
+    for number, text in config.bare_lines:
+        for use in list_variable_uses(text):
+            if use.name in supplied:
+                assumption = Assumption(
+                    kind=AssumptionKind.VARIABLE,
+                    subject=use.name,
+                    text=f"the run sets {use.name}, and the files do not show that HAProxy has it on the server",
+                    command=f"grep -cz ^{use.name}= /proc/$(pgrep -o -x haproxy)/environ",
+                    precondition="as root",
+                )
+                yield _locate(assumption, config, number)
 
 
 def list_sudo_rules(scripts: BalancerScripts) -> Iterator[Assumption]:

@@ -49,7 +49,7 @@ def test_one_experiment_stays_one_cause_whatever_its_leads():
 
 
 def test_summary_of_a_fix_quotes_the_leads_that_it_advises_to_try():
-    outcome = Mock(decisions=(), dropped=(), settled_by_decisions=(), not_editable={}, without_edit=())
+    outcome = Mock(findings=(), decisions=(), dropped=(), settled_by_decisions=(), not_editable={}, without_edit=())
 
     (suggestion,) = fix._list_suggestions(outcome, build_manifest(fail("V12", PERSIST)))
 

@@ -332,3 +332,12 @@ def test_another_tracked_process_is_confirmed_by_looking_for_it(find_new):
     new = find_new(*track("haproxxy"), deployed=track("haproxy"))
 
     assert [(each.command, each.is_blocking) for each in new] == [("pgrep -x haproxxy", True)]
+
+
+def test_login_that_the_run_supplies_to_a_health_check_is_shown(find_new):
+    new = find_new((HAPROXY, "option tcp-check", 'option tcp-check\n    tcp-check send "Basic ${BROKER_CHECK}"'))
+
+    assert [(each.name, each.is_blocking) for each in new] == [
+        ("variable BROKER_CHECK on east", False),
+        ("variable BROKER_CHECK on west", False),
+    ]

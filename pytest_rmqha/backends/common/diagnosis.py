@@ -350,7 +350,9 @@ class _Case:
         if not candidates:
             return []
         wrong_by_themselves = self._apply_rules_without_differences()
-        return [location for location in candidates if location in wrong_by_themselves]
+        # Only with all hosts in view does a rule prefer the lines that the plan has.
+        as_planned = self._find_suspects(self.stack.config_files.values(), beside=())
+        return [location for location in candidates if location in wrong_by_themselves and location in as_planned]
 
     def _apply_rules_without_differences(self) -> list[Location]:
         """Return the healthy hosts' lines that the rules would blame if each suspect had its partner's files."""

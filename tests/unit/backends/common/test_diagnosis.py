@@ -457,3 +457,11 @@ def test_failing_check_is_not_blamed_if_haproxy_has_no_server_up(world, explain)
     _, places = explain([], [Symptom.HAPROXY], ["lb1", "lb2"])
 
     assert not any("never passed" in place for place in places)
+
+
+def test_standby_that_cannot_preempt_is_not_listed_with_the_balancer_that_does(explain):
+    edits = [Replaced(f"{host}/keepalived.conf", "    nopreempt\n", "") for host in ("lb1", "lb2")]
+
+    _, places = explain(edits, [Symptom.RETURN], ["lb1"], faulted="lb1")
+
+    assert [place.partition(":")[0] for place in places] == ["lb1/keepalived.conf"]

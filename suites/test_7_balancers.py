@@ -379,7 +379,8 @@ def check_killed_broker_is_down(kill: LeaderKilled, limit: Budget, diagnose: Dia
     slowest = {host: max(took, kill.plugin_ports_detection[host]) for host, took in kill.slowest_detection.items()}
     symptoms = []
     more = ""
-    if kill.slowest_detection != kill.backend_down_after:
+    is_worst_case = kill.slowest_detection != kill.backend_down_after
+    if is_worst_case:
         more = f", for a kill just after a health check; AMQP in this kill: {format_seconds(kill.backend_down_after)}"
     if max(kill.slowest_detection.values()) >= limit.seconds:
         symptoms.append(Symptom.DEAD_BROKER)
@@ -389,7 +390,14 @@ def check_killed_broker_is_down(kill: LeaderKilled, limit: Budget, diagnose: Dia
 
     action = "mark the killed broker DOWN in every backend that carries messages"
     return check_marked_down(
-        "a_killed_broker_is_marked_down", slowest, limit, diagnose, symptoms=symptoms, action=action, more=more
+        "a_killed_broker_is_marked_down",
+        slowest,
+        limit,
+        diagnose,
+        symptoms=symptoms,
+        action=action,
+        more=more,
+        is_worst_case=is_worst_case,
     )
 
 
@@ -419,6 +427,7 @@ def check_marked_down(
     symptoms: Sequence[Symptom],
     action: str,
     more: str = "",
+    is_worst_case: bool = False,
 ) -> Verdict:
     """Check that even the slowest balancer marked a broker DOWN in time. ``more`` follows the times in the reason."""
     late_hosts = [host for host, took in seconds_by_host.items() if took >= limit.seconds]
@@ -430,6 +439,7 @@ def check_marked_down(
         action=action,
         diagnosis=combine_diagnoses([diagnose(symptom, host=late_hosts) for symptom in symptoms]),
         detail=format_seconds(seconds_by_host) + more,
+        is_worst_case=is_worst_case,
     ).about(late_hosts, seconds_by_host)
 
 

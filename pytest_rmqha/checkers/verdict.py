@@ -93,6 +93,8 @@ class Verdict:
     """Whether it is undecided because the machine was starved, or its clock stepped."""
     excused_value: float | None = None
     """What was measured on the starved machine."""
+    is_worst_case: bool = False
+    """Whether ``measured`` is computed for the worst moment of a fault, so that no client has waited that long."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "evidence", truncate_lines(self.evidence))

@@ -123,6 +123,8 @@ class Check:
     """Whether ``value`` is the length of an outage that only the repair of the fault ended."""
     excused_value: Number | None = None
     """What was measured, if a starved machine has left the check without a ``value``."""
+    is_worst_case: bool = False
+    """Whether ``value`` is computed for the worst moment of a fault, and not measured."""
 
     @property
     def name(self) -> str:

@@ -72,7 +72,7 @@ def _add_harm(problem: RunProblem, check: Check) -> RunProblem:
     # An application may log a message as sent that no broker has confirmed.
     counts_confirmed = check.counts_lost and check.name != APPLICATION_LOSS
     is_measured = bool(check.metric) and check.value != math.inf  # a lower bound has no metric
-    is_finished_wait = check.name in WAIT_CHECKS and is_measured
+    is_finished_wait = check.name in WAIT_CHECKS and is_measured and not check.is_worst_case
     return replace(
         problem,
         subjects=check.subjects.failed,

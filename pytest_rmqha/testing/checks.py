@@ -125,10 +125,12 @@ def check_time(
     detail: str = "",
     *,
     history: History | None = None,
+    is_worst_case: bool = False,
 ) -> Verdict:
     """Check that ``subject`` ("the VIP") took less than the limit to ``action`` ("fail over"). Infinity means never.
 
     Pass the ``history`` if the subject is a load client, so that its own timers cannot fail the check.
+    Set ``is_worst_case`` if the value is computed for the worst moment of the fault.
     """
     if isinstance(budget, Budget):
         limit = budget.seconds
@@ -138,14 +140,17 @@ def check_time(
         metric = ""
 
     if math.isfinite(value):
-        reason = f"{subject} took {value:.1f} s to {action} (limit {limit:g} s)"
+        took = "can take up to" if is_worst_case else "took"
+        reason = f"{subject} {took} {value:.1f} s to {action} (limit {limit:g} s)"
     else:
         reason = f"{subject} did not {action} within {limit:g} s"
     if detail:
         reason += f"; {detail}"
 
     verdict = check(name, value < limit, reason, diagnosis)
-    verdict = replace(verdict, measured=round(value, 3), budget=limit, measure=metric, unit="s")
+    verdict = replace(
+        verdict, measured=round(value, 3), budget=limit, measure=metric, unit="s", is_worst_case=is_worst_case
+    )
     return excuse_slow_return(verdict, history) if history else verdict
 
 

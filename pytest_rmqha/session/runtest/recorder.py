@@ -128,6 +128,7 @@ def to_check(verdict: Verdict) -> Check:
         subjects=verdict.subjects,
         blames_machine=verdict.blames_machine,
         excused_value=_to_number(verdict.excused_value),
+        is_worst_case=verdict.is_worst_case,
     )
 
 

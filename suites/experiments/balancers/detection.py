@@ -152,5 +152,6 @@ def check_misrouted(
         action="serve every new connection again",
         diagnosis=diagnose_all(diagnose, [Symptom.NOT_RETRIED, Symptom.DEAD_BROKER]),
         detail=f"{failures} failed while the dead broker was UP, and the time is for a kill just after a health check",
+        is_worst_case=True,
     )
     return [verdict]

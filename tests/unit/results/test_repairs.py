@@ -226,3 +226,13 @@ def test_refused_clients_are_an_outage_although_open_sessions_are_served(tmp_pat
     assert f"Longest outage: {NO_RECOVERY}" in summarise(*run.scenarios, width=80)[-1]
     chart = build_outage_chart(page.write(run, tmp_path, lang="en"))
     assert "broker stopped" in [bar.outage.fault for bar in chart.bars]
+
+
+@pytest.mark.parametrize("is_worst_case", [False, True])
+def test_computed_worst_case_is_not_quoted_as_a_wait_of_clients(is_worst_case) -> None:
+    name = "new_connections_are_served_within(15 s)"
+    check = Check(name, "failed", "it can take 18 s", 18, "s", 15, metric="connecting", is_worst_case=is_worst_case)
+
+    text = " ".join(" ".join(summarise(make_failed_record("N5", check))).split())
+
+    assert ("clients had to wait or retry for 18.0 s" in text) != is_worst_case

@@ -120,6 +120,8 @@ def test_misrouted_connections_fail_one_check_whenever_the_kill_comes(experiment
     (verdict,) = detection.check_misrouted(misrouted, {"lb1": 15}, seconds(15), lambda _symptom: None)
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 18)
+    assert verdict.is_worst_case
+    assert verdict.reason.startswith("the entry point can take up to 18.0 s")
     assert len([attempt for attempt in history.connects if not attempt.ok]) == 1
 
 

@@ -196,14 +196,19 @@ def judge_failover(
     # A late takeover explains a time without a holder. Any other wrong number of holders points to VRRP itself.
     holder_diagnosis = takeover_diagnosis if is_late else diagnose(Symptom.ONE_HOLDER)
     judge(moves_once, in_time, blame(one_holder, holder_diagnosis))
-    judge_clients(omit_fail_back(stage, history, old_holder), budget, diagnose, further=further)
+    judge_clients(omit_fail_back(stage, history, old_holder), budget, diagnose, further=further, is_late=is_late)
 
 
-def judge_clients(history: History, budget: Budgets, diagnose: Diagnoser, *, further: Sequence[Symptom] = ()) -> None:
-    """Check that clients lost nothing, and were served again within the limits of a balancer's failover."""
-    symptoms = [Symptom.TAKE_OVER, Symptom.CONNECTIONS_SERVED, *further]
-    served = build_connection_checker(budget, BALANCER_FAILOVER, diagnose, symptoms=symptoms)
+def judge_clients(
+    history: History, budget: Budgets, diagnose: Diagnoser, *, further: Sequence[Symptom] = (), is_late: bool = False
+) -> None:
+    """Check that clients lost nothing, and were served again within the limits of a balancer's failover.
+
+    If the takeover ``is_late``, that explains their wait, and what HAProxy does with a connection is not suspect.
+    """
     stall_symptoms = [Symptom.TAKE_OVER, *further]
+    symptoms = stall_symptoms if is_late else [Symptom.TAKE_OVER, Symptom.CONNECTIONS_SERVED, *further]
+    served = build_connection_checker(budget, BALANCER_FAILOVER, diagnose, symptoms=symptoms)
     verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose, symptoms=stall_symptoms), served)
 
 

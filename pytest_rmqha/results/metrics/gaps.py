@@ -117,23 +117,29 @@ def measure_wait_until_repair(history: History, fault: FaultInterval) -> float:
 def measure_refusal_until_repair(history: History, fault: FaultInterval) -> float:
     """Return the longest time of the fault for which a client failed to connect, and never did before the repair, or 0.
 
-    Open sessions may be served meanwhile, so this need not be a stall. It has the exceptions of a wait.
+    Open sessions may be served meanwhile, so this need not be a stall. It has the exceptions of a wait. A client does
+    not count if it made no further attempt after another one, which had been refused for as long, was served.
     """
     if fault.stops_cluster or not math.isfinite(fault.healed):
         return 0.0
 
     failures_since_success: dict[str, list[Connect]] = {}  # by client
+    recovered_at = -math.inf
     for attempt in sorted(history.connects, key=lambda attempt: attempt.at):
         if attempt.role in PINNED_CLIENTS or not fault.injected <= attempt.at < fault.healed:
             continue
         if not attempt.ok:
             failures_since_success.setdefault(attempt.role, []).append(attempt)
         elif get_end_time(attempt) < fault.healed:
-            failures_since_success.pop(attempt.role, None)
+            failures = failures_since_success.pop(attempt.role, [])
+            if len(failures) > 1 and attempt.at - failures[0].at >= SHORTEST_WAIT_FOR_REPAIR:
+                recovered_at = attempt.at
 
     longest = 0.0
     for failures in failures_since_success.values():
         if len(failures) == 1:  # chance can send one attempt to a broker that hangs
+            continue
+        if failures[-1].at < recovered_at:
             continue
         refused_until = min(get_end_time(failures[-1]), fault.healed)
         longest = max(longest, refused_until - failures[0].at)

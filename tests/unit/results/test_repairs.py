@@ -23,6 +23,7 @@ from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import matrix
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.model import Check, Error, FaultOutage, Manifest, Phase, ScenarioRecord
+from pytest_rmqha.results.problems import collect_test_problems
 from pytest_rmqha.results.repairs import add_waits, mark_faults
 from pytest_rmqha.results.runs.manifest import parse_manifest, serialise
 from pytest_rmqha.session.output.allure_view import render_scenario
@@ -233,6 +234,17 @@ def test_computed_worst_case_is_not_quoted_as_a_wait_of_clients(is_worst_case) -
     name = "new_connections_are_served_within(15 s)"
     check = Check(name, "failed", "it can take 18 s", 18, "s", 15, metric="connecting", is_worst_case=is_worst_case)
 
-    text = " ".join(" ".join(summarise(make_failed_record("N5", check))).split())
+    (problem,) = collect_test_problems(make_failed_record("N5", check))
 
-    assert ("clients had to wait or retry for 18.0 s" in text) != is_worst_case
+    assert problem.waited == (None if is_worst_case else 18)
+
+
+@pytest.mark.parametrize(("last_refusal", "expected"), [(20, 0), (21, 10)])
+def test_client_that_backs_off_past_the_recovery_was_not_refused_until_the_repair(last_refusal, expected) -> None:
+    served = make_refusals(12, 20, served_at=20.5)
+    idle = make_refusals(12, last_refusal + 1, role="idle")
+    history = replace(served, connects=(*served.connects, *idle.connects))
+
+    (fault,) = add_waits(to_fault_outages(outages(history, make_events())), [history], make_events())
+
+    assert fault.refused_until_repair == expected

@@ -133,3 +133,16 @@ def test_slow_check_of_a_messaging_port_fails_and_is_blamed(experiment: Any, amq
 
     assert verdict.outcome is (Outcome.BROKEN if expected else Outcome.HELD)
     assert symptoms == expected
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_late_takeover_keeps_haproxy_from_being_blamed_for_the_wait(experiment: Any, monkeypatch, is_late) -> None:
+    balancers = experiment("test_7_balancers")
+    blamed = []
+    monkeypatch.setattr(balancers, "build_connection_checker", lambda *_, symptoms: blamed.extend(symptoms))
+    monkeypatch.setattr(balancers, "build_checkers", lambda *_, symptoms: ())
+    monkeypatch.setattr(balancers, "verify", lambda *_: None)
+
+    balancers.judge_clients(None, None, None, is_late=is_late)
+
+    assert ("connections served" in blamed) != is_late

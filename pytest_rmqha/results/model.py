@@ -125,6 +125,8 @@ class Check:
     """What was measured, if a starved machine has left the check without a ``value``."""
     is_worst_case: bool = False
     """Whether ``value`` is computed for the worst moment of a fault, and not measured."""
+    is_lower_limit: bool = False
+    """Whether ``value`` is a wait that a repair ended before the stack's timers had run out."""
 
     @property
     def name(self) -> str:
@@ -453,6 +455,8 @@ class RunProblem:
     """Whether only the repair of the fault ended that wait."""
     risks_loss: bool = False
     """Whether messages can be lost, even if none was."""
+    is_lower_limit: bool = False
+    """Whether the run cut that wait short."""
 
     @property
     def is_undecided_part(self) -> bool:

@@ -79,6 +79,7 @@ def _add_harm(problem: RunProblem, check: Check) -> RunProblem:
         lost=int(check.value or 0) if counts_confirmed else 0,
         waited=check.value if is_finished_wait else None,
         needed_repair=check.needed_repair,
+        is_lower_limit=check.is_lower_limit,
     )
 
 

@@ -91,8 +91,9 @@ def mark_faults(faults: Sequence[FaultOutage], tests: Sequence[ScenarioRecord]) 
 
 def mark_test(record: ScenarioRecord, faults: Sequence[FaultOutage]) -> ScenarioRecord:
     """Return the record with ``needed_repair`` and ``is_lower_limit`` set, given its experiment's marked faults."""
-    if any(fault.is_lower_limit for fault in faults):
-        record = replace(record, measured=replace(record.measured, is_lower_limit=True))
+    if cut_short := [fault for fault in faults if fault.is_lower_limit]:
+        checks = tuple(_mark_lower_limit(check, cut_short) for check in record.checks)
+        record = replace(record, checks=checks, measured=replace(record.measured, is_lower_limit=True))
     unrecovered = find_unrecovered(faults)
     if not unrecovered:
         return record
@@ -108,7 +109,8 @@ def mark_starved_checks(record: ScenarioRecord, faults: Sequence[FaultOutage]) -
     marked = mark_test(unexcused, mark_faults(faults, [unexcused]))
     checks = []
     for check, marked_check in zip(record.checks, marked.checks, strict=True):
-        checks.append(replace(check, needed_repair=marked_check.needed_repair) if check.blames_machine else check)
+        excused = replace(check, needed_repair=marked_check.needed_repair, is_lower_limit=marked_check.is_lower_limit)
+        checks.append(excused if check.blames_machine else check)
     return replace(record, checks=tuple(checks))
 
 
@@ -124,6 +126,10 @@ def _mark_check(check: Check, unrecovered: Sequence[FaultOutage]) -> Check:
     if check.needed_repair or not any(_quotes_outage(check, fault) for fault in unrecovered):
         return check
     return replace(check, needed_repair=True, message=f"{NO_RECOVERY}: {check.message}")
+
+
+def _mark_lower_limit(check: Check, cut_short: Sequence[FaultOutage]) -> Check:
+    return replace(check, is_lower_limit=any(_quotes_outage(check, fault) for fault in cut_short))
 
 
 def _quotes_outage(check: Check, fault: FaultOutage) -> bool:

@@ -98,11 +98,15 @@ def _list_times(comparison: Comparison) -> Iterator[str]:
         if time.limit_now != time.limit_before:
             limits += f", now {time.limit_now:g} s"
         ids = " ".join(time.ids)
-        before = NO_RECOVERY if time.needed_repair_before else ENGLISH.seconds(time.before)
-        now = NO_RECOVERY if time.needed_repair_now else ENGLISH.seconds(time.now)
+        before = NO_RECOVERY if time.needed_repair_before else _format_time(time.before, time.is_lower_limit_before)
+        now = NO_RECOVERY if time.needed_repair_now else _format_time(time.now, time.is_lower_limit_now)
         yield f"{ENGLISH.check(time.name)}: {before}, now {now}, {limits} ({ids})"
         for phase in phases:
             yield f"    {phase.fault}: {ENGLISH.phase(phase.label)} {phase.before:.1f} s, now {phase.now:.1f} s"
+
+
+def _format_time(seconds: float, is_lower_limit: bool) -> str:
+    return ENGLISH.outage(seconds, is_lower_limit=True) if is_lower_limit else ENGLISH.seconds(seconds)
 
 
 def _list_setup(comparison: Comparison) -> Iterator[str]:

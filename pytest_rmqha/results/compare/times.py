@@ -54,11 +54,15 @@ class Time:
     experiment: str = ""
     needed_repair_before: bool = False
     needed_repair_now: bool = False
+    is_lower_limit_before: bool = False
+    is_lower_limit_now: bool = False
 
     @property
     def is_change(self) -> bool:
         if self.needed_repair_before or self.needed_repair_now:  # such a time says only how long the run waited
             return self.needed_repair_before != self.needed_repair_now
+        if self.is_lower_limit_before or self.is_lower_limit_now:
+            return self.is_lower_limit_before != self.is_lower_limit_now
         limit = min(self.limit_before, self.limit_now)
         has_moved = abs(self.now - self.before) > max(NOISE_SECONDS, NOISE_SHARE * limit)
         is_near_limit = max(self.before, self.now) >= NEAR_LIMIT * limit
@@ -73,6 +77,7 @@ class _TimedCheck:
     seconds: float
     limit: float
     needed_repair: bool
+    is_lower_limit: bool
 
 
 def pair_times(earlier: Manifest, later: Manifest) -> list[Time]:
@@ -101,6 +106,8 @@ def _pair_checks(earlier: ScenarioRecord, later: ScenarioRecord) -> Iterator[Tim
                 experiment=later.measured.experiment,
                 needed_repair_before=before.needed_repair,
                 needed_repair_now=now.needed_repair,
+                is_lower_limit_before=before.is_lower_limit,
+                is_lower_limit_now=now.is_lower_limit,
             )
 
 
@@ -111,7 +118,11 @@ def _index_timed_checks(record: ScenarioRecord) -> dict[tuple[str, int], _TimedC
     for check in record.checks:
         if check.unit == "s" and check.value is not None and check.limit and not check.is_minimum:
             checks[check.name, occurrences[check.name]] = _TimedCheck(
-                name=check.name, seconds=check.value, limit=check.limit, needed_repair=check.needed_repair
+                name=check.name,
+                seconds=check.value,
+                limit=check.limit,
+                needed_repair=check.needed_repair,
+                is_lower_limit=check.is_lower_limit,
             )
             occurrences[check.name] += 1
     return checks

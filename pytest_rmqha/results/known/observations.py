@@ -75,7 +75,8 @@ def measure(check: Check) -> Extent:
     if value is None or not math.isfinite(value):
         return Extent(until_repaired=True)
     is_unfinished = check.name in WAIT_CHECKS and not check.metric
-    return Extent(at_most=value, until_repaired=check.needed_repair or is_unfinished)
+    # A lower limit does not show that the outage stays below any ceiling.
+    return Extent(at_most=value, until_repaired=check.needed_repair or check.is_lower_limit or is_unfinished)
 
 
 def observe(record: ScenarioRecord) -> Iterator[Observation]:

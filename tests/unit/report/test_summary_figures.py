@@ -37,7 +37,8 @@ def list_runs() -> list[Manifest]:
     runs = [read_manifest(folder, asked_by="the test", with_ledgers=False) for folder in OLD_RUNS.glob("format-*")]
     for tuned, ordinary, needed_repair in product((2.0, 46.0, 78.0), (3.0, 50.0, 80.2), (False, True)):
         figures = {"outage": tuned, "ordinary_outage": WaitLength(ordinary), "needed_repair": needed_repair}
-        runs.append(make_manifest(VIP_MOVE, make_record("V6", play="split", **figures)))
+        for scenario in ("V2", "V6"):  # V2 shares its row with V1
+            runs.append(make_manifest(VIP_MOVE, make_record(scenario, play="other", **figures)))
     return runs
 
 

@@ -9,8 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.execution.measurement import to_fault_outages
+from pytest_rmqha.model.known_failures import Extent
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.charts.outage_chart import build_outage_chart
 from pytest_rmqha.report.charts.plot import plot
@@ -21,6 +23,7 @@ from pytest_rmqha.report.terminal.comparison import format_comparison, format_ma
 from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import matrix
+from pytest_rmqha.results.known.observations import measure
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.model import Check, Error, FaultOutage, Manifest, Phase, ScenarioRecord
 from pytest_rmqha.results.repairs import add_waits, mark_faults
@@ -34,6 +37,7 @@ NO_RECOVERY = "no recovery until the fault was repaired"
 FREEZE = FaultOutage("haproxy frozen", 11.9, lasted=11.6, waited_until_repair=11.6)
 TAKEOVER = Check("the_vip_is_taken_over", "failed", "lbb did not take over", math.inf, "s", 10)
 STALL = Check("publishing_stalls_for_at_most(10 s)", "failed", "the longest wait was 11.8 s", 11.8, "s", 10)
+SLOW_CHECK = Location("haproxy.cfg", 3, rule="haproxy.slow-check")
 FAILED_TEST = make_failed_record("G7", TAKEOVER, STALL, play="freeze", outage=11.9)
 
 
@@ -232,7 +236,36 @@ def test_refused_clients_are_an_outage_although_open_sessions_are_served(tmp_pat
 def test_computed_worst_case_is_not_quoted_as_a_wait_of_clients(is_worst_case) -> None:
     name = "new_connections_are_served_within(15 s)"
     check = Check(name, "failed", "it can take 18 s", 18, "s", 15, metric="connecting", is_worst_case=is_worst_case)
+    check = replace(check, locations=(SLOW_CHECK,))
 
     text = " ".join(" ".join(summarise(make_failed_record("N5", check))).split())
 
     assert ("clients had to wait or retry for 18.0 s" in text) != is_worst_case
+
+
+def test_no_ceiling_alone_accepts_a_wait_that_was_cut_short() -> None:
+    stall = replace(STALL, metric="publishing")
+    record = make_failed_record("G7", stall, replace(stall, value=4.0), play="freeze", outage=11.9)
+
+    cut_short, measured = make_run(record, replace(FREEZE, is_lower_limit=True)).scenarios[1].checks
+
+    assert not Extent(at_most=60).covers(measure(cut_short))
+    assert Extent(at_most=60, until_repaired=True).covers(measure(cut_short))
+    assert Extent(at_most=60).covers(measure(measured))
+
+
+def test_comparison_does_not_take_a_wait_that_was_cut_short_for_a_measurement(tmp_path: Path) -> None:
+    before = RunFolder(folder=tmp_path, manifest=make_run())
+    now = RunFolder(folder=tmp_path, manifest=make_run(fault=replace(FREEZE, is_lower_limit=True)))
+
+    text = " ".join(" ".join(format_comparison(compare(before, now))).split())
+
+    assert "now more than 11.8 s" in text
+
+
+def test_cause_quotes_a_wait_that_was_cut_short_as_a_lower_limit() -> None:
+    stall = replace(STALL, metric="publishing", locations=(SLOW_CHECK,), is_lower_limit=True)
+
+    text = " ".join(" ".join(summarise(make_failed_record("V12", stall))).split())
+
+    assert "clients had to wait or retry for more than 11.8 s" in text

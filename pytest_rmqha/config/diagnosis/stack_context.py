@@ -25,7 +25,12 @@ from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.declared_queues import DeclaredQueue, resolve_queues, resolve_routers
-from pytest_rmqha.config.rabbitmq.definitions import Definitions, is_mirroring_policy, read_definitions
+from pytest_rmqha.config.rabbitmq.definitions import (
+    Definitions,
+    is_mirroring_policy,
+    is_written_by_broker,
+    read_definitions,
+)
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.rabbitmq.plugin_listeners import list_messaging_ports
 from pytest_rmqha.config.source.config_file import (
@@ -272,13 +277,14 @@ class StackContext:
         return any(_find_default_user(files) == GUEST for files in self._broker_files)
 
     def _export_lists_every_user(self) -> bool:
-        """Return whether an export shows which users exist. A set-up job only adds to those of a new broker."""
+        """Return whether an export shows which users exist. Any other import only adds to those of a new broker."""
         if self.configuration is None or self.configuration.imported is None:
             return False
         deployment = self.configuration.deployment
         if deployment.is_imported_by_setup or deployment.uses_reference_files:
             return False
-        return bool(read_definitions(self.configuration.imported).get("users"))
+        imported = self.configuration.imported
+        return is_written_by_broker(imported) and bool(read_definitions(imported).get("users"))
 
     @cached_property
     def boot_users(self) -> frozenset[str]:

@@ -71,6 +71,15 @@ def read_definitions(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
     return sections
 
 
+def is_written_by_broker(file: ConfigFile) -> bool:
+    """Return whether this is an export, which names the broker's release, as opposed to a file written by hand."""
+    try:
+        body = parse_definitions(file)
+    except ValueError:
+        return False
+    return isinstance(body, dict) and ("rabbit_version" in body or "rabbitmq_version" in body)
+
+
 def find_entry_line(file: ConfigFile, section: str, entry: Mapping[str, Any], key: str = "name") -> int:
     """Return the line of the entry's key, or else of the entry's start, or 0 if the entry is not in the file."""
     span = _index_entries(file, section).get(json.dumps(entry))

@@ -120,18 +120,26 @@ def test_open_page_and_default_login_each_have_their_own_evidence():
 
 
 @pytest.mark.parametrize(
-    ("users", "is_imported_by_setup", "is_stated"),
-    [(["app"], False, False), (["app"], True, True), ([], False, True), (["guest"], False, True)],
+    ("users", "source", "is_stated"),
+    [
+        (["app"], "export", False),
+        (["app"], "set-up job", True),
+        (["app"], "by hand", True),
+        ([], "export", True),
+        (["guest"], "export", True),
+    ],
 )
-def test_guest_can_log_in_unless_an_export_shows_that_it_is_gone(tmp_path, users, is_imported_by_setup, is_stated):
+def test_guest_can_log_in_unless_an_export_shows_that_it_is_gone(tmp_path, users, source, is_stated):
     folder = shutil.copytree(ORDINARY / "legacy-pair", tmp_path / "stack")
     settings = [line for line in (folder / "rabbitmq.conf").read_text().splitlines() if "default_" not in line]
     (folder / "rabbitmq.conf").write_text("\n".join([*settings, "loopback_users = none", ""]))
     definitions = json.loads((folder / "definitions.json").read_text())
     definitions["users"] = [{"name": name, "password": "guest", "tags": ""} for name in users]
     definitions["permissions"] = []
+    if source != "by hand":
+        definitions["rabbit_version"] = "3.10.25"
     (folder / "definitions.json").write_text(json.dumps(definitions))
-    deployment = replace(load_deployment(folder), is_imported_by_setup=is_imported_by_setup)
+    deployment = replace(load_deployment(folder), is_imported_by_setup=source == "set-up job")
 
     findings = list_findings(Configuration.of_deployment(deployment), Series("3.10"))
 

@@ -30,7 +30,7 @@ def shorten_paths(text: str, folder: Path | None) -> str:
     return mention.sub(lambda match: "" if match["slash"] else shorten_path(folder), text)
 
 
-def join_copies(positions: Iterable[str]) -> list[str]:
+def join_copies(positions: Iterable[str], wording: str = "{first} (also {folders})") -> list[str]:
     """Name a line once if several hosts' folders have it: ``lb1/haproxy.cfg:19 (also lb2, lb3)``.
 
     The caller gives the positions of one text. They are copies if their paths differ in one folder only.
@@ -45,7 +45,10 @@ def join_copies(positions: Iterable[str]) -> list[str]:
                 break
         else:
             other_folders[position] = []
-    return [f"{first} (also {', '.join(folders)})" if folders else first for first, folders in other_folders.items()]
+    return [
+        wording.format(first=first, folders=", ".join(folders)) if folders else first
+        for first, folders in other_folders.items()
+    ]
 
 
 def _find_differing_folder(first: str, second: str) -> int | None:

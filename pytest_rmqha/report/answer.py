@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.base.short_paths import join_copies
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.known_failures import MADE_FOR
@@ -131,7 +130,8 @@ def _describe_items(words: Words, cause: str, items: Sequence[ComparedFailure]) 
             seen.append(describe_item(words, item))
 
     lines = [
-        QuotedLine(", ".join(join_copies(positions)), text, why="") for text, positions in positions_by_text.items()
+        QuotedLine(", ".join(words.join_copies(positions)), text, why="")
+        for text, positions in positions_by_text.items()
     ]
     omitted = len(lines) - MAX_LINES
     return CauseText(

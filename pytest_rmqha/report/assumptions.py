@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.base.short_paths import join_copies
 from pytest_rmqha.model.assumptions import Assumption, group_assumptions
 from pytest_rmqha.report.locales.translator import Words
 
@@ -49,7 +48,7 @@ def describe_assumptions(words: Words, assumptions: Sequence[Assumption]) -> lis
 def describe_assumption(words: Words, group: Sequence[Assumption], *, with_places: bool = True) -> AssumptionText:
     first = group[0]
     statement = f"{first.text}."
-    places = join_copies(assumption.position for assumption in group if assumption.position)
+    places = words.join_copies(assumption.position for assumption in group if assumption.position)
     if places and with_places:
         statement = f"{words.format_list(places, MAX_PLACES)}: {statement}"
 

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.location import MAX_SHOWN
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.base.short_paths import join_copies
 from pytest_rmqha.model.expectations.scenarios import describe_test
 from pytest_rmqha.model.leads import Lead
 from pytest_rmqha.model.severity import Severity
@@ -137,7 +136,7 @@ def _quote_lines(words: Words, cause: Cause) -> list[QuotedLine]:
 
     lines = []
     for (text, why), positions in positions_by_line.items():
-        lines.append(QuotedLine(words.format_list(join_copies(positions), MAX_SHOWN), text, why))
+        lines.append(QuotedLine(words.format_list(words.join_copies(positions), MAX_SHOWN), text, why))
     return lines
 
 
@@ -172,7 +171,8 @@ def _describe_harm(words: Words, manifest: Manifest, effect: Effect) -> str:
     elif is_outage and effect.unfinished_wait:
         harm = effect.unfinished_wait.message
     elif is_outage and effect.longest_wait and effect.longest_wait.waited:
-        harm = words("harm_wait", time=words.seconds(effect.longest_wait.waited))
+        wait = effect.longest_wait
+        harm = words("harm_wait", time=words.outage(wait.waited, is_lower_limit=wait.is_lower_limit))
     else:
         harm = keep_first_clauses(clean(worst.message), MAX_MESSAGE)
     return words("cause_effect", fault=_name_fault(words, manifest, effect), harm=harm)

@@ -16,10 +16,11 @@ _DRAIN_AND_REDECLARE = (
     "in your clients too"
 )
 REDECLARE = f"An existing queue cannot change: {_DRAIN_AND_REDECLARE}."
-SET_POLICY = "On a running cluster, also set the whole policy with 'rabbitmqctl set_policy'."
+_POLICY_COMMAND = "'rabbitmqctl set_policy' (set_operator_policy for an operator policy)"
+SET_POLICY = f"On a running cluster, also set the whole policy with {_POLICY_COMMAND}."
 SET_MIRRORING_POLICY = f"{SET_POLICY} A queue serves no client while a mirror copies its backlog."
 SET_POLICY_OR_REDECLARE = (
-    "On a running cluster, set a changed policy with 'rabbitmqctl set_policy'. "
+    f"On a running cluster, set a changed policy with {_POLICY_COMMAND}. "
     f"The arguments of an existing queue cannot change: {_DRAIN_AND_REDECLARE}."
 )
 ADD_REPLICAS = (

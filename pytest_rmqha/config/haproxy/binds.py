@@ -101,7 +101,7 @@ class Bind:
 
     def describe(self, with_host: bool) -> str:
         host = f" of {self.host}" if with_host else ""
-        return f"port {self.port}{host} ({self.file.where(self.line)})"
+        return f"port {self.port}{host} ({self.file.position(self.line)})"
 
     @property
     def is_open(self) -> bool:

@@ -7,10 +7,11 @@ _DRAIN_AND_REDECLARE = (
     "请先停止其发布者，让消费者消费完消息，然后才删除该队列并连同其绑定重新声明；客户端中的声明也要同样修改。"
 )
 _REDECLARE = f"现有队列无法更改：{_DRAIN_AND_REDECLARE}"
-_SET_POLICY = "在运行中的集群上，还要用 'rabbitmqctl set_policy' 设置完整的策略。"
+_POLICY_COMMAND = "'rabbitmqctl set_policy'（操作员策略则用 set_operator_policy）"
+_SET_POLICY = f"在运行中的集群上，还要用 {_POLICY_COMMAND}设置完整的策略。"
 _SET_MIRRORING_POLICY = f"{_SET_POLICY}镜像复制积压消息期间，队列不为任何客户端提供服务。"
 _SET_POLICY_OR_REDECLARE = (
-    f"在运行中的集群上，用 'rabbitmqctl set_policy' 设置修改后的策略。现有队列的参数无法更改：{_DRAIN_AND_REDECLARE}"
+    f"在运行中的集群上，用 {_POLICY_COMMAND}设置修改后的策略。现有队列的参数无法更改：{_DRAIN_AND_REDECLARE}"
 )
 _ADD_REPLICAS = (
     "现有队列不会因此增加副本：请对每个节点执行 'rabbitmq-queues grow NODE all'，"

@@ -25,6 +25,7 @@ TEXTS: Mapping[str, str] = {
     "counts": "{tests}: {kinds}; {results}",
     "comma": ", ",
     "semicolon": "; ",
+    "also_in": "{first} (also {folders})",
     "and_more": "{shown} and {n} more",
     "n_tests": "{n} tests",
     "n_tests_one": "{n} test",

@@ -23,6 +23,7 @@ TEXTS: Mapping[str, str] = {
     "counts": "共 {tests}：{kinds}；{results}",
     "comma": "，",
     "semicolon": "；",
+    "also_in": "{first}（另见 {folders}）",
     "and_more": "{shown} 及另外 {n} 项",
     "n_tests": "{n} 个测试",
     "n_tests_one": "{n} 个测试",

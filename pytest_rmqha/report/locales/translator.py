@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from pytest_rmqha.base.short_paths import join_copies
 from pytest_rmqha.config.diagnosis.rule import Circumstance
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.report.locales import breaking_changes_zh, causes_zh, texts_en, texts_zh
@@ -45,6 +46,10 @@ class Words:
         """Format the first ``most`` items, and count the rest."""
         shown = ", ".join(items[:most])
         return self("and_more", shown=shown, n=len(items) - most) if len(items) > most else shown
+
+    def join_copies(self, positions: Iterable[str]) -> list[str]:
+        """Name a line once if several hosts' folders have it."""
+        return join_copies(positions, self("also_in", first="{first}", folders="{folders}"))
 
     def seconds(self, value: float) -> str:
         return self("seconds", n=f"{value:.1f}")

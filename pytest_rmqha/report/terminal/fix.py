@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.short_paths import join_copies
 from pytest_rmqha.base.text_layout import wrap, wrap_all
 from pytest_rmqha.config.diagnosis.rule import Prediction, Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES, RULES_BY_ID
@@ -246,7 +247,7 @@ def _list_suggestions(outcome: SearchResult, gate: Manifest) -> list[str]:
         if text.leads:
             sentences.append(f"Leads: {'; '.join(text.leads)}.")
         if cause.positions:
-            sentences.append(f"See {format_list(cause.positions, MAX_NAMES)}.")
+            sentences.append(f"See {format_list(join_copies(cause.positions), MAX_NAMES)}.")
         if cause.fix in obstacles:
             sentences.append(f"No edit was made, because {obstacles.pop(cause.fix)}.")
         suggestions.append(" ".join(sentences))

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from pytest_rmqha.base.location import Diagnosis
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.base.short_paths import shorten_paths
+from pytest_rmqha.base.short_paths import join_copies, shorten_paths
 from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, format_table, measure_columns, wrap, wrap_all
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.waits import Precision
@@ -444,7 +444,7 @@ def _list_missing(manifest: Manifest) -> list[str]:
     for location in dict.fromkeys(part.location for part in manifest.missing_parts):
         positions_by_text.setdefault(f"{location.why}. {location.fix}", []).append(location.position)
     for text, positions in positions_by_text.items():
-        notes.append(f"missing: {', '.join(positions)}: {text}")
+        notes.append(f"missing: {', '.join(join_copies(positions))}: {text}")
     notes += [f"missing: {gap.text}" for gap in manifest.gaps]
     return notes
 

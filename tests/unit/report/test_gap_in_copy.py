@@ -53,6 +53,6 @@ def test_summary_has_one_line_for_a_gap_that_several_balancers_share():
     lines = summarise(PASSED, missing_parts=[EAST, WEST, EAST, make_gap("east/notify.sh", "jq")])
 
     assert [line for line in lines if line.startswith("missing:")] == [
-        "missing: east/probe.sh:2, west/probe.sh:2: the copy does not have nmap. Add it.",
+        "missing: east/probe.sh:2 (also west): the copy does not have nmap. Add it.",
         "missing: east/notify.sh:2: the copy does not have jq. Add it.",
     ]

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from pytest_rmqha.base.location import MAX_SHOWN, Location
+from pytest_rmqha.base.short_paths import join_copies
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.capacity.limits import (
     Limit,
@@ -64,7 +65,13 @@ def _format_connections(count: float) -> str:
 
 
 def _format_lines(lines: Iterable[LimitLine]) -> str:
-    return format_list(list(dict.fromkeys(str(line) for line in lines)), MAX_SHOWN)
+    positions_by_text: dict[str, list[str]] = {}
+    for line in lines:
+        positions_by_text.setdefault(line.text, []).append(line.position)
+    quotes = []
+    for text, positions in positions_by_text.items():
+        quotes += [f"{position} ({text})" for position in join_copies(positions)]
+    return format_list(quotes, MAX_SHOWN)
 
 
 def _list_unknown_lines(limit: Limit) -> list[LimitLine]:

@@ -9,6 +9,8 @@ import pytest
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.short_paths import join_copies, shorten_paths
+from pytest_rmqha.config.diagnosis.capacity.judging import describe_limits
+from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
 from pytest_rmqha.config.diagnosis.rules import RULES, RULES_BY_ID
 from pytest_rmqha.config.diagnosis.stack_check import list_searched_members
 from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
@@ -18,6 +20,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.report.ci.annotations import Checkout
+from pytest_rmqha.report.locales.translator import CHINESE
 
 EXAMPLES = Path(__file__).resolve().parents[4] / "examples"
 STACKS = [
@@ -112,6 +115,18 @@ def test_nested_files_and_an_export_of_one_line_are_located(tmp_path: Path) -> N
     }
 
 
+def test_client_limit_and_untested_ports_are_named_like_causes(tmp_path: Path) -> None:
+    folder = write_servers(tmp_path / "site", {"rabbit_version": "3.13.7", "vhosts": [{"name": "/"}]})
+    for path in folder.glob("lb*/haproxy/haproxy.cfg"):
+        other_port = "listen web\n    bind :3000\n    server web 198.18.0.30:3000\n"
+        path.write_text(f"global\n    maxconn 500\n{path.read_text()}{other_port}")
+
+    files = load(folder)
+
+    assert "set by lb1/haproxy/haproxy.cfg:2 (also lb2) (maxconn 500)" in describe_limits(read_client_limits(files))
+    assert files.find_services(greets_ports=False).others[0] == "port 3000 (lb1/haproxy/haproxy.cfg:11)"
+
+
 @pytest.mark.parametrize(
     ("positions", "joined"),
     [
@@ -123,6 +138,10 @@ def test_nested_files_and_an_export_of_one_line_are_located(tmp_path: Path) -> N
 )
 def test_copies_of_a_line_are_named_once(positions: list[str], joined: list[str]) -> None:
     assert join_copies(positions) == joined
+
+
+def test_copies_are_named_in_the_language_of_the_report() -> None:
+    assert CHINESE.join_copies(["a/{x}.cfg:3", "b/{x}.cfg:3"]) == ["a/{x}.cfg:3（另见 b）"]
 
 
 def test_annotation_lands_in_a_subfolder_that_has_the_name_of_the_folder(tmp_path: Path) -> None:

@@ -107,7 +107,7 @@ def test_unused_endpoint_is_reported_with_its_line() -> None:
     cfg = "listen mq\n" + SERVERS + "  bind :5672\n  bind 127.0.0.1:5673\n" + more
     services = read_services(cfg, cfg)
 
-    assert services.others == ("port 1883 (/mine/haproxy.cfg:7)",)
+    assert services.others == ("port 1883 (mine/haproxy.cfg:7)",)
     assert format_header_lines(services) == [f"behind the VIP but not tested: {', '.join(services.others)}"]
 
 
@@ -122,7 +122,7 @@ def test_management_routed_by_host_name_is_reported_and_not_judged() -> None:
     ends = "backend ui\n" + PAGES + "backend shop\n  server a 192.0.2.9:80\n"
     services = read_services(web + ends + "listen mq\n  bind :5672\n" + SERVERS)
 
-    assert (services.management_at_vip, services.others) == (None, ("port 443 (/mine/haproxy.cfg:3)",))
+    assert (services.management_at_vip, services.others) == (None, ("port 443 (mine/haproxy.cfg:3)",))
 
 
 @pytest.mark.parametrize(
@@ -422,7 +422,7 @@ def test_bind_on_another_vip_is_reported_and_not_judged(tmp_path: Path) -> None:
     services = with_two_vips(tmp_path, "198.18.40.46:5672,198.18.40.47:5672", "198.18.40.47:15672")
 
     assert (services.amqp_at_vip, services.management_at_vip) == (ServiceEndpoint(5672), None)
-    assert services.others == (f"port 15672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:5)",)
+    assert services.others == ("port 15672 of 198.18.40.47 (haproxy.cfg:5)",)
 
 
 @pytest.mark.parametrize("other_lines", ["", ",127.0.0.1:5672"])

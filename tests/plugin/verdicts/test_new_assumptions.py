@@ -31,7 +31,7 @@ def read_json(result):
     return document
 
 
-def append_draft(agreement, draft, owner="Ana"):
+def append_draft(agreement, draft, owner="ops"):
     """Do what the answer says."""
     agreement.write_text(agreement.read_text().replace("known_failures: []", "") + draft.replace("TODO", owner) + "\n")
 
@@ -52,7 +52,7 @@ def test_plan_is_undecided_until_its_draft_is_appended(rmqha, propose, tmp_path)
     append_draft(tmp_path / "agreement.yaml", copy_draft(first))
     confirmed = rmqha(PLAN)
     assert confirmed.code == SAFE, confirmed.text
-    assert "Confirmed by Ana." in " ".join(confirmed.text.split())
+    assert "Confirmed by ops." in " ".join(confirmed.text.split())
 
     propose(with_global("user proxxy"))
     second = rmqha(PLAN)

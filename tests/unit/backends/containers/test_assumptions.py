@@ -196,7 +196,7 @@ def test_what_the_folder_proves_needs_no_confirmation(find_new):
 def test_what_the_host_is_known_to_lack_cannot_be_confirmed(changes, find_new):
     (absence,) = [assumption for assumption in find_new(*changes) if assumption.host == "east"]
 
-    assert name_blocking(apply_confirmations([absence], {absence.name: "Ana"})) == [absence.name]
+    assert name_blocking(apply_confirmations([absence], {absence.name: "ops"})) == [absence.name]
 
 
 @pytest.mark.parametrize("executable_script", [[], with_notify_script("#!/bin/sh\nexit 0\n")])
@@ -229,7 +229,7 @@ def test_new_guess_of_the_importer_is_shown(tmp_path):
 
 def test_confirmation_covers_one_assumption_on_one_host_and_no_absent_script(find_new):
     assumptions = find_new(with_global("user proxy"), with_check("/opt/probe.sh"))
-    owners = dict.fromkeys(["user proxy on east", "group proxy on west", "script /opt/probe.sh on east"], "Ana")
+    owners = dict.fromkeys(["user proxy on east", "group proxy on west", "script /opt/probe.sh on east"], "ops")
 
     remaining = name_blocking(apply_confirmations(assumptions, owners))
 

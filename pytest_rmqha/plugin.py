@@ -97,6 +97,15 @@ def _activate_for_scenarios(config: pytest.Config, items: Sequence[pytest.Item])
             activation.activate(config, is_late=True)
 
 
+def _activate_for_selected(config: pytest.Config, items: list[pytest.Item]) -> None:
+    try:
+        activation.activate(config, is_late=True)
+    except pytest.UsageError:
+        if hasattr(config, "workerinput"):
+            items.clear()  # pytest-xdist would crash on sending them to this worker, which is about to end
+        raise
+
+
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, None, None]:
     collected = list(items)
@@ -105,7 +114,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     yield
     is_needed = activation.is_needed_after_collection(config, items)  # another plugin may have added a marker
     if is_needed:
-        activation.activate(config, is_late=True)
+        _activate_for_selected(config, items)
     if activation.is_active(config):
         from pytest_rmqha.session.collection import collecting
 

@@ -135,6 +135,28 @@ def test_invalid_variable_ends_a_session_with_scenarios(pytester, monkeypatch, w
 
 
 @pytest.mark.slow
+def test_invalid_variable_is_reported_if_the_workers_end_before_any_test_is_sent(pytester, monkeypatch):
+    monkeypatch.setenv("RMQ_VERSION", "banana")
+    pytester.makepyfile(HEAD + SCENARIOS)
+    pytester.makeconftest(
+        """
+        import time
+
+        def pytest_sessionfinish():  # lets the other worker finish its collection too
+            time.sleep(1)
+
+        def pytest_xdist_node_collection_finished():  # lets both end before the controller schedules
+            time.sleep(1.5)
+        """
+    )
+
+    result = in_session("-n", "2")
+
+    assert result.ret == 4
+    result.stderr.fnmatch_lines(["*RMQ_VERSION: got banana*"])
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("workers", [(), ("-n", "2")])
 def test_plan_from_the_environment_runs_nothing(pytester, monkeypatch, workers):
     monkeypatch.setenv("RMQ_PLAN", "1")

@@ -29,6 +29,7 @@ OWNER_PRIORITY = "255"
 DEFAULT_MISSED_ADVERTISEMENTS = 3
 """A backup waits for this many intervals, and for a skew of up to one more (RFC 5798, Master_Down_Interval)."""
 DOWN_TIMER = "down_timer_adverts"
+GARP_REFRESH = "garp_master_refresh"
 OFF = ("off", "no", "false")
 SIGNED_NUMBER = re.compile(r"[+-]?\d+")  # -20
 SCRIPT_ACCOUNT = "keepalived_script"
@@ -89,6 +90,8 @@ class VrrpInstance:
     is_complete: bool = True
     """Whether all included files are available."""
     is_strict: bool = False
+    garp_refresh: VrrpSetting | None = None
+    """Its own ``garp_master_refresh``, or else the global one that applies to it."""
 
     def get_value(self, keyword: str, default: str = "") -> str:
         return self.values[keyword].value if keyword in self.values else default
@@ -284,7 +287,19 @@ def _build_instance(body: Sequence[Statement], statements: Sequence[Statement], 
         no_accept_line=_find_no_accept(values, strict_line, version),
         is_complete=is_complete,
         is_strict=strict_line is not None and not is_off_in_newer_versions(strict_line),
+        garp_refresh=values.get(GARP_REFRESH) or _find_default_garp_refresh(body[0], statements),
     )
+
+
+def _find_default_garp_refresh(first_of_instance: Statement, statements: Iterable[Statement]) -> VrrpSetting | None:
+    """Return the global setting. An instance copies it where it is defined, so a later one has no effect on it."""
+    default = None
+    for statement in statements:
+        if statement is first_of_instance:
+            break
+        if statement.outer_kind == "global_defs" and statement.keyword == f"vrrp_{GARP_REFRESH}":
+            default = VrrpSetting(statement.line, statement.argument)
+    return default
 
 
 def _keep_first_family(addresses: Sequence[str]) -> frozenset[str]:

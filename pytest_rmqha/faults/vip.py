@@ -14,8 +14,9 @@ from pytest_rmqha.faults.network import packets_dropped
 from pytest_rmqha.faults.node import start_if_stopped
 from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.advertisements import VRRP_PROTOCOL, match_advertisements
 from pytest_rmqha.stack.balancers import Balancer, BalancerProcess, list_processes
-from pytest_rmqha.stack.vip import VRRP_PROTOCOL, Vip, match_advertisements
+from pytest_rmqha.stack.vip import Vip
 
 HAPROXY_START = 10.0  # seconds until a started HAProxy has checked its servers
 

@@ -254,6 +254,19 @@ class Filter(Protocol):
     def dropped(self) -> int | None: ...
 
 
+class ArpCache(Protocol):
+    """The ARP cache of the load client's host. Linux keeps an entry that is no longer confirmed for 23 to 53 s."""
+
+    def point(self, address: str, mac: str) -> None:
+        """Set the entry as an announcement from that MAC address would."""
+
+    def forget(self, address: str) -> None:
+        """Remove the entry, as its expiry would."""
+
+    def prolong_entries(self, address: str) -> AbstractContextManager[None]:
+        """Keep the entries on the interface that leads to this address for at least 53 s, during the block."""
+
+
 class BackendStates(Protocol):
     """One balancer's view of each "backend/server" (UP, DOWN and so on). No response raises ToolFailed."""
 

@@ -2,28 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from pytest_rmqha.base.waiting import Budget, await_match, matches_in_time, seconds, truncate, with_grace
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.stack.advertisements import VRRP_PROTOCOL as VRRP_PROTOCOL
+from pytest_rmqha.stack.advertisements import match_advertisements as match_advertisements
 from pytest_rmqha.stack.balancers import Balancer
-from pytest_rmqha.stack.readiness import SLACK, Readiness, has_changed_within
-
-VRRP_PROTOCOL = 112
-AH_PROTOCOL = 51
-ROUTER_ID_BIT = {VRRP_PROTOCOL: 8, AH_PROTOCOL: 200}
-"""The bit at which an advertisement has its virtual router id, by IP protocol. ``auth_type AH`` puts a header first."""
-
-
-def match_advertisements(router_id: int | None) -> list[str]:
-    """Return the nftables matches for the VRRP advertisements of one virtual router, or of all."""
-    if router_id is None:
-        return [f"ip protocol {protocol}" for protocol in ROUTER_ID_BIT]
-    # "@th,200,8" is the 8 bits from bit 200 of the transport header.
-    return [f"ip protocol {protocol} @th,{bit},8 {router_id}" for protocol, bit in ROUTER_ID_BIT.items()]
+from pytest_rmqha.stack.preemption import DelayedPreemption, end_delay
+from pytest_rmqha.stack.readiness import SLACK, Readiness, find_obstacle, has_changed_within, read_recent_log
 
 
 @dataclass(frozen=True)
@@ -36,6 +27,9 @@ class Vip:
     readiness: Readiness = field(default_factory=Readiness, repr=False, compare=False)
     election_times: Mapping[str, float] = field(default_factory=dict, repr=False, compare=False)
     """By service, the seconds for which a standby may still take the address, once it has become ready."""
+    skippable_delays: Mapping[str, DelayedPreemption] = field(default_factory=dict, repr=False, compare=False)
+    """By service, each ``preempt_delay`` that ``skip_preemption_delay`` may end. Servers have none."""
+    record_skip: Callable[[str], object] = field(default=lambda _text: None, repr=False, compare=False)
 
     def __repr__(self) -> str:
         return f"<Vip {self.address}>"
@@ -77,6 +71,7 @@ class Vip:
 
         A keepalived that never comes to rest is for a promise to judge, so a time-out is no error.
         """
+        self.skip_preemption_delay()
         # The holder that loses an election becomes a standby, whose own time begins only then.
         longest = sum(self.election_times.values()) + SLACK
         matches_in_time(
@@ -91,10 +86,58 @@ class Vip:
         """Return the balancers that have become ready so recently that they may yet take the address."""
         contenders = []
         for balancer in self.balancers:
-            election_time = self.election_times.get(balancer.service)
-            if election_time and has_changed_within(balancer, election_time) and self.holders() != (balancer,):
+            if not self.election_times.get(balancer.service):
+                continue
+            holders = self.holders()
+            if holders != (balancer,) and has_changed_within(balancer, self._read_election_time(balancer, holders)):
                 contenders.append(balancer)
         return contenders
+
+    def _read_election_time(self, balancer: Balancer, holders: tuple[Balancer, ...]) -> float:
+        """Return the balancer's time, without a delay that cannot run because it does not outrank the holder."""
+        election_time = self.election_times[balancer.service]
+        preemption = self.skippable_delays.get(balancer.service)
+        if preemption and len(holders) == 1 and holders[0].service not in preemption.outranks:
+            return election_time - preemption.delay
+        return election_time
+
+    def skip_preemption_delay(self) -> None:
+        """Let a ready standby of a copy take the address now, if it would do so after its ``preempt_delay``.
+
+        Call it only outside a measurement. If it does not succeed, keepalived's own timer still runs.
+        """
+        standby = None
+        with suppress(HarnessError):
+            standby = self._find_delayed_standby()
+        if standby is None:
+            return
+
+        preemption = self.skippable_delays[standby.service]
+        takeover_time = self.election_times[standby.service] - preemption.delay
+        with end_delay(standby, preemption):
+            has_taken_over = matches_in_time(
+                lambda: self.held_by(standby),
+                bool,
+                what=f"{standby} to take the VIP {self.address} back without its preempt_delay",
+                within=seconds(takeover_time + SLACK),
+                every=0.1,
+                ignore=(ToolFailed,),
+            )
+        if has_taken_over:
+            self.record_skip(f"the run has let {standby} skip its preempt_delay of {preemption.delay:g} s")
+
+    def _find_delayed_standby(self) -> Balancer | None:
+        """Return the standby that outranks the holder and the most other balancers, if it is ready and has no fault."""
+        holders = self.holders() if self.skippable_delays else ()
+        if len(holders) != 1:
+            return None
+
+        standbys = []
+        for balancer in self.balancers:
+            preemption = self.skippable_delays.get(balancer.service)
+            if preemption and holders[0].service in preemption.outranks and _is_ready(balancer):
+                standbys.append(balancer)
+        return max(standbys, key=lambda standby: len(self.skippable_delays[standby.service].outranks), default=None)
 
     def other(self, balancer: Balancer) -> Balancer:
         """Return the first other balancer. Among three, use ``await_successor`` to see who takes over."""
@@ -135,3 +178,10 @@ class Vip:
             ignore=(ToolFailed,),
             error=InvariantNotUpheld,
         )
+
+
+def _is_ready(balancer: Balancer) -> bool:
+    """Return whether keepalived runs with all of its checks passing, and no fault uses the packet filter."""
+    if not balancer.runs("keepalived") or find_obstacle(read_recent_log(balancer)):
+        return False
+    return balancer.filter.dropped() is None

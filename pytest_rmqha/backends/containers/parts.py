@@ -25,6 +25,7 @@ from pytest_rmqha.backends.common.running import RunningStack
 from pytest_rmqha.backends.common.watchers import Watchers
 from pytest_rmqha.backends.containers import disks, project
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
+from pytest_rmqha.backends.containers.adapters.arp_cache import ClientArpCache
 from pytest_rmqha.backends.containers.adapters.compose import (
     ComposeProject,
     hash_services,
@@ -45,7 +46,7 @@ from pytest_rmqha.backends.containers.project import Document
 from pytest_rmqha.backends.containers.upkeep import BalancerUpkeep
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.base import dialling
-from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
 from pytest_rmqha.client.tls import present_certificate
 from pytest_rmqha.config.diagnosis.balancer_scripts import BalancerScripts, list_balancer_scripts
@@ -58,6 +59,7 @@ from pytest_rmqha.config.source.deployment import StandIn
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.notes import Note
+from pytest_rmqha.model.protocols import ArpCache
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
 from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.scenarios.stage import LOAD_USER
@@ -274,8 +276,14 @@ class Parts(RunningStack):
         self.logs = MemberLogs(self.topology, self.engine, self.timeline)
 
     def _make_vip(self, address: str, readiness: Readiness) -> Vip:
-        election_times = self.configuration.election_times(address)
-        return Vip(address, self.balancers, readiness=readiness, election_times=election_times)
+        return Vip(
+            address,
+            self.balancers,
+            readiness=readiness,
+            election_times=self.configuration.election_times(address),
+            skippable_delays=self.configuration.delayed_preemptions(address),
+            record_skip=partial(self.timeline.add, EventKind.NOTE, address),
+        )
 
     def _make_node(self, spec: BrokerSpec) -> Node:
         services = self.services
@@ -348,6 +356,9 @@ class Parts(RunningStack):
         via = f"{host}:{port}"
         redirect = NetworkRedirect(self.engine, source, target, via)
         return Detour(source=source, target=target, via=via, proxies=(name,), server=server, redirect=redirect)
+
+    def open_arp_cache(self) -> ArpCache:
+        return ClientArpCache(self.engine)
 
     def open_client_link(self, client: str = "pytest") -> ClientLink:
         """Create a proxy for each address of the entry point. Links that exist together need different ``client``s."""

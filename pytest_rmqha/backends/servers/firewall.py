@@ -12,7 +12,7 @@ from typing import Any
 
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.stack.vip import match_advertisements
+from pytest_rmqha.stack.advertisements import match_advertisements
 
 # The tables for a ServerFilter, for FirewallLinks, and for counting VRRP advertisements.
 FILTER = "rmqha_fault"

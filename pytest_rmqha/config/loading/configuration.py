@@ -8,9 +8,9 @@ from functools import cached_property
 from pathlib import Path
 
 from pytest_rmqha.config.haproxy.check_logins import MEMBER_USER, CheckLogin, find_login
-from pytest_rmqha.config.keepalived.election import compute_election_times
+from pytest_rmqha.config.keepalived.election import compute_election_times, find_delayed_preemptions
 from pytest_rmqha.config.keepalived.rise_time import read_rise_time
-from pytest_rmqha.config.keepalived.vrrp import find_other_vips, read_balancers
+from pytest_rmqha.config.keepalived.vrrp import Vrrp, find_other_vips, read_balancers
 from pytest_rmqha.config.loading.broker_routes import list_proxy_routes
 from pytest_rmqha.config.loading.endpoints import (
     EntryPort,
@@ -43,6 +43,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFil
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.topology import HAPROXY, Services, Topology
+from pytest_rmqha.stack.preemption import DelayedPreemption
 
 Files = Mapping[str, list[ConfigFile]]
 
@@ -236,8 +237,15 @@ class Configuration:
 
     def election_times(self, vip: str) -> dict[str, float]:
         """Return by balancer the seconds for which it may still take this VIP, once it has become ready."""
+        return compute_election_times(self._read_vrrp(), vip)
+
+    def delayed_preemptions(self, vip: str) -> dict[str, DelayedPreemption]:
+        """Return the balancers that take this VIP back after a ``preempt_delay``."""
+        return find_delayed_preemptions(self._read_vrrp(), vip)
+
+    def _read_vrrp(self) -> Mapping[str, Vrrp]:
         hosts = {balancer.service: balancer.hostname for balancer in self.topology.balancers}
-        return compute_election_times(read_balancers(self.balancers, hosts), vip)
+        return read_balancers(self.balancers, hosts)
 
     def servers_elsewhere(self, balancer: str) -> frozenset[str]:
         """Return "backend/server" for a balancer's HAProxy servers whose state says nothing about a broker."""

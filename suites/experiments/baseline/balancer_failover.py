@@ -13,10 +13,11 @@ are not detected, and a preemption that is due later than ``LONGEST_WATCH`` is n
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from functools import partial
 from typing import NamedTuple
 
 from experiments.balancers.slow_timers import await_successor
@@ -49,7 +50,6 @@ from pytest_rmqha.testing import (
     ToolFailed,
     Vip,
     Workload,
-    await_match,
     clock,
     experiment,
     matches_in_time,
@@ -62,6 +62,7 @@ TAKEN_WITHIN = seconds(10)
 BETWEEN_FAULTS = 6.0  # seconds; connection failures less than 5 s apart would count as one outage
 SHORTEST_WATCH = 12.0  # seconds for three 2 s advertisements, the skew time and a script's first results
 LONGEST_WATCH = 90.0
+AT_REST_AFTER = 6.0  # seconds without a further move, which is longer than an election with the usual timers
 # Seconds added to the time that keepalived's timers need for an election.
 SLACK = 5.0
 
@@ -133,12 +134,10 @@ class Takeovers:
 )
 def fail_over_each_balancer(stage: Stage) -> Takeovers:
     """Kill the VIP's holder under load and watch its return, then freeze HAProxy on each holder in turn."""
-    watched = _read_preemption_window(stage)
-
     main = VipRound(stage, stage.vip, _start_workload(stage))
     first = stage.vip.holder()
     main.kill_host(first)
-    after_return = _watch_return(stage, main.turns[0], watched)
+    after_return, watched = _watch_return(stage, main.turns[0], _read_preemption_window(stage))
 
     rounds = [main]
     notes = list_unwatched_vips(stage)
@@ -378,7 +377,10 @@ def _await_takeover(stage: Stage, vip: Vip, how: TakeoverCause, failed: Balancer
 
 
 def await_fail_back(stage: Stage, vip: Vip) -> bool:
-    """Let a healthy peer take the VIP from its holder, if their priorities say so. Return whether they do."""
+    """Let a healthy peer take the VIP from its holder, if their priorities say so. Return whether they do.
+
+    A copy skips the ``preempt_delay``, which only the watch after the first kill has to observe.
+    """
 
     def is_due() -> bool:
         return any(is_preempted(stage, vip, holder) for holder in vip.holders())
@@ -388,21 +390,23 @@ def await_fail_back(stage: Stage, vip: Vip) -> bool:
     what = "the preferred balancer to take the VIP back"
     within = seconds(min(_read_preemption_window(stage), LONGEST_WATCH))
     with stage.timeline.waiting(what):
+        vip.skip_preemption_delay()
         matches_in_time(is_due, lambda due: not due, what=what, within=within, ignore=(ToolFailed,))
     return True
 
 
-def _watch_return(stage: Stage, takeover: Takeover, duration: float) -> HolderChanges:
-    """Watch the VIP for ``duration`` seconds after the failed balancer has returned."""
+def _watch_return(stage: Stage, takeover: Takeover, window: float) -> tuple[HolderChanges, float]:
+    """Watch the VIP after the failed balancer has returned. Return the result, and the seconds that it stands for."""
     if takeover.taken_after is None:
         reason = "the VIP was not taken over, so the balancer's return could not interrupt clients"
-        return HolderChanges(why_unknown=reason)
-    if duration > LONGEST_WATCH:
-        reason = f"keepalived may preempt up to {duration:g} s after a restart; the watch ends at {LONGEST_WATCH:g} s"
-        return HolderChanges(why_unknown=reason)
+        return HolderChanges(why_unknown=reason), window
+    if window > LONGEST_WATCH:
+        reason = f"keepalived may preempt up to {window:g} s after a restart; the watch ends at {LONGEST_WATCH:g} s"
+        return HolderChanges(why_unknown=reason), window
 
-    _await_end_of_watch(stage, clock.now(), duration)
-    return _count_holder_changes(stage, takeover.successors[0])
+    count_changes = partial(_count_holder_changes, stage, takeover.successors[0])
+    watched = _await_end_of_watch(stage, window, count_changes)
+    return count_changes(), watched
 
 
 def _count_holder_changes(stage: Stage, successor: str) -> HolderChanges:
@@ -422,15 +426,27 @@ def _count_holder_changes(stage: Stage, successor: str) -> HolderChanges:
     return HolderChanges(why_unknown=f"the holder of {address} after the restart is unknown: {history}")
 
 
-def _await_end_of_watch(stage: Stage, since: float, watched: float) -> None:
-    """Wait until ``watched`` seconds have passed since ``since``."""
-    until = since + seconds(watched).seconds
+def _await_end_of_watch(stage: Stage, window: float, count_changes: Callable[[], HolderChanges]) -> float:
+    """Wait for ``window`` seconds, or until the VIP has come to rest after a preemption. Return the seconds waited."""
+    began = clock.now()
+    moves = 0
+    changed_at = began
+
+    def has_ended() -> bool:
+        nonlocal moves, changed_at
+        latest = count_changes().interruptions
+        if latest != moves:
+            moves = latest
+            changed_at = clock.now()
+        waited = clock.now() - began
+        has_come_to_rest = moves > 0 and clock.now() - changed_at >= AT_REST_AFTER
+        return waited >= seconds(window).seconds or (has_come_to_rest and waited >= SHORTEST_WATCH)
+
     what = "a possible preemption by the restarted balancer"
-    try:
-        with stage.timeline.waiting(what):
-            await_match(clock.now, lambda at: at >= until, what=what, within=seconds(watched), every=0.5)
-    except BudgetSpent:
-        raise NoVerdict("the wait for a possible preemption timed out") from None
+    with stage.timeline.waiting(what):
+        if not matches_in_time(has_ended, bool, what=what, within=seconds(window), every=0.5):
+            raise NoVerdict("the wait for a possible preemption timed out")
+    return min(window, round(clock.now() - began))
 
 
 def _read_preemption_window(stage: Stage) -> float:

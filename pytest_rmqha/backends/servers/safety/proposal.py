@@ -16,7 +16,7 @@ from pytest_rmqha.base.waiting import with_grace
 from pytest_rmqha.errors import ConsentRequired
 from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.model.notes import format_count
-from pytest_rmqha.stack.vip import match_advertisements
+from pytest_rmqha.stack.advertisements import match_advertisements
 
 FAULTS = {
     FaultKind.BROKER: "kill, stop and freeze RabbitMQ",

@@ -72,12 +72,11 @@ def timeline() -> Timeline:
 
 
 @pytest.fixture
-def fake_clock(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     """The experiment's clock, at the moment of the return."""
-    fake_clock, module = FakeClock(), experiment("baseline.balancer_failover")
+    fake_clock = FakeClock()
     fake_clock.at = 110.0
     fake_clock.hold(monkeypatch, "waiting")
-    monkeypatch.setattr(module, "await_match", importlib.import_module("pytest_rmqha.base.waiting").await_match)
     monkeypatch.setattr(clock, "now", fake_clock.now)
     return fake_clock
 
@@ -100,8 +99,8 @@ def counted(experiment: Any, fake_clock: FakeClock, timeline: Timeline) -> Count
     def count(watched: float = 22.0, taken_after: float | None = 3.5) -> tuple[int, str | None]:
         turn = SimpleNamespace(failed="lb1", successors=("lb2",), taken_after=taken_after)
         stage = make_stage(World(timeline=timeline))
-        result: tuple[int, str | None] = experiment("baseline.balancer_failover")._watch_return(stage, turn, watched)
-        return result
+        changes, _ = experiment("baseline.balancer_failover")._watch_return(stage, turn, watched)
+        return changes
 
     return count
 
@@ -117,6 +116,21 @@ def test_preemption_at_the_end_of_the_observation_counts(counted: Counted, timel
 
     assert counted() == (1, None)
     assert counted(watched=12.0) == (1, None)
+
+
+@pytest.mark.parametrize(
+    ("moves_at", "interruptions", "ends_at"),
+    [([113], 1, 122), ([150], 1, 156), ([150, 154, 158], 3, 164), ([183], 1, 185)],
+    ids=["early preemption", "late preemption", "flapping", "at the end of the window"],
+)
+def test_watch_ends_once_the_vip_has_come_to_rest(counted, timeline, fake_clock, moves_at, interruptions, ends_at):
+    for number, at in enumerate(moves_at):
+        old, new = ("lb1", "lb2") if number % 2 else ("lb2", "lb1")
+        timeline.add("vip", VIP, at=at, member=old, held=False)
+        timeline.add("vip", VIP, at=at, member=new, held=True)
+
+    assert counted(watched=75.0) == (interruptions, None)
+    assert fake_clock.at == pytest.approx(ends_at, abs=0.6)
 
 
 def test_unobserved_return_does_not_count_as_uninterrupted(counted: Counted, timeline: Timeline) -> None:

@@ -112,6 +112,7 @@ MOVED_WITHIN = seconds(2)
 FREEZE_RATE = 50  # messages per second to each queue; at the usual rate, a failing V12 can starve two cores
 
 SPLIT_BRAIN = (Symptom.ONE_HOLDER,)
+ENTRY_REMOVED = "the run had to remove their stale ARP entry, and your clients would wait until theirs expires"
 
 CONFIGURATION = "/etc/keepalived/keepalived.conf"
 PRIORITY = re.compile(r"^\s*priority\s+(\d+)", re.MULTILINE)  # "    priority 101"
@@ -323,6 +324,7 @@ def judge_split_brain_recovery(split: TwoHolders, budget: Budgets, diagnose: Dia
         subject="publishers",
         action="resume after the split in which both balancers held the VIP",
         diagnosis=diagnosis,
+        detail=ENTRY_REMOVED if split.was_entry_removed else "",
         history=split.history,
     )
     judge(*verdicts, resumed)

@@ -35,6 +35,8 @@ from pytest_rmqha.workload.history import History
 
 SAME_STALL = 1.0
 """Seconds by which the figures of two clients may differ for one outage."""
+SAME_OUTAGE = 3.0
+"""Seconds by which the waits of publishers, consumers and new clients may differ for one outage."""
 
 
 def add_waits(
@@ -53,8 +55,10 @@ def add_waits(
                 updated[index] = replace(updated[index], refused_until_repair=refused)
 
     cut_short = {event.subject for event in events if event.data.get("cut_short")}
+    ended_by_run = {event.subject for event in events if event.data.get("ends_outage")}  # some time after the heal
     for index, fault in enumerate(updated):
-        if fault.fault in cut_short and (fault.waited_until_repair or fault.refused_until_repair):
+        has_waited_for_heal = bool(fault.waited_until_repair or fault.refused_until_repair)
+        if fault.fault in ended_by_run or (fault.fault in cut_short and has_waited_for_heal):
             updated[index] = replace(fault, needed_repair=False, is_lower_limit=True)
 
     repaired_by_run = {event.subject for event in events if event.data.get("needed_repair")}
@@ -129,7 +133,15 @@ def _mark_check(check: Check, unrecovered: Sequence[FaultOutage]) -> Check:
 
 
 def _mark_lower_limit(check: Check, cut_short: Sequence[FaultOutage]) -> Check:
-    return replace(check, is_lower_limit=any(_quotes_outage(check, fault) for fault in cut_short))
+    is_lower_limit = any(_quotes_outage(check, fault) or _failed_for_outage(check, fault) for fault in cut_short)
+    return replace(check, is_lower_limit=is_lower_limit)
+
+
+def _failed_for_outage(check: Check, fault: FaultOutage) -> bool:
+    """Return whether the check has failed for the length of an outage that began only after the fault's heal."""
+    if check.outcome != FAILED or check.unit != "s" or check.value is None or _read_wait(fault):
+        return False
+    return abs(check.value - fault.seconds) <= SAME_OUTAGE
 
 
 def _quotes_outage(check: Check, fault: FaultOutage) -> bool:

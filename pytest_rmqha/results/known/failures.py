@@ -133,6 +133,8 @@ class Failures:
         key = self._shorten(observation.key)
         check = observation.check
         extent = measure(check) if check else NO_EXTENT
+        if check and check.is_lower_limit and self._is_bounded_by_race(key):
+            extent = measure(replace(check, is_lower_limit=False))
         listed_as = self._generalise(key)
         if check and extent.at_most is None:  # a wait without a ceiling must not stand for the other waits
             listed_as = replace(listed_as, check=check.name)
@@ -146,6 +148,10 @@ class Failures:
             listed_as=listed_as,
             extent=replace(extent, hosts=self._names.count_hosts(key.subject, failed)),
         )
+
+    def _is_bounded_by_race(self, key: FailureKey) -> bool:
+        """Return whether a defect's rule states how long this wait can last, so that it ends without a repair."""
+        return any(race.seconds and race.scenario == key.scenario and key.check in race.checks for race in self._races)
 
     def _find_causes(self, record: ScenarioRecord, observation: Observation) -> tuple[str, ...]:
         """Return the rules that are blamed, or else the defects that concern it, or else its scenario."""

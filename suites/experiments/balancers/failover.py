@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from experiments.balancers.slow_timers import await_successor
+from experiments.balancers.stale_arp import GARP_DELAY, Announcements, expire_stale_entry, points_to
 from experiments.balancers.vip_members import find_instances
 from experiments.baseline.balancer_failover import LONGEST_WATCH, await_fail_back
 from experiments.events import find_last_event, list_events
@@ -19,8 +20,8 @@ from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.config.keepalived.election import read_advertisement_interval
 from pytest_rmqha.config.keepalived.parser import parse_statements, read
 from pytest_rmqha.model.expectations.problems import blaming
+from pytest_rmqha.stack.advertisements import match_advertisements
 from pytest_rmqha.stack.balancers import list_processes
-from pytest_rmqha.stack.vip import match_advertisements
 from pytest_rmqha.testing import (
     Balancer,
     Budget,
@@ -36,7 +37,6 @@ from pytest_rmqha.testing import (
     clock,
     experiment,
     keepalived_killed,
-    matches_in_time,
     seconds,
     vrrp_dropped,
     watch_for,
@@ -47,9 +47,8 @@ TAKEN_WITHIN = seconds(15)
 
 SPLIT_WITHIN = seconds(40)
 ONE_AGAIN_WITHIN = seconds(15)
+ANNOUNCED_WITHIN = seconds(15)
 SERVED_AGAIN_WITHIN = seconds(60)
-GARP_DELAY = 5.0
-"""The seconds after which keepalived, by default, announces the VIP again. That would repair a stale ARP cache."""
 HEARD_WITHIN = 2  # advertisement intervals
 OFF = ("false", "off", "no")
 
@@ -157,6 +156,7 @@ class TwoHolders:
     neighbour_is_holder: bool | None  # whether the load client's ARP cache points to the holder
     events: tuple[Event, ...]
     recoveries: tuple[tuple[float, float], ...]  # from the end of each heal to the next split, or to the end
+    was_entry_removed: bool = False  # whether the run has ended the outage by removing a stale ARP entry
 
 
 @dataclass(frozen=True)
@@ -168,6 +168,8 @@ class _Split:
     after: tuple[Balancer, ...]
     neighbour_is_holder: bool | None
     heal: Event
+    was_entry_removed: bool
+    may_be_lucky: bool  # whether a rare announcement can have repaired the ARP cache in time
 
     @property
     def has_moved_vip_cleanly(self) -> bool:
@@ -227,16 +229,22 @@ def _run_split_brain(
 
     The standby announces the VIP last, so an ARP cache goes stale only if it gives the VIP up again. With
     ``nopreempt`` it may have the higher priority, and keep the VIP. A second split then has the roles exchanged.
+    A split is also made again if a rare announcement may have fallen into it, because the next one cannot.
     """
     workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
     earlier_heals: list[tuple[Event, float]] = []  # each with the time at which the next split began
 
+    def split_again(last: _Split) -> _Split:
+        watch_for(GARP_DELAY, "the holder's repeated announcements to end")
+        earlier_heals.append((last.heal, clock.now()))
+        return _split_and_heal(stage, workload, make_fault)
+
     with workload.running():
         split = _split_and_heal(stage, workload, make_fault)
         if repeats_if_vip_moves and split.has_moved_vip_cleanly:
-            watch_for(GARP_DELAY, "the new holder's repeated announcements to end")
-            earlier_heals.append((split.heal, clock.now()))
-            split = _split_and_heal(stage, workload, make_fault)
+            split = split_again(split)
+        if repeats_if_vip_moves and split.may_be_lucky:
+            split = split_again(split)
 
     stalls = [longest_publish_stall(workload.history, heal.at, until) for heal, until in earlier_heals]
     stalls.append(longest_publish_stall(workload.history, split.heal.at))
@@ -251,22 +259,31 @@ def _run_split_brain(
         neighbour_is_holder=split.neighbour_is_holder,
         events=tuple(stage.timeline.events),
         recoveries=tuple(recoveries),
+        was_entry_removed=split.was_entry_removed,
     )
 
 
 def _split_and_heal(stage: Stage, workload: Workload, make_fault: Callable[[Balancer, Vip], Fault]) -> _Split:
     holder = stage.vip.holder()
-    with stage.chaos.inject(stage.expect_two_holders(make_fault(holder, stage.vip))):
-        during = _await_holders(stage, 2, SPLIT_WITHIN)
-        makes_progress(workload, seconds(15))  # a timeout is no error, because the history records the outage
-    after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
-    neighbour_is_holder = None
-    if stage.is_disposable:  # otherwise the load client may be behind a router
-        neighbour_is_holder = len(after) == 1 and _arp_cache_points_to(stage, after[0])
-    # Only now, because a stale entry expires at a random time, which must not decide the check of the cache.
-    is_served = makes_progress(workload, SERVED_AGAIN_WITHIN)
+    announcements = Announcements(stage, holder)
+    with announcements.keep_entry_until_next():
+        with stage.chaos.inject(stage.expect_two_holders(make_fault(holder, stage.vip))):
+            during = _await_holders(stage, 2, SPLIT_WITHIN)
+            makes_progress(workload, seconds(15))  # a timeout is no error, because the history records the outage
+            if holder.runs("keepalived"):
+                announcements.await_worst_moment([rival for rival in during if rival != holder])
+        after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
+        ended_at = clock.now()
+
+        neighbour_is_holder = None
+        if stage.is_disposable:  # otherwise the load client may be behind a router
+            neighbour_is_holder = len(after) == 1 and points_to(stage, after[0], with_grace(ANNOUNCED_WITHIN))
+        was_entry_removed = False
+        if neighbour_is_holder is False and len(after) == 1 and not announcements.is_awaited:
+            was_entry_removed = expire_stale_entry(stage, workload, after[0], ended_at)
+        is_served = makes_progress(workload, SERVED_AGAIN_WITHIN)
     if not is_served and stage.is_disposable:
-        stage.request_rebuild()  # the next scenario's clients would inherit the entry
+        stage.request_rebuild()  # the next scenario's clients would inherit whatever keeps these waiting
 
     return _Split(
         before=holder,
@@ -274,6 +291,8 @@ def _split_and_heal(stage: Stage, workload: Workload, make_fault: Callable[[Bala
         after=after,
         neighbour_is_holder=neighbour_is_holder,
         heal=find_last_event(stage.events, EventKind.FAULT_HEALED),
+        was_entry_removed=was_entry_removed,
+        may_be_lucky=announcements.is_rare and len(during) == 2 and is_served and bool(neighbour_is_holder),
     )
 
 
@@ -293,16 +312,3 @@ def _await_holders(stage: Stage, count: int, within: Budget) -> tuple[Balancer, 
         return stage.vip.await_holders(count, within=within)
     except InvariantNotUpheld:
         return stage.vip.holders()
-
-
-def _arp_cache_points_to(stage: Stage, holder: Balancer) -> bool:
-    """Return whether the load client's ARP cache maps the VIP to the holder's MAC address."""
-    interface = next(host.interface for host in stage.stack.topology.hosts if host.address == holder.address)
-    mac = holder.run("cat", f"/sys/class/net/{interface}/address").strip()
-    return matches_in_time(
-        lambda: stage.stack.client.try_run("ip", "neigh", "show", stage.vip.address).out,
-        lambda text: mac in text,
-        what=f"{stage.vip.address} at {mac} in the client's ARP cache",
-        within=with_grace(seconds(15)),
-        every=0.5,
-    )

@@ -167,6 +167,16 @@ def test_race_is_drafted_only_within_a_failed_test_and_with_a_ceiling(adopt):
     assert "V6" not in draft_run(run(record("V6", wait(1)), defects=[DEFECT]))
 
 
+def test_ceiling_of_a_race_accepts_a_wait_that_the_run_has_cut_short(adopt):
+    cut_short = record("V6", replace(wait(22), is_lower_limit=True))
+    with_bound = [replace(DEFECT, races=(Race("V6", (WAITS,), seconds=120),))]
+    entries = adopt(run(record("V6", wait(60)), defects=with_bound))
+    without_bound = [replace(DEFECT, races=(Race("V6", (WAITS,)),))]
+
+    assert get_exit_code(run(cut_short, defects=with_bound, entries=entries)) == SAFE
+    assert get_exit_code(run(cut_short, defects=without_bound, entries=entries)) == UNSAFE
+
+
 def test_raced_stall_must_end_too(adopt):
     defects = [replace(DEFECT, races=(Race("V6", (WAITS,)),))]
     entries = adopt(run(record("V6", wait(20)), defects=defects))

@@ -265,6 +265,21 @@ def test_no_ceiling_alone_accepts_a_wait_that_was_cut_short() -> None:
     assert Extent(at_most=60).covers(measure(measured))
 
 
+@pytest.mark.parametrize("is_ended_by_run", [True, False])
+def test_outage_that_the_run_has_ended_after_the_heal_is_a_lower_limit(is_ended_by_run: bool) -> None:
+    history = make_history(22.5, 44.5)
+    events = [*make_events(), Event(43.0, "note", "frozen", data={"ends_outage": is_ended_by_run})]
+    (fault,) = add_waits(to_fault_outages(outages(history, events)), [history], events)
+    stall = replace(STALL, value=22.0, metric="publishing")
+    record = make_failed_record("V6", stall, replace(stall, value=12.0), play="freeze", outage=22.0)
+
+    marked = make_run(record, fault).scenarios[1]
+
+    assert [check.is_lower_limit for check in marked.checks] == [is_ended_by_run, False]
+    assert marked.measured.is_lower_limit is is_ended_by_run
+    assert not marked.measured.needed_repair
+
+
 def test_comparison_does_not_take_a_wait_that_was_cut_short_for_a_measurement(tmp_path: Path) -> None:
     before = RunFolder(folder=tmp_path, manifest=make_run())
     now = RunFolder(folder=tmp_path, manifest=make_run(fault=replace(FREEZE, is_lower_limit=True)))

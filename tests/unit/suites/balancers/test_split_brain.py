@@ -8,20 +8,25 @@ import importlib
 from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
 from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.model.objectives import BALANCER_FAILOVER, BROKER_KILL, Objectives
+from pytest_rmqha.model.protocols import ArpCache
 from pytest_rmqha.model.topology import HostSpec, Topology
 from pytest_rmqha.stack import vip as vips
 from pytest_rmqha.stack.member import CLIENT
 from tests.support.doubles.fakes import Answer, FakeClock, World
+from tests.support.rewritten import file
 from tests.support.stages import make_stage, stub
 
 LINK = "02:00:00:00:00:01"
+OTHER_LINK = "02:00:00:00:00:02"
+VIP = "198.18.2.100"
 HEALED = 130.0
 
 
@@ -58,8 +63,16 @@ class Split:
         self.stage = make_stage(self.world, is_disposable=is_disposable)
         hosts = [HostSpec(balancer.hostname, balancer.address, "ens192") for balancer in self.world.balancers]
         self.stage.stack.topology = Mock(spec=Topology, hosts=hosts)
+        self.world.timeline.add(EventKind.FAULT_INJECTED, "split", at=HEALED - 9)
+        self.arp_cache = MagicMock(spec=ArpCache)
+        self.stage.stack.open_arp_cache = lambda: self.arp_cache
         stub(self.stage.chaos, "inject", side_effect=self.inject)
         stub(self.stage, "workload_led_by", return_value=self)
+
+    def configure(self, refresh: int, *, rival_priority: int = 100) -> None:
+        for name, priority in (("lb1", 150), ("lb2", rival_priority)):
+            settings = f"priority {priority}\ngarp_master_refresh {refresh}\nvirtual_ipaddress {{\n{VIP}\n}}"
+            self.stage.stack.config_files[name] = [file("keepalived.conf", f"vrrp_instance VI_1 {{\n{settings}\n}}")]
 
     def shorten_heartbeats(self) -> Split:
         return self
@@ -99,7 +112,7 @@ def test_a_recovery_is_measured_from_the_end_of_the_heal(experiments: Any) -> No
 
 
 def test_clients_stuck_on_the_wrong_balancer_are_recorded_and_not_raised(experiments: Any) -> None:
-    observation = run_split_brain(experiments, Split(["lb1"], "02:00:00:00:00:02", served=False))
+    observation = run_split_brain(experiments, Split(["lb1"], OTHER_LINK, served=False))
 
     assert not observation.neighbour_is_holder and observation.after == {"lb1"}
 
@@ -120,7 +133,7 @@ class PreferredStandby(Split):
     @contextlib.contextmanager
     def inject(self, _: Any) -> Iterator[None]:
         self.splits += 1
-        self.cached = LINK if self.world.holders == ["lb1"] else "02:00:00:00:00:02"
+        self.cached = LINK if self.world.holders == ["lb1"] else OTHER_LINK
         self.world.holders[:] = ["lb1", "lb2"]
         yield
         self.world.holders[:] = self.final_holders
@@ -149,7 +162,7 @@ def test_the_split_is_not_repeated_on_servers(experiments: Any) -> None:
 
 @pytest.mark.parametrize(
     ("final_holders", "cached"),
-    [(["lb1"], LINK), (["lb2"], "02:00:00:00:00:02"), (["lb1", "lb2"], LINK)],
+    [(["lb1"], LINK), (["lb2"], OTHER_LINK), (["lb1", "lb2"], LINK)],
     ids=["the holder keeps the VIP", "stale ARP cache", "lasting split"],
 )
 def test_a_split_that_decides_the_promise_is_not_repeated(experiments: Any, final_holders, cached) -> None:
@@ -167,7 +180,7 @@ def test_the_recovery_from_the_first_of_two_splits_is_measured_too(
     split = PreferredStandby()
     heals = iter(Event(at, "fault.healed", "split", "", {"took": 0.5}) for at in (10.0, 50.0))
     monkeypatch.setattr(experiments, "find_last_event", lambda *_: next(heals))
-    monkeypatch.setattr(experiments, "clock", SimpleNamespace(now=iter((30.0, 60.0)).__next__))
+    monkeypatch.setattr(experiments, "clock", SimpleNamespace(now=iter((11.0, 30.0, 51.0, 60.0)).__next__))
     # The second gap lies within the second split, whose outage has a limit of its own.
     spans = ((9.0, 22.0), (32.0, 49.0), (50.0, 51.0))
     split.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
@@ -179,7 +192,7 @@ def test_the_recovery_from_the_first_of_two_splits_is_measured_too(
 
 
 def test_arp_cache_is_read_before_its_entry_can_expire(experiments):
-    split = Split(["lb1"], "02:00:00:00:00:02")
+    split = Split(["lb1"], OTHER_LINK)
 
     def expire_after_the_split(**_options):
         if split.world.holders == ["lb1"]:
@@ -192,8 +205,79 @@ def test_arp_cache_is_read_before_its_entry_can_expire(experiments):
 
 @pytest.mark.parametrize("served", [True, False])
 def test_stale_entry_is_not_left_to_the_next_scenario(experiments, served):
-    split = Split(["lb1"], "02:00:00:00:00:02", served)
+    split = Split(["lb1"], OTHER_LINK, served)
 
     run_split_brain(experiments, split)
 
     assert split.stage.is_rebuild_requested is not served
+
+
+@pytest.mark.parametrize(
+    ("refresh", "cached", "served", "is_removed"),
+    [
+        (0, OTHER_LINK, False, True),
+        (300, OTHER_LINK, False, True),
+        (30, OTHER_LINK, False, False),
+        (0, OTHER_LINK, True, False),
+        (0, LINK, False, False),
+    ],
+    ids=["no refresh", "rare refresh", "awaited refresh", "it has expired", "another cause"],
+)
+def test_entry_is_removed_only_if_nothing_else_will_repair_it(experiments, refresh, cached, served, is_removed):
+    split = Split(["lb1"], cached, served)
+    split.configure(refresh)
+
+    observation = run_split_brain(experiments, split)
+
+    notes = [event.subject for event in split.world.timeline.events if event.data.get("ends_outage")]
+    assert observation.was_entry_removed is is_removed
+    assert split.arp_cache.forget.called is is_removed
+    assert notes == (["split"] if is_removed else [])
+
+
+def test_entry_outlasts_every_limit_on_the_clients_wait(experiments):
+    stale_arp = importlib.import_module("experiments.balancers.stale_arp")
+    limits = [Objectives()(BROKER_KILL, metric) for metric in ("publishing", "delivery", "connecting")]
+
+    assert stale_arp.OUTAGE_IS_CERTAIN_AFTER.stated > max(*limits, Objectives()(BALANCER_FAILOVER, "recovery"))
+
+
+@pytest.mark.parametrize(
+    ("refresh", "rival_priority", "is_disposable", "is_aimed"),
+    [
+        (30, 100, True, True),
+        (5, 100, True, False),
+        (300, 100, True, False),
+        (30, 200, True, False),
+        (30, 100, False, False),
+    ],
+    ids=["long refresh", "short refresh", "rare refresh", "the rival keeps the VIP", "servers"],
+)
+def test_split_ends_just_after_a_long_refresh(experiments, refresh, rival_priority, is_disposable, is_aimed):
+    split = Split(["lb1"], OTHER_LINK, is_disposable=is_disposable)
+    split.configure(refresh, rival_priority=rival_priority)
+    answers = iter([OTHER_LINK, OTHER_LINK, LINK])
+    states_when_pointed = []
+
+    def respond(service, command):
+        if command[:2] == ("ip", "neigh"):
+            split.cached = next(answers, split.cached)
+        return split.respond(service, command)
+
+    split.world.containers.says = respond
+    split.arp_cache.point.side_effect = lambda *_: states_when_pointed.append((split.cached, len(split.world.holders)))
+
+    run_split_brain(experiments, split)
+
+    assert states_when_pointed == ([(LINK, 2)] if is_aimed else [])
+
+
+@pytest.mark.parametrize(("refresh", "splits"), [(300, 2), (30, 1), (0, 1)])
+def test_split_is_made_again_if_a_rare_refresh_may_have_repaired_the_entry(experiments, refresh, splits):
+    split = Split(["lb1"], LINK)
+    split.configure(refresh)
+    make_fault = Mock()
+
+    experiments._run_split_brain(split.stage, make_fault, repeats_if_vip_moves=True)
+
+    assert make_fault.call_count == splits

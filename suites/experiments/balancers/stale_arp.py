@@ -1,0 +1,110 @@
+"""Keeps two periods from deciding how long clients stay with the wrong balancer after a split brain.
+
+The holder repairs a stale ARP entry with its next ``garp_master_refresh``, so the split ends just after one. Without a
+refresh, only the expiry of the entry repairs it. That is a random time of the client's, which the run does not sit out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from experiments.balancers.vip_members import find_instances
+from experiments.events import find_last_injection
+from experiments.waits import makes_progress
+from pytest_rmqha.config.keepalived.announcements import read_garp_refresh
+from pytest_rmqha.config.keepalived.election import read_advertisement_interval
+from pytest_rmqha.model.protocols import ArpCache
+from pytest_rmqha.scenarios.leased_stack import require_disposable
+from pytest_rmqha.testing import Balancer, Budget, EventKind, Stage, Workload, clock, matches_in_time, seconds
+
+GARP_DELAY = 5.0
+"""The seconds after which keepalived, by default, announces the VIP again. That would repair a stale ARP cache."""
+SHORT_REFRESH = 5.0
+"""The seconds up to which a refresh is in time for clients, whenever the split ends."""
+LONGEST_AWAITED_REFRESH = 45.0
+"""In seconds. After a longer one, the entry of a Linux client has usually expired first."""
+OUTAGE_IS_CERTAIN_AFTER = seconds(21)
+"""This is longer than each limit on the clients' wait, and shorter than the life of an entry."""
+
+
+def points_to(stage: Stage, balancer: Balancer, within: Budget, *, every: float = 0.5) -> bool:
+    """Return whether the load client's ARP cache maps the VIP to the balancer's MAC address in time."""
+    mac = _read_mac(stage, balancer)
+    return matches_in_time(
+        lambda: stage.stack.client.try_run("ip", "neigh", "show", stage.vip.address).out,
+        lambda text: mac in text,
+        what=f"{stage.vip.address} at {mac} in the client's ARP cache",
+        within=within,
+        every=every,
+    )
+
+
+def _read_mac(stage: Stage, balancer: Balancer) -> str:
+    interface = next(host.interface for host in stage.stack.topology.hosts if host.address == balancer.address)
+    return balancer.run("cat", f"/sys/class/net/{interface}/address").strip()
+
+
+@dataclass(frozen=True)
+class Announcements:
+    """The periodic announcements of the balancer that holds the VIP when a split begins."""
+
+    stage: Stage
+    holder: Balancer
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether the split ends just after one of them, and the outage is measured until the next."""
+        return SHORT_REFRESH < self._period <= LONGEST_AWAITED_REFRESH
+
+    @property
+    def is_rare(self) -> bool:
+        """Whether one of them can only repair the entry by chance."""
+        return self._period > LONGEST_AWAITED_REFRESH
+
+    @property
+    def _period(self) -> float:
+        """The seconds between two. It is 0 on servers, whose client may be behind a router and is not the run's."""
+        instance = find_instances(self.stage, self.stage.vip).get(self.holder)
+        return read_garp_refresh(instance) if instance and self.stage.is_disposable else 0.0
+
+    @contextmanager
+    def keep_entry_until_next(self) -> Iterator[None]:
+        """Keep the client's entry from expiring before an awaited announcement."""
+        if not self.is_awaited:
+            yield
+            return
+        with _open_cache(self.stage).prolong_entries(self.stage.vip.address):
+            yield
+
+    def await_worst_moment(self, rivals: Sequence[Balancer]) -> None:
+        """Wait for the next one, and let a rival's follow it, as happens whenever their periods are in that phase."""
+        if not self.is_awaited or not rivals:
+            return
+        instances = find_instances(self.stage, self.stage.vip)
+        own = instances[self.holder]
+        if any(instances[rival].healthy_priority > own.healthy_priority for rival in rivals if rival in instances):
+            return  # the rival will keep the VIP, so an entry that points to it is right
+
+        rival_mac = _read_mac(self.stage, rivals[0])
+        longest = self._period + read_advertisement_interval(own) + GARP_DELAY
+        with self.stage.timeline.waiting(f"the next announcement of the VIP by {self.holder}"):
+            points_to(self.stage, self.holder, seconds(longest), every=0.05)
+        _open_cache(self.stage).point(self.stage.vip.address, rival_mac)
+
+
+def expire_stale_entry(stage: Stage, workload: Workload, holder: Balancer, stale_since: float) -> bool:
+    """Remove the client's stale entry once every limit has been missed. Return whether that was necessary."""
+    remaining = OUTAGE_IS_CERTAIN_AFTER.minus(clock.now() - stale_since)
+    if makes_progress(workload, remaining) or points_to(stage, holder, seconds(0)):
+        return False
+
+    _open_cache(stage).forget(stage.vip.address)
+    fault = find_last_injection(stage.events).subject
+    stage.timeline.add(EventKind.NOTE, fault, "the run has removed the client's stale ARP entry", ends_outage=True)
+    return True
+
+
+def _open_cache(stage: Stage) -> ArpCache:
+    return require_disposable(stage.stack.disposable).open_arp_cache()

@@ -22,13 +22,13 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 @pytest.fixture(autouse=True)
 def _spare_idle_clients(request: pytest.FixtureRequest) -> None:
-    """Delay a restart of the cluster if G1 is nearly proven. Otherwise G1 would wait for its full time at the end."""
+    """Keep G1 from waiting for its full time at the end, after a restart of the cluster or a rebuild of the stack."""
     stash = request.config.stash
     marks = request.node.stash.get(MARKS, None)
-    if RUNNING_CLIENTS not in stash or marks is None or not marks.has(Trait.RESTARTS_CLUSTER):
+    if RUNNING_CLIENTS not in stash or marks is None:
         return
     if any("G1" in item.stash[MARKS].ids for item in stash[CHOSEN]):
-        stash[RUNNING_CLIENTS].await_if_nearly_proven(IDLE_FOR)
+        stash[RUNNING_CLIENTS].protect_evidence(IDLE_FOR, restarts_cluster=marks.has(Trait.RESTARTS_CLUSTER))
 
 
 @pytest.fixture

@@ -21,6 +21,7 @@ from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.node import NODE_NAME, Node, format_erlang_bytes, read_partition_strategy
 
 IGNORE = "ignore"
+WITHOUT_PAUSE = (IGNORE, "autoheal")
 CONNECTED_PEERS_QUERY = "nodes()."
 SPLIT_PEERS_QUERY = "rabbit_node_monitor:partitions() -- mnesia:system_info(running_db_nodes)."
 
@@ -50,6 +51,14 @@ def explain_ignored_partitions(nodes: Iterable[Node]) -> str:
     """Return why none of these brokers will pause or restart in a partition."""
     if all(read_partition_strategy(node.evaluate) == IGNORE for node in nodes):
         return "cluster_partition_handling is ignore"
+    return ""
+
+
+def explain_no_pause(nodes: Iterable[Node]) -> str:
+    """Return why none of these brokers will pause while one is isolated. ``autoheal`` acts only after the cut."""
+    strategies = {read_partition_strategy(node.evaluate) for node in nodes}
+    if strategies.issubset(WITHOUT_PAUSE):
+        return f"cluster_partition_handling is {' or '.join(sorted(strategies))}"
     return ""
 
 
@@ -125,26 +134,42 @@ def _is_manually_mirrored(queue: Queue) -> bool:
 
 
 def find_unreplicated(home: Node, queues: Iterable[Queue]) -> frozenset[Queue]:
-    """Return the classic queues that exist only on ``home``. Call it before that broker goes down."""
+    """Return the queues that have too few replicas to serve without ``home``. Call it before that broker goes down."""
     unreplicated = set()
     for queue in queues:
-        if queue.type != "classic" or len(queue.replicas.members) > 1:
+        if not _depends_on(queue, home):
             continue
         with suppress(HarnessError, KeyError):
             entry = home.api.queue(queue.vhost, queue.name)
             current = Queue.from_api(entry)
-            # Until a queue has statistics, the API shows neither its policy nor its mirrors.
+            # Until a classic queue has statistics, the API shows neither its policy nor its mirrors.
             is_unmirrored = EFFECTIVE_POLICY in entry and "ha-mode" not in current.effective_policy
-            if is_unmirrored and current.replicas.members == {home.name}:
+            has_known_replicas = is_unmirrored if queue.type == "classic" else "members" in entry
+            if has_known_replicas and _depends_on(current, home):
                 unreplicated.add(queue)
     return frozenset(unreplicated)
 
 
+def _depends_on(queue: Queue, broker: Node) -> bool:
+    """Return whether the broker has the only replica of a classic queue, or is needed for the majority of another."""
+    members = queue.replicas.members
+    if queue.type == "classic":
+        return members <= {broker.name}
+    return broker.name in members and len(members) - 1 <= len(members) // 2
+
+
 def explain_unavailable_queues(awaited: Collection[Queue], unreplicated: Collection[Queue]) -> str:
     """Return why none of the ``awaited`` queues can serve while the brokers of the ``unreplicated`` ones are down."""
-    if all(queue in unreplicated for queue in awaited):
-        return f"the only replica of {format_value(set(awaited))} is on a broker that is down"
-    return ""
+    if not all(queue in unreplicated for queue in awaited):
+        return ""
+    single = {queue for queue in awaited if len(queue.replicas.members) <= 1}
+    without_majority = set(awaited) - single
+    reasons = []
+    if single:
+        reasons.append(f"the only replica of {format_value(single)} is on a broker that is down")
+    if without_majority:
+        reasons.append(f"the brokers that still run have no majority for {format_value(without_majority)}")
+    return ", and ".join(reasons)
 
 
 def keep_silent_sessions(balancers: Sequence[Balancer], cluster: Cluster, duration: float) -> bool:

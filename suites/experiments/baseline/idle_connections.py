@@ -81,6 +81,7 @@ class IdleClients:
         """``silent_for`` is the time within which a silent client must be disconnected."""
         self._stack = stack
         self._give_up = seconds(silent_for.stated + GRACE)
+        self._earlier_survival: Verdict | None = None  # a pass on a stack that has since been rebuilt
 
     def begin(self) -> None:
         """Create the clients' vhost, and start them in the background. They start again after each repair."""
@@ -155,9 +156,26 @@ class IdleClients:
         waits = self._read(SHORT_RESULT_FILE)
         return waits if len(waits) == count else ()
 
+    def protect_evidence(self, budget: Budget, *, restarts_cluster: bool) -> None:
+        """Call this before each scenario, which may disconnect every client or begin with a rebuild."""
+        if restarts_cluster:
+            self.await_if_nearly_proven(budget)
+        if self._stack.needs_rebuild:
+            self._keep_evidence(budget)
+
+    def _keep_evidence(self, budget: Budget) -> None:
+        """Remember if an idle client has lasted for the budget, because a rebuild removes the clients' log."""
+        with suppress(HarnessError):
+            faults = find_excused_periods(self._stack.timeline.events)
+            verdict = idle_client_survives(self._read(RESULT_FILE), faults, clock.now(), budget)
+            if verdict.outcome is Outcome.HELD:
+                self._earlier_survival = verdict
+            elif verdict.outcome is Outcome.BROKEN:
+                self._earlier_survival = None
+
     def await_if_nearly_proven(self, budget: Budget) -> None:
         """If an idle connection has lasted half of the budget, wait for the rest, so that it need not begin again."""
-        if not self._stack.entry_proxies:  # a short run is enough then
+        if self._earlier_survival or not self._stack.entry_proxies:  # without a proxy, a short run is enough
             return
         with suppress(HarnessError):
             waits = self._read(RESULT_FILE)
@@ -175,6 +193,8 @@ class IdleClients:
         """Judge whether idle clients stay connected. A proxy has its own timers, so it always needs the full time."""
         with suppress(HarnessError):
             is_undecided = self._evaluate(idle_client_survives, budget).outcome is Outcome.UNDECIDED
+            if is_undecided and self._earlier_survival:
+                return self._earlier_survival
             if is_undecided and not self._stack.entry_proxies:
                 verdict = scale_idle_time(self._run_short("idle"), budget)
                 if verdict.outcome is Outcome.HELD:

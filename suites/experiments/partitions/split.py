@@ -13,7 +13,9 @@ from functools import cached_property
 
 from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.checkers.verdict import RECOVERS
+from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.faults.node import all_nodes_joined
+from pytest_rmqha.stack.dead_ends import WITHOUT_PAUSE
 from pytest_rmqha.stack.node import NODE_NAME, STRATEGY, read_partition_strategy
 from pytest_rmqha.testing import (
     Cluster,
@@ -34,9 +36,9 @@ from pytest_rmqha.testing import (
     seconds,
 )
 
-WITHOUT_PAUSE = ("ignore", "autoheal")
 MESSAGES_PER_SIDE = 100
 CONFIRMED_WITHIN = seconds(10)
+HEALTHY_WITHIN = seconds(15)  # a rebuild takes about twice as long
 REJOINED_WITHIN = seconds(120)  # a start script stops the broker to join it, and boots it again
 
 
@@ -113,11 +115,19 @@ class SplitRepair:
         self.reason = f"{state}; the run restarted {format_list(minority) or 'no broker'}"
         self.stage.timeline.add(EventKind.NOTE, self.stage.name, self.reason)
         self.stage.discard_stack()
+        self.stage.clean_up.callback(self._keep_stack_if_healthy)
         cluster.at_once(Node.stop, minority)
         cluster.at_once(Node.start, minority)
         what = "the restarted brokers to rejoin"
         with self.stage.timeline.waiting(what):
             matches_in_time(lambda: all_nodes_joined(cluster), bool, what=what, within=REJOINED_WITHIN, every=0.5)
+
+    def _keep_stack_if_healthy(self) -> None:
+        """Spare the next scenario a rebuild if the repair has restored steady state, which is all that it relies on."""
+        what = "a healthy stack after the repair"
+        with suppress(StackNotUp), self.stage.timeline.waiting(what):
+            self.stage.stack.steady.wait(within=HEALTHY_WITHIN, error=StackNotUp, what=what, may_end_early=True)
+            self.stage.cancel_rebuild()
 
 
 def _never_pauses(node: Node, cluster: Cluster) -> bool:

@@ -5,9 +5,15 @@ import json
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
+import pytest
+
 from pytest_rmqha.base.clock import RemoteClock
+from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
+from pytest_rmqha.checkers.patience import Wait
+from pytest_rmqha.checkers.verdict import Outcome
 from tests.support.clock_readings import add_reading
+from tests.support.doubles.fakes import FakeClock
 
 
 def test_disconnection_before_a_step_remains_evidence():
@@ -42,3 +48,33 @@ def test_background_clients_that_start_late_keep_the_brokers_heartbeat(monkeypat
     background, short = (call.args[-1].split()[3] for call in stack.client.run.call_args_list)
     assert "heartbeat" not in requests[background]
     assert requests[short]["heartbeat"] == 1
+
+
+@pytest.mark.parametrize(
+    ("before_rebuild", "after_rebuild", "expected"),
+    [
+        ([(0, None)], [(195, None)], Outcome.HELD),
+        ([(150, None)], [(195, None)], Outcome.UNDECIDED),
+        ([(0, None), (100, 160)], [(195, None)], Outcome.UNDECIDED),
+        ([(0, None)], [(170, 190)], Outcome.BROKEN),
+    ],
+    ids=["proven", "not yet proven", "another client was disconnected", "a later client is disconnected"],
+)
+def test_rebuild_keeps_the_proof_that_an_idle_client_survives(monkeypatch, before_rebuild, after_rebuild, expected):
+    module = importlib.import_module("experiments.baseline.idle_connections")
+    clock = FakeClock()
+    clock.at = 200.0
+    clock.install(monkeypatch)
+    clients = module.IdleClients(MagicMock(needs_rebuild=True, timeline=Timeline()), silent_for=seconds(185))
+    monkeypatch.setattr(clients, "await_verdict", clients._evaluate)
+
+    def log(times):
+        waits = tuple(Wait("idle", "idle.0", opened, cut, heartbeat=60) for opened, cut in times)
+        monkeypatch.setattr(clients, "_read", lambda _path: waits)
+        monkeypatch.setattr(clients, "waits", lambda: waits)
+
+    log(before_rebuild)
+    clients.protect_evidence(seconds(90), restarts_cluster=False)
+    log(after_rebuild)
+
+    assert clients.measure_survival(seconds(90)).outcome is expected

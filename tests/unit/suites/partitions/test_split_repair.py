@@ -7,7 +7,9 @@ import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.model.expectations.problems import Problem
 from pytest_rmqha.stack.node import Node
+from pytest_rmqha.stack.steady import SteadyState
 from tests.support.doubles.fakes import Answer, FakeClock, World
 from tests.support.stages import make_stage
 
@@ -44,3 +46,20 @@ def test_only_the_minority_of_a_split_copy_is_restarted(monkeypatch, strategy, s
     assert cut.heal.called
     assert restarted == expected
     assert [verdict.outcome for verdict in verdicts] == ([Outcome.BROKEN] if expected else [])
+
+
+@pytest.mark.parametrize("is_healthy", [True, False])
+def test_repaired_stack_is_rebuilt_only_if_it_is_not_healthy(monkeypatch, is_healthy):
+    split = importlib.import_module("experiments.partitions.split")
+    FakeClock(stride=10).install(monkeypatch)
+    world = World()
+    world.containers.says = lambda _service, _command: Answer(out="ignore")
+    stage = make_stage(world)
+    monkeypatch.setattr(SteadyState, "problems", lambda *_, **__: [] if is_healthy else [Problem("no leader")])
+    cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: False)
+
+    with stage.clean_up:
+        split.SplitRepair(stage).add_to(cut).heal()
+
+    assert stage.is_discarded
+    assert stage.is_rebuild_requested is not is_healthy

@@ -289,11 +289,11 @@ class OrdinaryClients:
         # The new channel may hang too, so that nothing proves a loss.
         return MissingMessages(unseen=self._read_status(missing_below=published).missing)
 
-    def _await_arrival(self, published: int, within: Budget) -> bool:
-        """Return whether those of the first ``published`` messages that were confirmed arrive in time."""
+    def _await_arrival(self, published: int, within: Budget, *, held: int = 0) -> bool:
+        """Return whether the confirmed ones of the first ``published`` messages arrive in time, except ``held``."""
         return matches_in_time(
             lambda: self._read_status(missing_below=published).missing,
-            lambda count: count == 0,
+            lambda count: count <= held,
             what="the messages of the ordinary clients",
             within=within,
             every=0.05,
@@ -306,7 +306,7 @@ class OrdinaryClients:
 
         def divide_missing() -> MissingMessages:
             held = self._count_held()  # first, so that a message which is released meanwhile has time to arrive
-            self._await_arrival(published, IN_TRANSIT)
+            self._await_arrival(published, IN_TRANSIT, held=held)
             count = self._read_status(missing_below=published).missing
             return MissingMessages(held=min(held, count), lost=max(0, count - held))
 

@@ -83,6 +83,7 @@ SERVED_WITHIN = seconds(15)
 DELIVERED_WITHIN = seconds(25)
 CROWD_WITHIN = seconds(15)
 SYNCED_WITHIN = seconds(30)
+BACKLOG_TAKES = 5.0  # seconds at most, in a queue that is available
 LONGEST_SHARED_ROUND = 180.0  # seconds, with a companion that uses up its waits and a slow boot
 
 # The wording of this module's waits, and the errors that they ignore: a queue may be unavailable for some time.
@@ -307,12 +308,8 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
         return_at = clock.now() + ABSENCE
 
     behind = await_synchronised(stage, replicas_before)
-    _await_consumers_return(stage, return_at)
-    if unserved := [target for target in lasting if target not in served]:
-        load.resume_consumers(served)  # their backlog must not age beyond the absence
-        with contextlib.suppress(NoVerdict):  # the queue is then reported as untested, beside the failure
-            load.leave_backlog(unserved)
-        _await_consumers_return(stage, clock.now() + ABSENCE)
+    unserved = [target for target in lasting if target not in served]
+    _sit_out_absence(stage, load, served, unserved, return_at, are_available=not behind and service.crowd > 0)
     history, outcomes = load.collect()
     if led_live:
         history = load.omit_waits(history, [target for target in live if target not in led_live])
@@ -327,6 +324,40 @@ def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
         has_settled=service.has_settled,
         read_after=load.read_after,
     )
+
+
+def _sit_out_absence(
+    stage: Stage,
+    load: QueueLoad,
+    served: Sequence[Target],
+    unserved: Sequence[Target],
+    return_at: float,
+    *,
+    are_available: bool,
+) -> None:
+    """Let each backlog wait for ``ABSENCE`` seconds. The ``served`` queues have theirs, and the others get one now.
+
+    The older backlogs must not age beyond ``return_at``. So the two periods overlap only if all queues
+    ``are_available``, which means that a new backlog takes no time.
+    """
+    if not unserved:
+        _await_consumers_return(stage, return_at)
+        return
+
+    def resume_served() -> None:
+        if served:
+            _await_consumers_return(stage, return_at)
+        load.resume_consumers(served)
+
+    overlaps = are_available and return_at - clock.now() >= BACKLOG_TAKES
+    if not overlaps:
+        resume_served()
+    with contextlib.suppress(NoVerdict):  # the queue is then reported as untested, beside the failure
+        load.leave_backlog(unserved)
+    last_return_at = clock.now() + ABSENCE
+    if overlaps:
+        resume_served()
+    _await_consumers_return(stage, last_return_at)
 
 
 def _await_consumers_return(stage: Stage, return_at: float) -> None:

@@ -18,7 +18,7 @@ from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.model.expectations import PartitionOutcome, expect_partial_partition
 from pytest_rmqha.model.objectives import LATEST
-from pytest_rmqha.stack.dead_ends import explain_ignored_partitions, has_noticed_isolation
+from pytest_rmqha.stack.dead_ends import explain_ignored_partitions, explain_no_pause, has_noticed_isolation
 from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.testing import (
     Budget,
@@ -188,7 +188,7 @@ def rule_out_pause(cluster: Cluster, node: Node) -> EarlyEnd[bool]:
     It comes only after both sides have noticed the cut. A shorter cut would not split the cluster, and so would hide
     the messages that a split loses.
     """
-    explain_strategy = cache(lambda: explain_ignored_partitions(cluster.nodes))  # each query delays the next poll
+    explain_strategy = cache(lambda: explain_no_pause(cluster.nodes))  # each query delays the next poll
 
     def explain(_has_paused: bool) -> str:
         strategy = explain_strategy()

@@ -129,7 +129,7 @@ def _cut_power(stage: Stage, load: QueueLoad, fault: Fault, targets: Sequence[Ta
 
 
 def _find_unreplicated_victims(stage: Stage, fault: Fault, targets: Sequence[Target]) -> set[Queue]:
-    """Return the queues whose only replica is on a broker that the fault strikes."""
+    """Return the queues that cannot serve without a broker that the fault strikes."""
     queues = [target.queue for target in targets]
     unreplicated: set[Queue] = set()
     for node in stage.cluster.nodes:

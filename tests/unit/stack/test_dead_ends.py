@@ -11,7 +11,7 @@ from pytest_rmqha.faults import network
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.stack.dead_ends import find_unreplicated
+from pytest_rmqha.stack.dead_ends import explain_unavailable_queues, find_unreplicated
 from tests.support.doubles.fake_evidence import MANUAL, A, B, Evidence
 from tests.support.doubles.fakes import FakeClock, FakeStack, World
 from tests.support.leases import open_lease
@@ -180,7 +180,28 @@ def test_queue_is_unreplicated_only_if_its_policy_and_home_are_known(world):
         without_statistics,
         world.has_queue("elsewhere", type="classic", node=B),
         world.has_queue("mirrored", type="classic", node=A, effective_policy_definition=MANUAL),
-        world.has_queue("quorum", type="quorum", leader=A, members=[A]),
     ]
 
     assert find_unreplicated(world.nodes[0], map(Queue.from_api, entries)) == {Queue.from_api(plain)}
+
+
+@pytest.mark.parametrize("queue_type", ["quorum", "stream"])
+@pytest.mark.parametrize(
+    ("members", "reason"),
+    [([A], "the only replica"), ([A, B], "no majority"), ([A, B, "rabbit@host3"], ""), ([B, "rabbit@host3"], "")],
+)
+def test_queue_without_a_majority_is_not_awaited(world, queue_type, members, reason):
+    queue = Queue.from_api(world.has_queue("orders", type=queue_type, leader=members[0], members=members))
+
+    explanation = explain_unavailable_queues([queue], find_unreplicated(world.nodes[0], [queue]))
+
+    assert reason in explanation
+    assert bool(explanation) is bool(reason)
+
+
+def test_queue_that_has_gained_a_member_is_awaited(world):
+    entry = world.has_queue("orders", type="quorum", leader=A, members=[A, B])
+    queue = Queue.from_api(entry)
+    entry["members"] = [A, B, "rabbit@host3"]
+
+    assert find_unreplicated(world.nodes[0], [queue]) == set()

@@ -58,7 +58,8 @@ def stage(world, monkeypatch):
         ("ignore", "[]", "[rabbit@host3]", 6),
         ("ignore", f"[{A}]", "[rabbit@host3]", 30),
         ("ignore", "[]", f"[{B},rabbit@host3]", 30),
-        ("autoheal", "[]", "[rabbit@host3]", 30),
+        ("autoheal", "[]", "[rabbit@host3]", 6),
+        ("autoheal", f"[{A}]", "[rabbit@host3]", 30),
         ("pause_minority", "[]", "[rabbit@host3]", 30),
     ],
 )

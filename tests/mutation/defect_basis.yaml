@@ -324,6 +324,10 @@ keepalived.slow-check:
   source: keepalived.conf(5), interval and fall
   note: A defect only if their product exceeds the default objective.
 
+keepalived.slow-garp-refresh:
+  source: keepalived 2.2.7 and 2.3.3, vrrp.c
+  note: A holder that hears no rival announces the VIP only at each refresh. It is a defect if that exceeds the limit of 10 s.
+
 keepalived.slow-takeover:
   mutants: [K06]
   note: 10 s was run. A defect only if three intervals reach the default objective.

@@ -16,6 +16,7 @@ from pytest_rmqha.config.diagnosis.tracked_checks import (
     list_statements,
 )
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, Bind, read_binds
+from pytest_rmqha.config.keepalived.announcements import read_garp_refresh
 from pytest_rmqha.config.keepalived.election import read_advertisement_interval
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4
 from pytest_rmqha.config.source.deployment import ImageFile
@@ -202,8 +203,38 @@ def has_tested_vip(match: Match) -> bool:
 
 def leaves_arp_caches_stale(match: Match) -> bool:
     """Return whether a split brain of the tested VIP can end without a new announcement of its holder."""
-    if not certainty.concerns_tested_vip(match):
-        return False
+    return certainty.concerns_tested_vip(match) and _can_end_split_in_silence(match)
+
+
+def repairs_arp_caches_late(match: Match) -> bool:
+    """Return whether the refresh alone exceeds the limit for the recovery from a split brain."""
+    limit = Objectives()(BALANCER_FAILOVER, "recovery")
+    return any(read_garp_refresh(instance) > limit for instance in _list_instances_that_need_refresh(match))
+
+
+def may_repair_arp_caches_late(match: Match) -> bool:
+    """Return whether it can reach that limit. Before 2.3.2, keepalived refreshes only with the next advertisement."""
+    limit = Objectives()(BALANCER_FAILOVER, "recovery")
+    for instance in _list_instances_that_need_refresh(match):
+        if read_garp_refresh(instance) + read_advertisement_interval(instance) >= limit:
+            return True
+    return False
+
+
+def _list_instances_that_need_refresh(match: Match) -> list[VrrpInstance]:
+    """Return the tested instances that take their refresh from this line, if nothing else repairs an ARP cache."""
+    if not _can_end_split_in_silence(match):
+        return []
+    instances = []
+    for instance in certainty.list_tested_instances(match.context):
+        has_line = instance.garp_refresh is not None and match.is_at(instance.garp_refresh.line)
+        shares_mac_address = "use_vmac" in instance.values
+        if has_line and not shares_mac_address:
+            instances.append(instance)
+    return instances
+
+
+def _can_end_split_in_silence(match: Match) -> bool:
     stack = match.context.stack
     for balancer in stack.balancers:  # the holder announces only if the one that yields sends an advertisement
         context = Context(stack, balancer.files)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance
 
+RECOMMENDED_GARP_REFRESH = 5  # seconds
+
 
 def read_garp_refresh(instance: VrrpInstance) -> float:
     """Return the instance's ``garp_master_refresh`` in seconds, or 0.0 if it never repeats its announcement.

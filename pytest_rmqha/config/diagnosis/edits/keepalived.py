@@ -30,9 +30,11 @@ from pytest_rmqha.config.editing.lines import (
     replace_words,
 )
 from pytest_rmqha.config.haproxy.binds import read_binds
+from pytest_rmqha.config.keepalived.announcements import RECOMMENDED_GARP_REFRESH
 from pytest_rmqha.config.keepalived.parser import ReadLine, Statement
 from pytest_rmqha.config.keepalived.vrrp import (
     DEFAULT_MISSED_ADVERTISEMENTS,
+    GARP_REFRESH,
     MASTER,
     OWNER_PRIORITY,
     VrrpInstance,
@@ -57,6 +59,7 @@ _STOP_COMMAND = (
     r"\s*(?:;|$)"  # and its end
 )
 """Matches the command in ``BACKUP) systemctl stop haproxy ;;``, but none that also stops something else."""
+_ANNOUNCE_OFTEN = "Announce the VIP every 5 s, so that clients find its holder after a split brain."
 _IN_ONE_STEP = "Change all balancers at once: while they differ, several hold the VIP."
 _IS_OWN_ADDRESS = "Is that the address of your balancer, as it is in the tested stack?"
 _WITHOUT_WEIGHT = "If a check fails on both balancers, neither holds the VIP."
@@ -310,13 +313,25 @@ def advertise_every_second(match: Match, _: Configuration) -> Iterator[Change]:
         yield _set_value(statement.line, statement.keyword, value)
 
 
-@edit("Announce the VIP every 5 s, so that clients find its holder after a split brain.")
+@edit(_ANNOUNCE_OFTEN)
 def refresh_announcements(match: Match, _: Configuration) -> Iterator[Change]:
     if match.number:
         yield _set_value(_find_statement(match).line, r"\w*garp_master_refresh", 5)
         return
     for instance in list_serving_instances(match.context):
         yield add_to_block(instance.line, ["garp_master_refresh 5"])
+
+
+@edit(_ANNOUNCE_OFTEN)
+def refresh_more_often(match: Match, _: Configuration) -> Iterator[Change]:
+    """Change the line itself, unless it is a global default that another service's instance may use too."""
+    statement = _find_statement(match)
+    if statement.keyword == GARP_REFRESH or not list_foreign_instances(match.context):
+        yield _set_value(statement.line, statement.keyword, RECOMMENDED_GARP_REFRESH)
+        return
+    for instance in list_serving_instances(match.context):
+        if GARP_REFRESH not in instance.values:
+            yield add_to_block(instance.line, [f"{GARP_REFRESH} {RECOMMENDED_GARP_REFRESH}"])
 
 
 @edit("Accept the clients' packets at the VIP.", caution="With VRRP 2, the other rules of strict mode end too.")

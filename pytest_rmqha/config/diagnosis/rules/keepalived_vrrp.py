@@ -34,6 +34,9 @@ from pytest_rmqha.config.diagnosis.rule import (
 )
 from pytest_rmqha.config.diagnosis.rules.keepalived_takeover import SLOW_ADVERTS
 from pytest_rmqha.config.diagnosis.searched_lines import find_address_block
+from pytest_rmqha.config.diagnosis.tracked_checks import list_serving_instances
+from pytest_rmqha.config.diagnosis.values import measure_too_high
+from pytest_rmqha.config.keepalived.announcements import RECOMMENDED_GARP_REFRESH, read_garp_refresh
 from pytest_rmqha.config.keepalived.vrrp import PASSWORD_LENGTH, VrrpInstance, VrrpSetting, is_ipv4
 from pytest_rmqha.config.lint.vrrp import KEEPALIVED_MANUAL
 from pytest_rmqha.config.source.findings import START
@@ -60,6 +63,8 @@ _ENDS_DIVISION = (
     "every client. If you need that division, keep preemption and list this cause under known_failures."
 )
 _EFFECT = "so both balancers will hold the VIP"
+_ARP_RACES = (Race("V6", ("clients_know_the_holder",)), Race("V6", ("clients_are_served_again", WAITS), seconds=120))
+"""The client's kernel replaces a stale ARP entry at a random time."""
 
 
 @finder_rule(
@@ -302,8 +307,7 @@ rule(
     predicts=Prediction(
         "V6", confirmed_on=("4.3",), when=evidence.leaves_arp_caches_stale, limit=BALANCER_FAILOVER, is_race=True
     ),
-    # The client's kernel replaces a stale ARP entry at a random time.
-    races=(Race("V6", ("clients_know_the_holder",)), Race("V6", ("clients_are_served_again", WAITS), seconds=120)),
+    races=_ARP_RACES,
     severity=Severity.OUTAGE,
     message="after a split brain, clients may keep the wrong balancer in their ARP cache",
     fix="Set garp_master_refresh 5 in the instance.",
@@ -321,6 +325,34 @@ rule(
     edit=edits.refresh_announcements,
     example=Example(before=keepalived_conf("garp_master_refresh 0"), after=keepalived_conf("garp_master_refresh 5")),
 )
+
+
+@finder_rule(
+    id="keepalived.slow-garp-refresh",
+    part_of="keepalived.no-garp-refresh",
+    pattern=r"\s*(vrrp_)?garp_master_refresh\s",
+    symptoms=[Symptom.ONE_HOLDER],
+    severity=Severity.OUTAGE,
+    claims={Certainty.DEFECT: evidence.repairs_arp_caches_late, Certainty.RISK: evidence.may_repair_arp_caches_late},
+    depends_on="how quickly the clients reconnect",
+    races=_ARP_RACES,
+    message="after a split brain, clients may keep the wrong balancer in their ARP cache for this many seconds",
+    edit=edits.refresh_more_often,
+    values=measure_too_high,
+    example=Example(
+        before=on_both_balancers("garp_master_refresh 30"), after=on_both_balancers("garp_master_refresh 5")
+    ),
+)
+def find_slow_garp_refreshes(context: Context) -> Iterator[Place]:
+    """Yield each line that gives RabbitMQ's VIP a long refresh. Several instances may share the global one."""
+    lines = []
+    for instance in list_serving_instances(context):
+        setting = instance.garp_refresh
+        if setting and read_garp_refresh(instance) > RECOMMENDED_GARP_REFRESH and setting.line not in lines:
+            lines.append(setting.line)
+    return map(Place.at_line, lines)
+
+
 rule(
     id="keepalived.slow-release",
     title="Both balancers keep the VIP long after a split brain",

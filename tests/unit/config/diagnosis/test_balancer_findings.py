@@ -200,6 +200,27 @@ def test_last_advert_is_no_remedy_if_the_partner_sends_none(tmp_path):
     assert summarise_findings(write_pair(tmp_path, changes)) == {"defect no-garp-refresh"}
 
 
+def set_refresh(text):
+    return on_both("garp_master_refresh 5", text)
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        (set_refresh("garp_master_refresh 11"), {"defect slow-garp-refresh"}),
+        (set_refresh("garp_master_refresh 10"), {"risk slow-garp-refresh"}),
+        (set_refresh("garp_master_refresh 9"), {"risk slow-garp-refresh"}),
+        (set_refresh("garp_master_refresh 8"), set()),
+        ([*set_refresh(""), *in_global_defs("vrrp_garp_master_refresh 30")], {"defect slow-garp-refresh"}),
+        (in_global_defs("vrrp_garp_master_refresh 30"), set()),
+        (set_refresh("garp_master_refresh 30\nhigher_prio_send_advert"), set()),
+        (set_refresh("garp_master_refresh 30\nuse_vmac"), set()),
+    ],
+)
+def test_refresh_is_judged_by_the_limit_for_the_recovery(changes, expected, tmp_path):
+    assert summarise_findings(write_pair(tmp_path, changes)) == expected
+
+
 def test_byte_order_mark_is_a_defect_where_haproxy_reads_it(tmp_path):
     folder = write_pair(tmp_path, [(HAPROXY, "global", "\ufeffglobal"), (EAST, "vrrp_script", "\ufeff\nvrrp_script")])
 

@@ -16,6 +16,7 @@ from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.diagnosis.stack_check import check_stack, match_configuration
 from pytest_rmqha.config.editing.changes import NotEditable
 from pytest_rmqha.config.editing.lines import append_lines
+from pytest_rmqha.config.keepalived.announcements import read_garp_refresh
 from pytest_rmqha.config.keepalived.vrrp import read_vrrp
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.expectations.series import Series
@@ -176,6 +177,32 @@ def test_check_of_another_service_is_neither_blamed_nor_edited(tmp_path):
     assert [match.text for match in matches] == ['script "/usr/bin/killall -0 haproxy"'] * 2
     assert '"/usr/bin/killall -0 nginx"' in (workspace.folder / "lb2/keepalived.conf").read_text()
     assert (workspace.folder / "haproxy.cfg").read_text().count("monitor-uri /alive") == 1
+
+
+def test_long_garp_refresh_is_shortened_in_its_own_line(tmp_path):
+    original = EXAMPLES / "own-files"
+    folder = copy_example(original, tmp_path)
+    for balancer in ("lb1", "lb2"):
+        replace_text(folder / balancer / "keepalived.conf", "garp_master_refresh 5", "garp_master_refresh 30")
+    workspace = open_workspace(tmp_path / "copy", "--config", folder)
+
+    apply_rules(workspace, "keepalived.slow-garp-refresh")
+
+    assert read_folder(workspace.folder) == read_folder(original)
+
+
+def test_global_garp_refresh_that_another_service_shares_is_overridden(tmp_path):
+    folder = copy_example(PRINTED, tmp_path)
+    for balancer in ("lb1", "lb2"):
+        path = folder / balancer / "keepalived.conf"
+        path.write_text("global_defs {\n    vrrp_garp_master_refresh 30\n}\n" + path.read_text())
+    workspace = open_workspace(tmp_path / "copy", "--config", folder)
+
+    apply_rules(workspace, "keepalived.auth-mismatch", "keepalived.slow-garp-refresh")
+
+    for balancer in ("lb1", "lb2"):
+        assert read_garp_refresh(find_instance(workspace, balancer, "rabbitmq")) == 5
+        assert read_garp_refresh(find_instance(workspace, balancer, "gateway")) == 30
 
 
 def test_default_of_haproxy_is_overridden_for_amqp_only(tmp_path):

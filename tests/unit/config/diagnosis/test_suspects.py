@@ -224,7 +224,7 @@ def test_missing_garp_refresh_is_suspect_after_a_split_brain(tmp_path: Path) -> 
         in describe_suspects("one holder", tmp_path)
     )
 
-    (tmp_path / "keepalived.conf").write_text("global_defs {\n    vrrp_garp_master_refresh 10\n}\n")
+    (tmp_path / "keepalived.conf").write_text("global_defs {\n    vrrp_garp_master_refresh 5\n}\n")
     assert describe_suspects("one holder", tmp_path) == ""
 
 

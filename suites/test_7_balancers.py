@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 
 import pytest
-from experiments.balancers.detection import list_non_amqp_servers
+from experiments.balancers.detection import find_slowest_detections, list_non_amqp_servers
 from experiments.balancers.failover import (
     HaproxyKill,
     TwoHolders,
@@ -33,6 +33,7 @@ from experiments.balancers.vip_moves import (
     measure_failover,
     omit_fail_back,
 )
+from experiments.balancers.worst_moment import inject_at_worst_moment
 from experiments.events import find_last_event
 from experiments.node_failure.leader_killed import LeaderKilled, kill_leader_node
 from experiments.partitions.isolated_backend import choose_victim
@@ -157,7 +158,8 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_
     old_holder = rmq_stage.vip.holder()
 
     with workload.running():
-        with rmq_stage.chaos.inject(balancer_host_killed(old_holder, rmq_stage.vip)):
+        kill = balancer_host_killed(old_holder, rmq_stage.vip)
+        with inject_at_worst_moment(rmq_stage, kill, old_holder, rmq_stage.vip):
             await_takeover(rmq_stage, workload, old_holder)
         await_preemption(rmq_stage)
         workload.await_progress(within=seconds(15))
@@ -513,21 +515,12 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
     rmq_note(*list_untried_standbys(rmq_stage, "the sessions of a frozen broker"))
     require(clients, "no client was connected to the frozen broker")
     limit = rmq_budget.of(BROKER_FREEZE, "noticed")
-    action = f"mark the AMQP port of the frozen {victim} DOWN on every balancer"
-    # Its other ports may have other health checks, so their states are only reported.
-    more = f"; its other ports: {format_groups(other_ports)}" if any(other_ports.values()) else ""
+    servers_by_host = {str(balancer): servers for balancer, servers in victim_servers.items()}
+    slowest = find_slowest_detections(rmq_stage, servers_by_host, down_after, is_frozen=True)
     stayed_up = any(math.isinf(took) for host, took in down_after.items() if host in serving_balancers)
     clients_move = check_clients_move(victim, unmoved_clients, serving_balancers, rmq_diagnose, stayed_up=stayed_up)
     verdicts = [
-        check_marked_down(
-            "a_frozen_broker_is_marked_down",
-            down_after,
-            limit,
-            rmq_diagnose,
-            symptoms=[Symptom.FROZEN_BROKER],
-            action=action,
-            more=more,
-        ),
+        check_frozen_broker_is_down(victim, down_after, slowest, other_ports, limit, rmq_diagnose),
         clients_move,
     ]
     if survivors.down or survivors.has_settled:
@@ -541,6 +534,33 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
     served = build_connection_checker(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=symptoms)
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=symptoms), served)
     require(survivors.has_settled, "the health checks of the other brokers had no result when the freeze had to end")
+
+
+def check_frozen_broker_is_down(
+    victim: Node,
+    measured: Mapping[str, float],
+    slowest: Mapping[str, float],
+    other_ports: Mapping[str, frozenset[str]],
+    limit: Budget,
+    diagnose: Diagnoser,
+) -> Verdict:
+    """Check the AMQP port. The broker's other ports may have other health checks, so their states are only reported."""
+    more = ""
+    is_worst_case = slowest != measured
+    if is_worst_case:
+        more = f", for a freeze just after a health check; in this freeze: {format_seconds(measured)}"
+    if any(other_ports.values()):
+        more += f"; its other ports: {format_groups(other_ports)}"
+    return check_marked_down(
+        "a_frozen_broker_is_marked_down",
+        slowest,
+        limit,
+        diagnose,
+        symptoms=[Symptom.FROZEN_BROKER],
+        action=f"mark the AMQP port of the frozen {victim} DOWN on every balancer",
+        more=more,
+        is_worst_case=is_worst_case,
+    )
 
 
 def read_states_of_other_ports(broker: Node, amqp: Mapping[Balancer, frozenset[str]]) -> dict[str, frozenset[str]]:
@@ -704,7 +724,7 @@ def test_freezing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
 
     with workload.running():
-        with rmq_stage.chaos.inject(haproxy_frozen(holder, rmq_stage.vip)):
+        with inject_at_worst_moment(rmq_stage, haproxy_frozen(holder, rmq_stage.vip), holder, rmq_stage.vip):
             if find_successor(rmq_stage, holder):
                 workload.await_progress(within=seconds(15))
         await_preemption(rmq_stage)

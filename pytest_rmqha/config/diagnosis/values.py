@@ -107,7 +107,7 @@ def measure_haproxy_checks(match: Match) -> Iterator[Extent]:
     servers = read_check_timers(_list_sections(match)).values()
     if servers:
         if_dead = max(timers.slowest_detection for timers in servers)
-        if_frozen = max(timers.slowest_detection + timers.fall * timers.timeout for timers in servers)
+        if_frozen = max(timers.slowest_detection_if_frozen for timers in servers)
         yield Extent(value="seconds to notice a dead broker", at_most=round(if_dead, 3))
         yield Extent(value="seconds to notice a frozen broker", at_most=round(if_frozen, 3))
 

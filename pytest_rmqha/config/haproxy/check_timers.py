@@ -43,6 +43,11 @@ class CheckTimers:
         """The time until a server is DOWN that refuses connections from just after a check has passed."""
         return self.interval + (self.fall - 1) * self.fast_interval
 
+    @property
+    def slowest_detection_if_frozen(self) -> float:
+        """The same for a server that stops answering, so that each check lasts until its timeout."""
+        return self.slowest_detection + self.fall * self.timeout
+
 
 def read_check_timers(sections: Iterable[Section]) -> dict[str, CheckTimers]:
     """Return the timers of each "backend/server" that has a health check, or that tracks another's."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from pytest_rmqha.config.keepalived.parser import parse_statements, read
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -32,7 +32,7 @@ def read_detection_time(files: Sequence[ConfigFile], *, skips_runs: bool) -> flo
     ``skips_runs`` says that every run hangs for so long that keepalived leaves out the next.
     """
     times = []
-    for timers in _read_scripts(files):
+    for timers in _read_scripts(files).values():
         interval = timers.get("interval", 1.0)
         timeout = timers.get("timeout", interval)
         between_failures = interval + timeout if skips_runs else interval
@@ -40,17 +40,24 @@ def read_detection_time(files: Sequence[ConfigFile], *, skips_runs: bool) -> flo
     return max(times, default=0.0)
 
 
+def read_longest_interval(files: Sequence[ConfigFile], names: Collection[str]) -> float:
+    """Return the longest ``interval`` of the scripts with these names, or 0.0 if there is none."""
+    intervals = [timers.get("interval", 1.0) for name, timers in _read_scripts(files).items() if name in names]
+    return max(intervals, default=0.0)
+
+
 def _time_slowest_script(files: Sequence[ConfigFile], count_keyword: str) -> float:
-    times = [timers.get("interval", 1.0) * timers.get(count_keyword, 1.0) for timers in _read_scripts(files)]
+    scripts = _read_scripts(files).values()
+    times = [timers.get("interval", 1.0) * timers.get(count_keyword, 1.0) for timers in scripts]
     return max(times, default=0.0)
 
 
-def _read_scripts(files: Sequence[ConfigFile]) -> list[dict[str, float]]:
-    """Return the numeric settings of each ``vrrp_script``."""
+def _read_scripts(files: Sequence[ConfigFile]) -> dict[str, dict[str, float]]:
+    """Return the numeric settings of each ``vrrp_script``, by its name."""
     scripts: defaultdict[str, dict[str, float]] = defaultdict(dict)
     for statement in parse_statements(read(files).lines):
         if statement.outer_kind == "vrrp_script":
             timers = scripts[statement.outer_name]
             if NUMBER.fullmatch(statement.argument):
                 timers[statement.keyword] = float(statement.argument)
-    return list(scripts.values())
+    return dict(scripts)

@@ -1,4 +1,4 @@
-"""Makes the time for which a dead broker stays UP independent of the moment of its death.
+"""Makes the time for which a dead or frozen broker stays UP independent of the moment of the fault.
 
 With ``inter 5s fall 3``, HAProxy needs between 10 and 15 s, depending on when the next check happens to be due. A run
 cannot choose that moment on several balancers at once, so it judges the worst one.
@@ -55,21 +55,22 @@ def list_messaging_servers(stage: Stage, balancer: Balancer, broker: Node) -> fr
 
 
 def find_slowest_detections(
-    stage: Stage, servers: Mapping[str, frozenset[str]], measured: Mapping[str, float]
+    stage: Stage, servers: Mapping[str, frozenset[str]], measured: Mapping[str, float], *, is_frozen: bool = False
 ) -> dict[str, float]:
-    """Return by balancer the seconds until its ``servers`` are DOWN, had the broker died just after a check."""
+    """Return by balancer the seconds until its ``servers`` are DOWN, had the broker failed just after a check."""
     slowest = dict(measured)
     for balancer in stage.balancers:
         name = str(balancer)
         for server, timers in read_timers(stage, balancer).items():
-            if server in servers[name] and _has_taken_every_check(measured[name], timers):
-                slowest[name] = max(slowest[name], timers.slowest_detection)
+            worst_case = timers.slowest_detection_if_frozen if is_frozen else timers.slowest_detection
+            if server in servers[name] and _has_taken_every_check(measured[name], worst_case, timers):
+                slowest[name] = max(slowest[name], worst_case)
     return slowest
 
 
-def _has_taken_every_check(measured: float, timers: CheckTimers) -> bool:
+def _has_taken_every_check(measured: float, worst_case: float, timers: CheckTimers) -> bool:
     """Return whether the run confirms the timers. An agent or ``observe`` can mark a server DOWN sooner."""
-    return measured >= timers.slowest_detection - timers.interval - TOLERANCE
+    return measured >= worst_case - timers.interval - TOLERANCE
 
 
 def find_misrouted(stage: Stage, history: History) -> tuple[Connect, ...]:

@@ -12,6 +12,7 @@ from functools import partial
 
 from experiments.balancers.slow_timers import await_successor
 from experiments.balancers.vip_members import find_instances
+from experiments.balancers.worst_moment import inject_at_worst_moment
 from experiments.baseline.balancer_failover import LONGEST_WATCH, await_fail_back
 from experiments.events import find_last_event, list_events
 from experiments.waits import await_stable, count_confirms, makes_progress
@@ -58,7 +59,7 @@ def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balance
     """Keep a fault on the VIP's holder until a peer has taken over and serves the workload. Return the old holder."""
     holder = stage.vip.holder()
     with workload.running():
-        with stage.chaos.inject(make_fault(holder, stage.vip)):
+        with inject_at_worst_moment(stage, make_fault(holder, stage.vip), holder, stage.vip):
             await_takeover(stage, workload, holder)
         await_preemption(stage)
         workload.await_progress(within=seconds(15))

@@ -27,6 +27,7 @@ from experiments.balancers.vip_members import (
     list_members,
     list_unwatched_vips,
 )
+from experiments.balancers.worst_moment import inject_at_worst_moment
 from experiments.events import find_last_injection
 from experiments.probes.amqp_ports import AmqpPort, probe_port
 from experiments.waits import makes_progress
@@ -309,7 +310,7 @@ class VipRound:
 
     def _fail_over(self, fault: Fault, how: TakeoverCause, failed: Balancer, vips: Sequence[Vip]) -> None:
         """Keep the fault on ``failed`` until others hold these VIPs and serve the clients, or the time is up."""
-        with self.stage.chaos.inject(fault):
+        with inject_at_worst_moment(self.stage, fault, failed, self.vip):
             with self.stage.timeline.waiting("the VIP to be taken over"):
                 takeovers = [_await_takeover(self.stage, vip, how, failed) for vip in vips]
             self._next_fault_at = clock.now() + BETWEEN_FAULTS

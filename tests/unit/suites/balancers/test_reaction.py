@@ -110,6 +110,24 @@ def test_detection_is_judged_for_a_kill_just_after_a_check(experiments, stage, m
     assert detection.find_slowest_detections(stage, {"lb1": {"amqp/rmq1"}}, {"lb1": measured}) == {"lb1": expected}
 
 
+@pytest.mark.parametrize(("measured", "expected"), [(16.1, 21), (20.9, 21), (22, 22), (12, 12), (math.inf, math.inf)])
+def test_detection_of_a_freeze_includes_the_timeout_of_each_check(experiments, stage, measured, expected):
+    detection = experiments("balancers.detection")
+
+    slowest = detection.find_slowest_detections(stage, {"lb1": {"amqp/rmq1"}}, {"lb1": measured}, is_frozen=True)
+
+    assert slowest == {"lb1": expected}
+
+
+def test_freeze_that_was_noticed_in_time_by_chance_fails(stage):
+    check_down = importlib.import_module("test_7_balancers").check_frozen_broker_is_down
+
+    verdict = check_down(stage.cluster.nodes[0], {"lb1": 13.5}, {"lb1": 16.0}, {}, seconds(15), lambda *_, **__: None)
+
+    assert (verdict.outcome, verdict.measured, verdict.is_worst_case) == (Outcome.BROKEN, 16, True)
+    assert "for a freeze just after a health check; in this freeze: lb1: 13.5 s" in verdict.reason
+
+
 @pytest.mark.parametrize("down_after", [10.1, 14.9])
 def test_misrouted_connections_fail_one_check_whenever_the_kill_comes(experiments, stage, mark_down, down_after):
     detection = experiments("balancers.detection")

@@ -81,10 +81,10 @@ def delivery_stalls_for_at_most(budget: Budget | float) -> Checker:
 def new_connections_are_served_within(budget: Budget | float) -> Checker:
     """Return a check that no client needs longer than ``budget`` to connect.
 
-    An outage lasts from the first failed attempt to the end of the first successful one that is followed by 5 s without
-    a failure. Earlier successes do not end it: if one of three brokers hangs, so does every third attempt. Outside an
-    outage, each attempt counts with its own duration. Undecided if no attempt succeeded, because the harness may lack a
-    route.
+    An outage lasts from the start of the first failed attempt to the first success that is followed by 5 s without a
+    failure. Earlier successes do not end it: if one of three brokers hangs, so does every third attempt. Attempts
+    overlap, so the client's timeout on the last failure is not part of it. Each attempt that the stack kept waiting
+    also counts with its own duration. Undecided if no attempt succeeded, because the harness may lack a route.
     """
     budget = to_budget(budget)
     name = f"new_connections_are_served_within({budget})"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.model.notes import format_count
@@ -12,6 +12,10 @@ from pytest_rmqha.workload.history import Connect, History, TrafficGap, TrafficK
 
 STABLE_SECONDS = 5.0
 """Seconds without a failed attempt after which a client counts as served again."""
+NEXT_PROBE = 1.0
+"""Seconds in which the prober's next attempt follows the end of one, with a margin."""
+NO_TCP_CONNECTION = "AMQPConnectorSocketConnectError"
+"""The class of pika's error for an attempt that no peer has accepted."""
 
 
 @dataclass(frozen=True)
@@ -79,9 +83,21 @@ class _FailureStreak:
         self.successes_in_between += len(self.successes_since)
         self.successes_since = []
 
+    def find_recovery(self) -> Connect:
+        """Return the first to succeed of the attempts that began after the last failure did."""
+        return min(self.successes_since, key=get_end_time)
+
     def is_over(self, at: float) -> bool:
-        """Return whether the client has recovered by this time, so that a further failure is a new outage."""
-        return bool(self.successes_since) and at - get_end_time(self.failures[-1]) >= STABLE_SECONDS
+        """Return whether the client has recovered by this time, so that a further failure is a new outage.
+
+        A failure that follows on the heels of a hung attempt continues the outage, even if others were served beside
+        it: with ``leastconn``, it is the hung attempt that has kept them away from its broker.
+        """
+        if not self.successes_since:
+            return False
+        failed_until = max(get_end_time(failure) for failure in self.failures)
+        served_since = min(failed_until, get_end_time(self.find_recovery()))
+        return at - served_since >= STABLE_SECONDS and at - failed_until >= NEXT_PROBE
 
     def to_outage(self, window_end: float) -> Outage:
         why = format_count(len(self.failures), "failed attempt")
@@ -91,7 +107,7 @@ class _FailureStreak:
         why += f", last error: {last_error}"
 
         if self.successes_since:
-            recovery = self.successes_since[0]
+            recovery = self.find_recovery()
             end = get_end_time(recovery)
             if recovery.peer:
                 why += f"; then served by {recovery.peer}"
@@ -102,35 +118,45 @@ class _FailureStreak:
         return Outage(role=first.role, start=first.at, end=end, is_open=not self.successes_since, why=why)
 
 
-def _find_outages_of_client(attempts: Sequence[Connect], window_end: float) -> Iterable[Outage]:
-    """Yield each time for which one client waited to connect.
+def _find_outages_of_client(attempts: Sequence[Connect], window_end: float) -> list[Outage]:
+    """Return each time for which one client waited to connect. Its attempts may overlap.
 
-    A streak of failures is one outage, which includes the success that ends it. Every other success is an outage of
-    its own duration, because a slow handshake keeps the client waiting too.
+    A streak of failures is one outage, which includes the success that ends it, but not the time for which its failed
+    attempts went on after that. An attempt that reaches beyond the streaks is an outage of its own duration, because
+    the stack kept it waiting. That is not known of one without a TCP connection, which waited for its next SYN.
     """
+    streaks = [streak.to_outage(window_end) for streak in _find_streaks(attempts)]
+    outages = list(streaks)
+    for attempt in attempts:
+        is_within_streak = any(streak.start <= attempt.at and get_end_time(attempt) <= streak.end for streak in streaks)
+        if not is_within_streak and NO_TCP_CONNECTION not in attempt.error:
+            outages.append(_convert_attempt(attempt))
+    return outages
+
+
+def _find_streaks(attempts: Sequence[Connect]) -> Iterator[_FailureStreak]:
     streak: _FailureStreak | None = None
-    follows_failure = False
     for attempt in attempts:
         if attempt.ok:
-            if not follows_failure:
-                yield _convert_success(attempt)
             if streak is not None:
                 streak.successes_since.append(attempt)
         elif streak is None:
             streak = _FailureStreak([attempt])
         elif streak.is_over(attempt.at):
-            yield streak.to_outage(window_end)
+            yield streak
             streak = _FailureStreak([attempt])
         else:
             streak.add_failure(attempt)
-        follows_failure = not attempt.ok
 
     if streak is not None:
-        yield streak.to_outage(window_end)
+        yield streak
 
 
-def _convert_success(attempt: Connect) -> Outage:
-    why = f"then served by {attempt.peer}" if attempt.peer else ""
+def _convert_attempt(attempt: Connect) -> Outage:
+    if attempt.ok:
+        why = f"then served by {attempt.peer}" if attempt.peer else ""
+    else:
+        why = f"one attempt, which then failed: {attempt.error or 'unknown'}"
     return Outage(role=attempt.role, start=attempt.at, end=get_end_time(attempt), is_open=False, why=why)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import math
+from collections.abc import Callable
 
 import pytest
 
@@ -163,6 +164,44 @@ def test_five_seconds_without_a_failure_separate_two_outages() -> None:
 
     assert served(first, *successes, last, (18, 0.5, True)).measured == 2.5
     assert served(first, *successes, (15.9, 2, False), (18, 0.5, True)).measured == 8.5
+
+
+def probe_twice_a_second(until: float, hangs: Callable[[float], bool]) -> list[tuple[float, float, bool]]:
+    """Return overlapping attempts, of which those that hang time out after 5 s."""
+    starts = [step / 2 for step in range(int(2 * until))]
+    return [(at, 5.0, False) if hangs(at) else (at, 0.1, True) for at in starts]
+
+
+def test_outage_ends_when_attempts_are_served_and_not_when_the_last_times_out() -> None:
+    assert served(*probe_twice_a_second(30, lambda at: 10 <= at < 17)).measured == 7.1
+
+
+def test_outage_ends_with_the_first_attempt_to_succeed_and_not_with_the_first_to_begin() -> None:
+    assert served((0, 0.1, False), (4, 0.1, False), (4.5, 3, True), (5, 0.1, True)).measured == 5.1
+
+
+def test_timeout_of_the_last_failure_does_not_join_two_outages() -> None:
+    assert served(*probe_twice_a_second(40, lambda at: 10 <= at < 17 or 23 <= at < 25)).measured == 7.1
+
+
+def test_hangs_that_follow_one_another_are_one_outage_although_others_are_served_beside_them() -> None:
+    tries = probe_twice_a_second(40, lambda at: at in (10, 15.5, 21))
+    tries = [(at, 0.0 if ok else duration, ok) for at, duration, ok in tries]
+
+    assert served(*tries, within=10).measured == 11.5
+
+
+@pytest.mark.parametrize(
+    ("error", "measured"),
+    [
+        ("AMQPConnectorStackTimeout Timeout during AMQP handshake", 3),
+        ("AMQPConnectionError AMQPConnectorSocketConnectError: TimeoutError", 1.6),
+    ],
+)
+def test_overtaken_failure_counts_with_its_own_duration_if_a_peer_had_accepted_it(error, measured) -> None:
+    connects = (Connect("prober", 10, 3, False, error), Connect("prober", 11.5, 0.1, True))
+
+    assert new_connections_are_served_within(seconds(5))(history(connects=connects)).measured == measured
 
 
 def test_time_without_attempts_does_not_count_as_stable_service() -> None:

@@ -7,7 +7,7 @@ import itertools
 import socket
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -75,6 +75,15 @@ class ConnectionTarget:
         hosts = self.host.split(",")
         return replace(self, host=hosts[next(self.turns) % len(hosts)])
 
+    def each_address(self) -> Iterator[ConnectionTarget]:
+        """Yield the target with each address once, from the next in turn, whatever other attempts do meanwhile."""
+        hosts = list(dict.fromkeys(self.host.split(",")))
+        first = next(self.turns)
+        for offset in range(len(hosts)):
+            if offset:
+                next(self.turns)  # the client's next attempt begins after the address that served this one
+            yield replace(self, host=hosts[(first + offset) % len(hosts)])
+
     @property
     def peer(self) -> str:
         return f"{self.host}:{self.port}"
@@ -117,28 +126,63 @@ class Client(threading.Thread):
         return not self.stopping.is_set() and time.monotonic() < self._deadline
 
 
-def open_blocking(
-    target: ConnectionTarget, role: str, meter: Meter, handshake: float = HANDSHAKE
-) -> pika.BlockingConnection:
-    """Make one connection attempt and record it in the meter, even if it raises.
+@dataclass(frozen=True)
+class Attempt:
+    """A connection attempt that has ended, with either a ``connection`` or an ``error``."""
 
-    As in client libraries, an attempt on a list of addresses fails only if all of them do.
-    """
-    began = time.monotonic()
-    untried = len(set(target.host.split(",")))
-    while True:
-        endpoint = target.next()
-        untried -= 1
+    began: float
+    dialled_at: float
+    """When it turned to ``peer``, which is later than ``began`` if other addresses of a list had failed."""
+    ended: float
+    peer: str
+    connection: Any
+    error: Exception | None
+
+    def record(self, role: str, meter: Meter) -> None:
+        meter.record_attempt(
+            role,
+            self.began,
+            ok=self.error is None,
+            error="" if self.error is None else format_error(self.error),
+            peer=self.peer,
+            dialled_at=self.dialled_at,
+            ended=self.ended,
+        )
+
+
+def make_attempt(
+    target: ConnectionTarget, role: str, open_connection: Callable[[Any], Any], handshake: float = HANDSHAKE
+) -> Attempt:
+    """Make one connection attempt. As in client libraries, one on a list of addresses fails only if all of them do."""
+    began = dialled_at = time.monotonic()
+    connection = None
+    for endpoint in target.each_address():
         try:
-            connection = pika.BlockingConnection(endpoint.parameters(role, handshake))
-        except Exception as error:
-            if untried:
-                meter.record_timer_wait(role, began)  # another address may have been ready all along
-                continue
-            meter.record_attempt(role, began, ok=False, error=format_error(error), peer=endpoint.peer)
-            raise
-        meter.record_attempt(role, began, ok=True, error="", peer=endpoint.peer)
-        return connection
+            connection = open_connection(endpoint.parameters(role, handshake))
+        except Exception as failure:
+            error: Exception | None = failure
+            dialled_at = time.monotonic()
+        else:
+            error = None
+            break
+    return Attempt(
+        began=began,
+        dialled_at=dialled_at,
+        ended=time.monotonic(),
+        peer=endpoint.peer,
+        connection=connection,
+        error=error,
+    )
+
+
+def open_blocking(target: ConnectionTarget, role: str, meter: Meter) -> pika.BlockingConnection:
+    """Make one connection attempt and record it in the meter, even if it raises."""
+    attempt = make_attempt(target, role, pika.BlockingConnection)
+    attempt.record(role, meter)
+    if attempt.error is not None:
+        raise attempt.error
+    connection: pika.BlockingConnection = attempt.connection
+    return connection
 
 
 def close_quietly(connection: pika.BlockingConnection) -> None:

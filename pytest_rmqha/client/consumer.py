@@ -11,7 +11,8 @@ from typing import Any
 import pika
 
 from . import message, sabotage
-from .connection import Client, ConnectionTarget, back_off, close_quietly, format_error, open_blocking
+from .connection import Client, ConnectionTarget, back_off, close_quietly, format_error
+from .connector import Connector
 from .events import ClientEventKind
 from .ledger import Ledger
 from .meter import Meter
@@ -158,20 +159,14 @@ class Consumer(Client):
     def run(self) -> None:
         if self.options.timed and not self.hold:  # a holding consumer stops at its prefetch limit, which is not a stall
             self.meter.begin(self.name, "deliver")
-        failures = 0
-        while self._should_run():
-            try:
-                connection = open_blocking(self.target, self.name, self.meter)
-            except Exception:  # the meter has recorded the failure; retry whatever the cause
-                failures += 1
-                self.stopping.wait(back_off(failures))
-                continue
-            failures = 0
+        connector = Connector(self, self.meter, pika.BlockingConnection)
+        while connection := connector.connect(self._should_run):
             self._use_connection(connection)
             if not self.options.reconnect:
                 break
             self.stopping.wait(back_off(0))
         self.meter.end(self.name, "deliver")
+        connector.join()
 
     def _use_connection(self, connection: pika.BlockingConnection) -> None:
         """Consume under a watchdog for as long as the connection works, and then close it."""

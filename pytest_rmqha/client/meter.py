@@ -1,7 +1,7 @@
 """Timing data: gaps without a confirm or delivery, rates per 0.2 s, latencies per second, and connection attempts.
 
-It also records *timer waits*. If the stack is back after 3 s, but a client's connection attempt times out only after
-5 s, then the last 2 s of its gap are not the stack's fault. Checkers use the timer waits to tell the two apart.
+It also records *timer waits*. If the stack is back after 3.1 s, but a client tried at 3 s and tries again at 3.8 s,
+then the last 0.7 s of its gap are not the stack's fault. Checkers use the timer waits to tell the two apart.
 """
 
 from __future__ import annotations
@@ -78,6 +78,7 @@ class Meter:
         self._spans: list[_ClientSpan] = []
         self._open_spans: dict[tuple[str, str], _ClientSpan] = {}
         self._timers: dict[str, _TimerWait] = {}  # by role
+        self._latest_attempts: dict[str, float] = {}  # by role: the latest start of a recorded attempt
         self._returns: dict[str, _Refusals] = {}  # by role
         self._nacks: dict[str, _Refusals] = {}  # by role
         self._progress_counts: Counter[tuple[str, str]] = Counter()  # by role and kind
@@ -195,37 +196,64 @@ class Meter:
                 since = self._timers[role].since  # the same wait continues
             self._timers[role] = _TimerWait(since, time.monotonic())
 
-    def record_attempt(self, role: str, at: float, ok: bool, error: str, peer: str) -> None:
-        """Record a connection attempt that began ``at`` that time and has just ended."""
+    def record_unanswered_attempt(self, role: str, at: float) -> None:
+        """Record that an attempt which began ``at`` that time is still waiting, as its client begins another."""
         with self._lock:
-            previous_wait = self._timers.pop(role, None)
-            self.has_failed_to_connect[role] = not ok
-            if not ok:
-                self._begin_timer_wait(role, at, error)
-            elif previous_wait is not None:
-                self._end_timer_wait(role, at, previous_wait)
+            self._restart_timer_wait(role, at)
+
+    def record_attempt(
+        self,
+        role: str,
+        at: float,
+        ok: bool,
+        error: str,
+        peer: str,
+        *,
+        dialled_at: float | None = None,
+        ended: float | None = None,
+    ) -> None:
+        """Record a connection attempt that began ``at`` that time, and has ``ended`` (default: now).
+
+        ``dialled_at`` is when it turned to ``peer``, if other addresses came first. A client's attempts may overlap.
+        One that a later attempt has overtaken no longer says anything about the state of its client.
+        """
+        dialled_at = at if dialled_at is None else dialled_at
+        ended = time.monotonic() if ended is None else ended
+        with self._lock:
+            wait = None
+            is_overtaken = at < self._latest_attempts.get(role, at)
+            if not is_overtaken:
+                self._latest_attempts[role] = at
+                self.has_failed_to_connect[role] = not ok
+                if ok:
+                    wait = self._timers.pop(role, None)
+                else:
+                    # A refusal proves that the stack is down now. A timeout proves it only for the attempt's start.
+                    self._restart_timer_wait(role, at if TIMED_OUT.search(error) else ended)
+
+            if wait is not None:
+                self._add_timer_span(role, wait.since, max(dialled_at, wait.until))
+            elif ok and dialled_at > at:  # this address may have been ready all along
+                self._add_timer_span(role, at, dialled_at)
 
             self._attempts[role] += 1
             if self._attempts[role] <= MOST_CONNECTS and len(self.connects) < MOST_CONNECTS_IN_TOTAL:
                 self.connects.append(
-                    {"role": role, "at": at, "seconds": time.monotonic() - at, "ok": ok, "error": error, "peer": peer}
+                    {"role": role, "at": at, "seconds": ended - at, "ok": ok, "error": error, "peer": peer}
                 )
             else:
                 self.unwritten += 1
 
-    def _begin_timer_wait(self, role: str, attempted_at: float, error: str) -> None:
-        """Begin a wait at the last time at which the stack is known to have been down.
+    def _restart_timer_wait(self, role: str, known_down_at: float) -> None:
+        """Begin a client's wait at the last time at which the stack is known to have been down."""
+        if role in self._timers:
+            known_down_at = max(known_down_at, self._timers[role].since)
+        self._timers[role] = _TimerWait(since=known_down_at, until=known_down_at)
 
-        A refusal proves that it is down now. A timeout proves only that it was down when the attempt began.
-        """
-        last_known_down = attempted_at if TIMED_OUT.search(error) else time.monotonic()
-        self._timers[role] = _TimerWait(since=last_known_down, until=attempted_at)
-
-    def _end_timer_wait(self, role: str, attempted_at: float, wait: _TimerWait) -> None:
-        """Record the wait before a successful attempt as a ``timer`` span."""
+    def _add_timer_span(self, role: str, start: float, end: float) -> None:
+        """Record the wait before a successful attempt."""
         if len(self._spans) < MOST_CONNECTS_IN_TOTAL:
-            end = max(attempted_at, wait.until)
-            self._spans.append(_ClientSpan(role=role, kind="timer", start=wait.since, end=end))
+            self._spans.append(_ClientSpan(role=role, kind="timer", start=start, end=end))
 
     def _measure_window(self) -> tuple[float, float]:
         """Return the start and the end of the measurement. While it lasts, the end is now."""

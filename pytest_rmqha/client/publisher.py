@@ -12,13 +12,13 @@ import time
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import Any
 
 import pika
 
 from . import message, sabotage
-from .connection import MAX_ERROR_LENGTH, Client, ConnectionTarget, back_off, format_error
+from .connection import MAX_ERROR_LENGTH, Client, ConnectionTarget, back_off
+from .connector import Connector
 from .events import ClientEventKind
 from .ledger import StreamLedger
 from .meter import Meter
@@ -78,20 +78,42 @@ class PublisherOptions:
         )
 
 
-@dataclass
-class _PublisherAttempt:
-    """One attempt to connect and open a channel."""
+def _open_connection(parameters: pika.ConnectionParameters) -> pika.SelectConnection:
+    """Return an open connection whose I/O loop is not running, or raise. The loop stops when the connection closes."""
+    errors: list[BaseException] = []
 
-    began: float
-    target: ConnectionTarget
-    became_ready: bool = False
+    def on_open(connection: Any) -> None:
+        connection.ioloop.stop()
+
+    def on_end(connection: Any, error: BaseException) -> None:
+        errors.append(error)
+        connection.ioloop.stop()
+
+    connection = pika.SelectConnection(
+        parameters,
+        on_open_callback=on_open,
+        on_open_error_callback=on_end,
+        on_close_callback=on_end,
+    )
+    connection.ioloop.start()
+    if errors:
+        connection.ioloop.close()
+        raise errors[0]
+    return connection
+
+
+def _close_unused(connection: pika.SelectConnection) -> None:
+    """Close a connection from ``_open_connection``, and wait for the broker's answer."""
+    with contextlib.suppress(Exception), contextlib.closing(connection.ioloop):
+        connection.close()
+        connection.ioloop.start()
 
 
 class Publisher(Client):
     """Publishes one numbered sequence of messages, and records the broker's answers in the ledger.
 
-    pika's callbacks drive each connection: ``_on_open``, ``_on_channel_open``, ``_on_ready``, and then ``_tick`` until
-    ``_on_close``. ``stop`` and ``settle`` are called from another thread.
+    pika's callbacks drive each connection: ``_on_channel_open``, ``_on_ready``, and then ``_tick`` until ``_on_close``.
+    ``stop`` and ``settle`` are called from another thread.
     """
 
     def __init__(self, ledger: StreamLedger, target: ConnectionTarget, meter: Meter, options: PublisherOptions) -> None:
@@ -117,6 +139,7 @@ class Publisher(Client):
         # The state of the current connection
         self._connection: Any = None
         self._channel: Any = None
+        self._became_ready = False
         self._watchdog: Watchdog | None = None
         self._last_delivery_tag = 0
         self._outstanding: OrderedDict[int, tuple[int, float]] = OrderedDict()
@@ -146,17 +169,20 @@ class Publisher(Client):
 
     def _publish_with_reconnects(self) -> bool:
         """Run one connection after another. Return whether every message on the last one was answered."""
-        failures = 0
+        connector = Connector(self, self.meter, _open_connection, _close_unused)
+        failures = 0  # connections in a row whose channel never became ready
         answered = True
         while self._should_run():
-            became_ready = self._run_connection()
+            connection = connector.connect(self._should_run)
+            if connection is None:
+                return True
+            self._use_connection(connection)
             self.connected = False
             answered = not self._outstanding
             self._outstanding.clear()
-            has_had_connection = became_ready or self._was_connected
-            if has_had_connection and not self.options.reconnect:  # even then, the first connection is retried
+            if self._was_connected and not self.options.reconnect:  # even then, the first connection is retried
                 break
-            failures = 0 if became_ready else failures + 1
+            failures = 0 if self._became_ready else failures + 1
             if self.finished:
                 break
             self.stopping.wait(back_off(failures))
@@ -196,69 +222,52 @@ class Publisher(Client):
         except Exception:  # already closed, but the loop must still stop
             connection.ioloop.stop()
 
-    def _run_connection(self) -> bool:
-        """Connect and publish until the connection ends. Return whether its channel became ready."""
-        attempt = _PublisherAttempt(began=time.monotonic(), target=self.target.next())
+    def _use_connection(self, connection: pika.SelectConnection) -> None:
+        """Publish until the connection ends."""
+        self._connection = connection
         self._channel = None
+        self._became_ready = False
         self._last_delivery_tag = 0
         self._blocked = False  # the broker notifies a new connection again if the alarm is still set
+        self._watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.options.reconnect)
         try:
-            self._connection = pika.SelectConnection(
-                attempt.target.parameters(self.name),
-                on_open_callback=partial(self._on_open, attempt),
-                on_open_error_callback=partial(self._on_open_error, attempt),
-                on_close_callback=partial(self._on_close, attempt),
-            )
-            self._connection.ioloop.start()
-        except Exception as error:
-            self._record_failure(attempt, error)
+            connection.add_on_close_callback(self._on_close)
+            connection.add_on_connection_blocked_callback(self._on_blocked)
+            connection.add_on_connection_unblocked_callback(self._on_unblocked)
+            connection.channel(on_open_callback=self._on_channel_open)
+            connection.ioloop.start()
+        except Exception as error:  # reconnect whatever the cause
+            self._on_close(connection, error)
         self._stop_watchdog()
         with contextlib.suppress(Exception):
-            self._connection.ioloop.close()
-        return attempt.became_ready
+            connection.ioloop.close()
 
-    def _on_open(self, attempt: _PublisherAttempt, connection: Any) -> None:
-        self.meter.record_attempt(self.name, attempt.began, ok=True, error="", peer=attempt.target.peer)
-        self._watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.options.reconnect)
-        connection.add_on_connection_blocked_callback(self._on_blocked)
-        connection.add_on_connection_unblocked_callback(self._on_unblocked)
-        connection.channel(on_open_callback=partial(self._on_channel_open, attempt))
-
-    def _on_open_error(self, attempt: _PublisherAttempt, connection: Any, error: Any) -> None:
-        self._record_failure(attempt, error)
-        connection.ioloop.stop()
-
-    def _on_close(self, attempt: _PublisherAttempt, connection: Any, reason: Any) -> None:
+    def _on_close(self, _connection: Any, reason: Any) -> None:
         self._stop_watchdog(reason)
-        if attempt.became_ready and not self.stopping.is_set():
+        if self._became_ready and not self.stopping.is_set():
             event(
                 ClientEventKind.DISCONNECTED,
                 self.name,
                 reason=str(reason)[:MAX_ERROR_LENGTH],
                 unanswered=self.unanswered,
             )
-        connection.ioloop.stop()
-
-    def _record_failure(self, attempt: _PublisherAttempt, error: BaseException) -> None:
-        peer = attempt.target.peer
-        self.meter.record_attempt(self.name, attempt.began, ok=False, error=format_error(error), peer=peer)
 
     def _stop_watchdog(self, error: BaseException | None = None) -> None:
         if self._watchdog is not None:
             self._watchdog.stop(error)
         self._watchdog = None
 
-    def _on_channel_open(self, attempt: _PublisherAttempt, channel: Any) -> None:
+    def _on_channel_open(self, channel: Any) -> None:
         self._channel = channel
         channel.add_on_return_callback(self._on_return)
         channel.add_on_close_callback(lambda _channel, _reason: self._close_inside(self._connection))
         if self.options.confirms:
-            channel.confirm_delivery(self._on_answer, callback=lambda _frame: self._on_ready(attempt))
+            channel.confirm_delivery(self._on_answer, callback=lambda _frame: self._on_ready())
         else:
-            self._on_ready(attempt)
+            self._on_ready()
 
-    def _on_ready(self, attempt: _PublisherAttempt) -> None:
-        attempt.became_ready = True
+    def _on_ready(self) -> None:
+        self._became_ready = True
         self._gave_up = False
         self._nacked_since = None
         self.ledger.new_channel()

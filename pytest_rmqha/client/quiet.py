@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import contextlib
-import threading
-import time
+import pika
 
-from .connection import Client, ConnectionTarget, back_off, close_quietly, format_error, open_blocking
+from .connection import Client, ConnectionTarget, back_off, format_error
+from .connector import Connector
 from .events import ClientEventKind
 from .meter import Meter
 from .watchdog import Watchdog
 from .wire import event
 
 IDLE_POLL_INTERVAL = 0.3  # seconds
-MIN_PROBE_PAUSE = 0.05  # seconds
+MIN_PROBE_INTERVAL = 0.05  # seconds
+MOST_PENDING_PROBES = 16  # by default, 10 begin before the first times out
 
 
 class Idle(Client):
@@ -27,23 +27,17 @@ class Idle(Client):
         self.meter = meter
         self.connected = False
         self._was_connected = False
-        self._failures = 0  # since it was last connected
+        self._connector = Connector(self, meter, pika.BlockingConnection)
 
     def run(self) -> None:
-        while self._should_run():
-            self._run_connection()
-            self.stopping.wait(back_off(self._failures))
+        while connection := self._connector.connect(self._should_run):
+            self._use_connection(connection)
+            self.stopping.wait(back_off(0))
+        self._connector.join()
 
-    def _run_connection(self) -> None:
-        """Connect, and stay connected until the client stops or the connection fails."""
-        try:
-            connection = open_blocking(self.target, self.name, self.meter)
-            watchdog = Watchdog(connection, self.name, self.meter)
-        except Exception:  # retry whatever the cause
-            self._failures += 1
-            return
-
-        self._failures = 0
+    def _use_connection(self, connection: pika.BlockingConnection) -> None:
+        """Stay connected until the client stops or the connection fails."""
+        watchdog = Watchdog(connection, self.name, self.meter)
         self.connected = True
         try:
             event(ClientEventKind.CONNECTED, self.name, again=self._was_connected)
@@ -53,7 +47,6 @@ class Idle(Client):
             connection.close()
         except Exception as error:
             event(ClientEventKind.DISCONNECTED, self.name, reason=format_error(error))
-            self._failures += 1
         watchdog.stop()
         self.connected = False
 
@@ -61,20 +54,17 @@ class Idle(Client):
 class Prober(Client):
     """Opens and closes a connection at regular intervals, and records each attempt in the meter.
 
-    Closing happens in a separate thread, so that a broker freezing at that moment cannot block the next attempts.
+    It waits neither for an attempt to end nor for a connection to close, so a fault does not change its rate.
     """
 
     def __init__(self, role: str, target: ConnectionTarget, meter: Meter, every: float, timeout: float) -> None:
         super().__init__(role, target)
-        self.meter = meter
-        self.every = every
-        self.timeout = timeout
+        self.every = max(every, MIN_PROBE_INTERVAL)
+        self._connector = Connector(self, meter, pika.BlockingConnection, handshake=timeout)
 
     def run(self) -> None:
         while self._should_run():
-            began = time.monotonic()
-            with contextlib.suppress(Exception):  # the meter has recorded the failure
-                connection = open_blocking(self.target, self.name, self.meter, handshake=self.timeout)
-                threading.Thread(target=close_quietly, args=(connection,), daemon=True).start()
-            elapsed = time.monotonic() - began
-            self.stopping.wait(max(MIN_PROBE_PAUSE, self.every - elapsed))
+            if self._connector.count_pending() < MOST_PENDING_PROBES:
+                self._connector.probe()
+            self.stopping.wait(self.every)
+        self._connector.join()

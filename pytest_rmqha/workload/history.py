@@ -162,7 +162,7 @@ QUIET_CLIENTS = (IDLE, HELD, PROBER)
 
 @dataclass(frozen=True)
 class Connect:
-    """One connection attempt, which began ``at`` and took ``seconds``."""
+    """One connection attempt, which began ``at`` and took ``seconds``. Those of a tuned client may overlap."""
 
     role: str
     at: float

@@ -85,3 +85,25 @@ def test_a_failed_attempt_shows_an_outage_until_it_was_last_answered(monkeypatch
     meter.record_attempt("p", 10, True, "", "")
 
     assert meter.dump()["activity"] == [["p", "timer", since, 10]]
+
+
+def test_only_the_time_since_the_last_unanswered_attempt_is_the_clients():
+    meter = Meter()
+
+    meter.record_timer_wait("p", 1)
+    meter.record_unanswered_attempt("p", 5)
+    meter.record_unanswered_attempt("p", 6)
+    meter.record_attempt("p", 7, True, "", "", ended=7.1)
+    meter.record_attempt("p", 5, False, "AMQPConnectorStackTimeout", "", ended=10)
+    meter.record_attempt("p", 20, True, "", "", ended=20.1)
+
+    assert meter.dump()["activity"] == [["p", "timer", 6, 7]]
+
+
+def test_time_on_a_dead_address_is_the_clients_even_if_a_later_attempt_was_faster():
+    meter = Meter()
+
+    meter.record_attempt("prober", 5.5, True, "", "", ended=5.6)
+    meter.record_attempt("prober", 5, True, "", "", dialled_at=8, ended=8.1)
+
+    assert meter.dump()["activity"] == [["prober", "timer", 5, 8]]

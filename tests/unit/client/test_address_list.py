@@ -46,3 +46,12 @@ def test_an_attempt_fails_once_after_trying_each_address_once(dialled_hosts: lis
 
     assert dialled_hosts == [DEAD, "198.18.0.3"]
     assert [attempt["ok"] for attempt in meter.connects] == [False]
+
+
+def test_overlapping_attempts_each_try_every_address() -> None:
+    target = make_target(DEAD, ALIVE)
+    first, second = target.each_address(), target.each_address()
+
+    hosts = [next(attempt).host for attempt in (first, second, first, second)]
+
+    assert hosts == [DEAD, ALIVE, ALIVE, DEAD]

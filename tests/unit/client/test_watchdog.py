@@ -186,16 +186,16 @@ def test_a_starved_consumer_does_not_wait_for_a_frozen_peer_to_answer_its_close(
 
 
 @pytest.mark.slow
-def test_handshake_timeout_is_attributed_to_the_probers_timer(server, session):
-    session.do("probe", {"role": "prober", "timeout": 1})
+def test_pause_after_a_handshake_timeout_is_attributed_to_the_probers_timer(server, session):
     gate = threading.Event()
     server._loop.call_soon_threadsafe(gate.wait)
+    session.do("probe", {"role": "prober", "every": 2, "timeout": 0.5})
     wait_for(lambda: any(not attempt["ok"] for attempt in session.meter.connects))
     gate.set()
     wait_for(lambda: session.meter.connects[-1]["ok"])
 
     history = History.from_dump(session.do("dump", {})["dump"])
-    assert new_connections_are_served_within(seconds(0.8))(history).outcome is Outcome.UNDECIDED
+    assert new_connections_are_served_within(seconds(1.5))(history).outcome is Outcome.UNDECIDED
 
 
 def test_watchdogs_end_with_their_connections(server, session):

@@ -255,7 +255,7 @@ class Filter(Protocol):
 
 
 class ArpCache(Protocol):
-    """The ARP cache of the load client's host. Linux keeps an entry that is no longer confirmed for 23 to 53 s."""
+    """The ARP cache of the load client's host. Linux keeps an entry that is no longer confirmed for 23 s or more."""
 
     def point(self, address: str, mac: str) -> None:
         """Set the entry as an announcement from that MAC address would."""

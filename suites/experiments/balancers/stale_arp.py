@@ -24,7 +24,7 @@ GARP_DELAY = 5.0
 SHORT_REFRESH = 5.0
 """The seconds up to which a refresh is in time for clients, whenever the split ends."""
 LONGEST_AWAITED_REFRESH = 45.0
-"""In seconds. After a longer one, the entry of a Linux client has usually expired first."""
+"""In seconds. The entry of a Linux client often expires before a longer one is due."""
 OUTAGE_IS_CERTAIN_AFTER = seconds(21)
 """This is longer than each limit on the clients' wait, and shorter than the life of an entry."""
 

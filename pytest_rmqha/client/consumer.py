@@ -19,6 +19,7 @@ from .meter import Meter
 from .watchdog import Watchdog
 from .wire import event
 
+SUBSCRIBED_WITHIN = 3.0  # seconds
 POLL_INTERVAL = 0.1
 DELIVERY_TIMEOUT = 15.0
 """Seconds to wait for a delivery. In measurements, deliveries resumed within 11 s of a leader's death."""
@@ -155,6 +156,12 @@ class Consumer(Client):
         self._is_workload_over = False
         self._release_requested = False
         self._subscription = _ChannelSubscription(number=0)
+        self._is_subscribing = False
+
+    @property
+    def is_stuck(self) -> bool:
+        """Whether its queue does not answer the subscription, as when the queue has no leader."""
+        return self._is_subscribing and time.monotonic() - self._subscription.began > SUBSCRIBED_WITHIN
 
     def run(self) -> None:
         if self.options.timed and not self.hold:  # a holding consumer stops at its prefetch limit, which is not a stall
@@ -245,13 +252,17 @@ class Consumer(Client):
             channel.queue_declare(self.queue, exclusive=True)
         channel.basic_qos(prefetch_count=self.options.prefetch)
         channel.add_on_cancel_callback(self._on_cancel)
-        channel.basic_consume(
-            self.queue,
-            self._on_message,
-            auto_ack=not self.options.ack,
-            exclusive=self.options.exclusive,
-            arguments=self.arguments,
-        )
+        self._is_subscribing = True
+        try:
+            channel.basic_consume(
+                self.queue,
+                self._on_message,
+                auto_ack=not self.options.ack,
+                exclusive=self.options.exclusive,
+                arguments=self.arguments,
+            )
+        finally:
+            self._is_subscribing = False
 
         self.connected = True
         event(ClientEventKind.CONNECTED, self.name, again=self._was_connected)

@@ -21,6 +21,7 @@ from .quiet import Idle, Prober
 
 PROTOCOL = 1  # the version that ``hello`` reports
 JOIN_TIMEOUT = 10.0  # seconds for the threads of stopped clients to end
+JOIN_INTERVAL = 0.1  # seconds
 DUPLICATE_WAIT = 0.3  # seconds
 DRAIN_POLL_INTERVAL = 0.05  # seconds
 REPUBLISH_WINDOW = 500  # messages that may await their confirms at once
@@ -292,7 +293,7 @@ class Session:
 
         deadline = time.monotonic() + JOIN_TIMEOUT
         for thread in threads:
-            thread.join(timeout=max(0.0, deadline - time.monotonic()))
+            _await_end(thread, deadline)
         return all(answered)
 
     def _get_publisher(self, name: str) -> Publisher:
@@ -386,6 +387,14 @@ class Session:
     def _reset(self) -> None:
         self._end_workload(within=0.5)
         self._begin_workload()
+
+
+def _await_end(client: Client, deadline: float) -> None:
+    """Wait for a stopped client. A consumer that is stuck holds no message, and ends only when its queue is back."""
+    while client.is_alive() and time.monotonic() < deadline:
+        if isinstance(client, Consumer) and client.is_stuck:
+            return
+        client.join(timeout=JOIN_INTERVAL)
 
 
 def _format_names(names: Iterable[str]) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.model.expectations.scenarios import describe_test, split_parameters
-from pytest_rmqha.model.waits import WaitLength, find_longest, is_materially_longer
+from pytest_rmqha.model.waits import Precision, WaitLength, find_longest, is_materially_longer
 from pytest_rmqha.results.model import (
     FAILED,
     STALL_CHECKS,
@@ -60,8 +60,7 @@ class Experiment:
     @property
     def ordinary_outage(self) -> WaitLength | None:
         """The longest outage of the clients without timers, or None if none ran."""
-        outages = [record.measured.ordinary_outage for record in self.records if record.measured.ordinary_outage]
-        return find_longest(outages) if outages else None
+        return self._find_longest(record.measured.ordinary_outage for record in self.records)
 
     @property
     def longer_ordinary_outage(self) -> WaitLength | None:
@@ -74,8 +73,14 @@ class Experiment:
     @property
     def longest_delay(self) -> WaitLength | None:
         """The longest time from publishing a message to its delivery, or None if none was timed."""
-        delays = [record.measured.longest_delay for record in self.records if record.measured.longest_delay]
-        return find_longest(delays) if delays else None
+        return self._find_longest(record.measured.longest_delay for record in self.records)
+
+    def _find_longest(self, waits: Iterable[WaitLength | None]) -> WaitLength | None:
+        """Return the longest wait. A bound includes the outage, so it does not hold if that was cut short."""
+        known = [wait for wait in waits if wait]
+        if self.is_lower_limit:
+            known = [wait for wait in known if wait.precision != Precision.AT_MOST]
+        return find_longest(known) if known else None
 
     @property
     def needed_repair(self) -> bool:

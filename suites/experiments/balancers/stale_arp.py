@@ -25,8 +25,8 @@ SHORT_REFRESH = 5.0
 """The seconds up to which a refresh is in time for clients, whenever the split ends."""
 LONGEST_AWAITED_REFRESH = 45.0
 """In seconds. The entry of a Linux client often expires before a longer one is due."""
-OUTAGE_IS_CERTAIN_AFTER = seconds(21)
-"""This is longer than each limit on the clients' wait, and shorter than the life of an entry."""
+OUTAGE_IS_CERTAIN_AFTER = seconds(22)
+"""This exceeds each limit on the clients' wait by more than their timers, and is less than the life of an entry."""
 
 
 def points_to(stage: Stage, balancer: Balancer, within: Budget, *, every: float = 0.5) -> bool:

@@ -72,6 +72,16 @@ def test_bound_names_its_test_and_its_source_and_is_followed_by_a_longer_measure
     assert delay.endswith("its delivery would have taken at most 185 s; that bound follows from the heartbeat")
 
 
+@pytest.mark.parametrize("is_lower_limit", [True, False])
+def test_outage_that_was_cut_short_bounds_no_other_wait(is_lower_limit: bool) -> None:
+    waits = {"ordinary_outage": BOUND, "longest_delay": WaitLength(185, Precision.AT_MOST)}
+    record = make_record("V2", play="kill", outage=22.0, is_lower_limit=is_lower_limit, **waits)
+
+    rows = list_client_rows(ENGLISH, make_manifest(record))
+
+    assert len([text for _, text in rows if "at most" in text]) == (0 if is_lower_limit else 2)
+
+
 @pytest.mark.parametrize(("is_cut_short", "figure"), [(True, "more than 91.0 s"), (False, "no recovery")])
 def test_outage_is_no_recovery_only_after_the_timers(
     monkeypatch: pytest.MonkeyPatch, is_cut_short: bool, figure: str

@@ -21,6 +21,7 @@ from pytest_rmqha.report.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.results.untested import collect_notes, collect_untested
+from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 
 SUBSTITUTION = "substitution"
 COUNTED = (KNOWN_RISK, ASSUMPTION, SUBSTITUTION, LOSS_BY_DESIGN, NOT_TESTED)
@@ -98,10 +99,18 @@ def describe_scope(words: Words, manifest: Manifest) -> list[str]:
     for item in collect_untested(manifest):
         if item.code in SENTENCES:
             sentences.append(words(SENTENCES[item.code], **item.details))
+        elif item.code == "power_cuts" and _has_left_out_power_cuts(manifest):
+            sentences.append(words("power_cuts_untested"))
     repeated = [note for note in merge_notes(collect_notes(manifest)) if note.kind == REPEATED]
     if repeated:
         sentences.append(words.count("n_repeated", sum(len(note.names) for note in repeated)))
     return sentences
+
+
+def _has_left_out_power_cuts(manifest: Manifest) -> bool:
+    """Return whether a copy could not have its power cut. Such a run can be SAFE all the same."""
+    left_out = [test for test in manifest.left_out if test.code == "not_applicable"]
+    return not manifest.cluster and any(find_ids(Trait.POWER_CUT).intersection(test.ids) for test in left_out)
 
 
 def describe_caveats(words: Words, manifest: Manifest) -> list[str]:

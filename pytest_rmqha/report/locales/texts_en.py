@@ -34,6 +34,7 @@ TEXTS: Mapping[str, str] = {
     "n_demonstrations": "{n} demonstrations",
     "n_demonstrations_one": "{n} demonstration",
     "single_broker": "High availability was not tested, because the stack has one broker.",
+    "power_cuts_untested": "Power cuts were not tested.",
     "orchestrator_untested": "{name} itself (scheduling, volumes, the Service) was not tested.",
     "n_repeated": "{n} experiments were repeated, because the harness failed before their first fault.",
     "n_repeated_one": "{n} experiment was repeated, because the harness failed before its first fault.",

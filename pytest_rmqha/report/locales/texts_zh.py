@@ -32,6 +32,7 @@ TEXTS: Mapping[str, str] = {
     "n_demonstrations": "{n} 个演示",
     "n_demonstrations_one": "{n} 个演示",
     "single_broker": "该系统只有一个节点，因此未测试高可用性。",
+    "power_cuts_untested": "未测试断电。",
     "orchestrator_untested": "{name} 本身（调度、存储卷、Service）未经测试。",
     "n_repeated": "有 {n} 个实验因测试工具在首次注入故障之前出错而重新执行。",
     "n_repeated_one": "有 {n} 个实验因测试工具在首次注入故障之前出错而重新执行。",

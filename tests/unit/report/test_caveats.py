@@ -14,7 +14,7 @@ from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, get_exit_code
-from pytest_rmqha.results.model import Error
+from pytest_rmqha.results.model import Deselected, Error
 from tests.support.manifests import manifest, parse, scenario
 
 NOTES = (
@@ -93,3 +93,13 @@ def test_resume_is_advised_only_where_the_same_input_can_become_safe(fields, is_
     run.scenarios.append(replace(run.scenarios[0], nodeid="t.py::d", kind="promise", outcome="undecided"))
 
     assert ("--rmq-resume=run-1" in format_final_lines(run)[-1]) == is_advised
+
+
+@pytest.mark.parametrize(("code", "is_said"), [("not_applicable", True), ("shard", False)])
+def test_verdict_says_that_the_machine_could_not_cut_the_power(code, is_said):
+    power_cut = Deselected(nodeid="t.py::c", ids=("G20",), reason="requires disks", code=code)
+
+    line = format_final_lines(run_of().model_copy(update={"left_out": [power_cut]}))[-1]
+
+    assert ("Power cuts were not tested." in line) is is_said
+    assert line.startswith("SAFE") is is_said

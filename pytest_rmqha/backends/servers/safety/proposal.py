@@ -43,6 +43,7 @@ def propose(inspection: Inspection) -> ConsentRequired:
 def _describe_run(inspection: Inspection, permitted: Mapping[Server, Sequence[FaultKind]]) -> Iterator[str]:
     hosts = inspection.hosts
     yield f"Dry run for the cluster {inspection.cluster}. Nothing was changed."
+    yield "This command has been tested only on containers that imitate servers. Try it on a staging cluster first."
     yield ""
 
     yield f"{format_count(len(hosts), 'host')}:"

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Upgrades a RabbitMQ cluster, one broker at a time. rmqha wrote this script, and ran it on a copy of the cluster.
+# Such scripts have been tested only on containers that imitate servers. Try this one on a staging cluster first.
 #
 #   ./upgrade.sh                   prints the actions, and contacts nothing
 #   ./upgrade.sh --check           checks the settings and the cluster, and changes nothing

@@ -21,6 +21,8 @@ STARTED = "Starting Keepalived"
 SCRIPT_RESULT = re.compile(r"VRRP_Script\((.+?)\) (succeeded|failed|timed_out)")
 # "(VI_1) Entering BACKUP STATE (init)"
 INSTANCE_STATE = re.compile(r"\(([^()\s]+)\):? entering (\w+) state", re.IGNORECASE)
+# "(VI_1) Changing effective priority from 150 to 90"
+PRIORITY_CHANGE = re.compile(r"\(([^()\s]+)\):? Changing effective priority from (\d+) to (\d+)")
 LOG_LINES = 2000
 SLACK = 5.0  # seconds beyond keepalived's own timers
 
@@ -54,6 +56,14 @@ def find_obstacle(log: str) -> str:
 
     obstacles = [line for line in (*scripts.values(), *instances.values(), start) if line]
     return obstacles[0] if obstacles else ""
+
+
+def has_lowered_priority(log: str) -> bool:
+    """Return whether the latest change to the priority of any instance has lowered it."""
+    is_lowered: dict[str, bool] = {}  # by instance
+    for instance, old, new in PRIORITY_CHANGE.findall(log.rpartition(STARTED)[2]):
+        is_lowered[instance] = int(new) < int(old)
+    return any(is_lowered.values())
 
 
 def select_lines(log: str, instance: str, checks: Collection[str]) -> str:

@@ -14,7 +14,14 @@ from pytest_rmqha.stack.advertisements import VRRP_PROTOCOL as VRRP_PROTOCOL
 from pytest_rmqha.stack.advertisements import match_advertisements as match_advertisements
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.preemption import DelayedPreemption, end_delay
-from pytest_rmqha.stack.readiness import SLACK, Readiness, find_obstacle, has_changed_within, read_recent_log
+from pytest_rmqha.stack.readiness import (
+    SLACK,
+    Readiness,
+    find_obstacle,
+    has_changed_within,
+    has_lowered_priority,
+    read_recent_log,
+)
 
 
 @dataclass(frozen=True)
@@ -182,6 +189,9 @@ class Vip:
 
 def _is_ready(balancer: Balancer) -> bool:
     """Return whether keepalived runs with all of its checks passing, and no fault uses the packet filter."""
-    if not balancer.runs("keepalived") or find_obstacle(read_recent_log(balancer)):
+    if not balancer.runs("keepalived"):
+        return False
+    log = read_recent_log(balancer)
+    if find_obstacle(log) or has_lowered_priority(log):
         return False
     return balancer.filter.dropped() is None

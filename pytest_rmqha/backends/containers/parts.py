@@ -68,6 +68,7 @@ from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.client_link import ClientLink
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Detour, Link, Links
+from pytest_rmqha.stack.preemption import DelayedPreemption
 from pytest_rmqha.stack.readiness import Readiness
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip
@@ -281,9 +282,16 @@ class Parts(RunningStack):
             self.balancers,
             readiness=readiness,
             election_times=self.configuration.election_times(address),
-            skippable_delays=self.configuration.delayed_preemptions(address),
+            skippable_delays=self._find_skippable_delays(address),
             record_skip=partial(self.timeline.add, EventKind.NOTE, address),
         )
+
+    def _find_skippable_delays(self, address: str) -> dict[str, DelayedPreemption]:
+        """Return no delay if a rollout will change them, because a skip could then force a move that is not due."""
+        delays = self.configuration.delayed_preemptions(address)
+        if delays != self.tested.configuration.delayed_preemptions(address):
+            return {}
+        return delays
 
     def _make_node(self, spec: BrokerSpec) -> Node:
         services = self.services

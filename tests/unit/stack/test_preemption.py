@@ -1,10 +1,12 @@
 """A copy skips a ``preempt_delay`` by dropping the advertisements that keepalived would discard after it."""
 
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
 
+from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.config.keepalived.election import compute_election_times, find_delayed_preemptions
 from pytest_rmqha.config.keepalived.vrrp import read_vrrp
 from pytest_rmqha.stack.preemption import DelayedPreemption
@@ -134,3 +136,29 @@ def test_standby_that_does_not_outrank_the_holder_has_no_delay(monkeypatch):
 
     assert stack.world.holders == ["lb2"]
     assert stack.waited == pytest.approx(4, abs=0.3)
+
+
+@pytest.mark.parametrize(
+    ("tested_setting", "expected"),
+    [("preempt_delay 60", {"lb1"}), ("nopreempt", set()), ("preempt_delay 30", set())],
+)
+def test_delay_that_a_rollout_changes_is_not_skipped(tested_setting, expected):
+    def configure(setting):
+        return SimpleNamespace(delayed_preemptions=partial(find_delayed_preemptions, read_pair(setting)))
+
+    tested = SimpleNamespace(configuration=configure(tested_setting))
+    stack = SimpleNamespace(configuration=configure("preempt_delay 60"), tested=tested)
+
+    assert set(Parts._find_skippable_delays(stack, VIP)) == expected
+
+
+@pytest.mark.parametrize(("changes", "is_skipped"), [([(150, 90)], False), ([(150, 90), (90, 150)], True)])
+def test_balancer_with_a_lowered_priority_is_not_made_to_take_the_vip(monkeypatch, changes, is_skipped):
+    """A tracked file, process or interface lowers it without any failed script."""
+    stack = Returned(monkeypatch)
+    for old, new in changes:
+        stack.log += f"\n(VI_1) Changing effective priority from {old} to {new}"
+
+    stack.vip.skip_preemption_delay()
+
+    assert bool(stack.rules) is is_skipped

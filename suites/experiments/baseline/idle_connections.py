@@ -121,10 +121,13 @@ class IdleClients:
 
     def waits(self) -> tuple[Wait, ...]:
         """Return every connection so far. If a rebuild of the stack ended the clients, restart them and raise."""
-        if self._stack.client.try_run("pgrep", "-f", PROCESS).code != 0:
+        if not self._are_running():
             self.begin()
             raise HarnessError("the idle clients were no longer running and have been restarted")
         return self._read(RESULT_FILE)
+
+    def _are_running(self) -> bool:
+        return self._stack.client.try_run("pgrep", "-f", PROCESS).code == 0
 
     def _read(self, path: str) -> tuple[Wait, ...]:
         """Return the connections on the run's clock, without those whose times a step of a clock may have changed."""
@@ -166,6 +169,8 @@ class IdleClients:
     def _keep_evidence(self, budget: Budget) -> None:
         """Remember if an idle client has lasted for the budget, because a rebuild removes the clients' log."""
         with suppress(HarnessError):
+            if not self._are_running():  # the log of a process that has died shows its connections as open for ever
+                return
             faults = find_excused_periods(self._stack.timeline.events)
             verdict = idle_client_survives(self._read(RESULT_FILE), faults, clock.now(), budget)
             if verdict.outcome is Outcome.HELD:

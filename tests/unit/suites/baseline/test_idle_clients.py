@@ -67,6 +67,7 @@ def test_rebuild_keeps_the_proof_that_an_idle_client_survives(monkeypatch, befor
     clock.install(monkeypatch)
     clients = module.IdleClients(MagicMock(needs_rebuild=True, timeline=Timeline()), silent_for=seconds(185))
     monkeypatch.setattr(clients, "await_verdict", clients._evaluate)
+    monkeypatch.setattr(clients, "_are_running", lambda: True)
 
     def log(times):
         waits = tuple(Wait("idle", "idle.0", opened, cut, heartbeat=60) for opened, cut in times)
@@ -76,5 +77,23 @@ def test_rebuild_keeps_the_proof_that_an_idle_client_survives(monkeypatch, befor
     log(before_rebuild)
     clients.protect_evidence(seconds(90), restarts_cluster=False)
     log(after_rebuild)
+
+    assert clients.measure_survival(seconds(90)).outcome is expected
+
+
+@pytest.mark.parametrize(("pgrep_code", "expected"), [(0, Outcome.HELD), (1, Outcome.UNDECIDED)])
+def test_log_of_clients_that_have_died_is_not_kept_as_proof(monkeypatch, pgrep_code, expected):
+    module = importlib.import_module("experiments.baseline.idle_connections")
+    clock = FakeClock()
+    clock.at = 200.0
+    clock.install(monkeypatch)
+    stack = MagicMock(needs_rebuild=True, timeline=Timeline())
+    stack.client.try_run.return_value.code = pgrep_code
+    clients = module.IdleClients(stack, silent_for=seconds(185))
+    monkeypatch.setattr(clients, "await_verdict", clients._evaluate)
+    monkeypatch.setattr(clients, "_read", lambda _path: (Wait("idle", "idle.0", 0, None, heartbeat=60),))
+
+    clients.protect_evidence(seconds(90), restarts_cluster=False)
+    monkeypatch.setattr(clients, "waits", lambda: (Wait("idle", "idle.0", 195, None, heartbeat=60),))
 
     assert clients.measure_survival(seconds(90)).outcome is expected

@@ -67,7 +67,11 @@ class Announcements:
     def _period(self) -> float:
         """The seconds between two. It is 0 on servers, whose client may be behind a router and is not the run's."""
         instance = find_instances(self.stage, self.stage.vip).get(self.holder)
-        return read_garp_refresh(instance) if instance and self.stage.is_disposable else 0.0
+        if instance is None or not self.stage.is_disposable:
+            return 0.0
+        if "use_vmac" in instance.values:  # the balancers share a MAC address, so no entry can point to the rival
+            return 0.0
+        return read_garp_refresh(instance)
 
     @contextmanager
     def keep_entry_until_next(self) -> Iterator[None]:

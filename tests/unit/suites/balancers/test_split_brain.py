@@ -69,9 +69,9 @@ class Split:
         stub(self.stage.chaos, "inject", side_effect=self.inject)
         stub(self.stage, "workload_led_by", return_value=self)
 
-    def configure(self, refresh: int, *, rival_priority: int = 100) -> None:
+    def configure(self, refresh: int, *, rival_priority: int = 100, more: str = "") -> None:
         for name, priority in (("lb1", 150), ("lb2", rival_priority)):
-            settings = f"priority {priority}\ngarp_master_refresh {refresh}\nvirtual_ipaddress {{\n{VIP}\n}}"
+            settings = f"priority {priority}\ngarp_master_refresh {refresh}\n{more}\nvirtual_ipaddress {{\n{VIP}\n}}"
             self.stage.stack.config_files[name] = [file("keepalived.conf", f"vrrp_instance VI_1 {{\n{settings}\n}}")]
 
     def shorten_heartbeats(self) -> Split:
@@ -281,3 +281,12 @@ def test_split_is_made_again_if_a_rare_refresh_may_have_repaired_the_entry(exper
     experiments._run_split_brain(split.stage, make_fault, repeats_if_vip_moves=True)
 
     assert make_fault.call_count == splits
+
+
+def test_entry_is_not_pointed_at_a_rival_that_shares_the_mac_address(experiments):
+    split = Split(["lb1"], "00:00:5e:00:01:33")
+    split.configure(30, more="use_vmac")
+
+    run_split_brain(experiments, split)
+
+    assert not split.arp_cache.point.called

@@ -41,7 +41,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         if option.is_flag:
             group.addoption(option.option, dest=option.ini, action="store_const", const="1", default=None, help=text)
         else:
-            group.addoption(option.option, dest=option.ini, metavar=option.metavar, default=None, help=text)
+            action = "append" if option.is_repeatable else "store"
+            group.addoption(option.option, dest=option.ini, action=action, metavar=option.metavar, help=text)
         parser.addini(option.ini, option.help, default="")
 
 

@@ -44,7 +44,7 @@ def run(arguments: argparse.Namespace) -> int:
             continue
         if option.is_flag:
             words.append(option.option)
-        elif option.name == REPEATABLE:
+        elif isinstance(value, list):
             words.append(f"{option.option}={','.join(value)}")
         else:
             words.append(f"{option.option}={value}")
@@ -70,6 +70,8 @@ def _build_parser() -> RunParser:
             group.add_argument(*names, action="store_true", default=None, help=text)
         elif option.name == REPEATABLE:
             group.add_argument(*names, action="append", metavar=option.metavar, help=f"{text}; may be repeated")
+        elif option.is_repeatable:
+            group.add_argument(*names, action="append", metavar=option.metavar, help=text)
         else:
             group.add_argument(*names, metavar=option.metavar, help=text)
     return parser

@@ -271,18 +271,18 @@ def _become_pytest(arguments: Sequence[str]) -> int:
 def parse_settings(words: Sequence[str]) -> Settings:
     """Return the settings as the pytest session will read them. Raise UserInputError for a bad value."""
     given = [*shlex.split(os.environ.get("PYTEST_ADDOPTS", "")), *words]
-    return resolve_without_ini({option.name: _find_last_value(given, option) for option in OPTIONS}, os.environ)
+    return resolve_without_ini({option.name: _find_value(given, option) for option in OPTIONS}, os.environ)
 
 
-def _find_last_value(words: Sequence[str], setting: Option) -> str | None:
-    """Return the value of the last ``--name=VALUE`` or ``--name VALUE``. That of a flag is "1"."""
-    value = None
+def _find_value(words: Sequence[str], setting: Option) -> str | None:
+    """Return the value that results from each ``--name=VALUE`` and ``--name VALUE``. That of a flag is "1"."""
+    values = []
     for word, following in zip_longest(words, words[1:], fillvalue=""):
         if word.startswith(f"{setting.option}="):
-            value = word.partition("=")[2]
+            values.append(word.partition("=")[2])
         elif word == setting.option:
-            value = "1" if setting.is_flag else following
-    return value
+            values.append("1" if setting.is_flag else following)
+    return setting.combine(values) if values else None
 
 
 def _list_fixed_options() -> list[str]:

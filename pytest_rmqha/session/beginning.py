@@ -40,6 +40,8 @@ def read_settings(config: pytest.Config) -> Settings:
 
     def from_command_line(option: Option) -> str | None:
         value = config.getoption(option.ini)
+        if isinstance(value, list):
+            return option.combine(value)
         return None if value is None else str(value)
 
     def from_ini(option: Option) -> str | None:

@@ -5,7 +5,7 @@ pytest loads this module in every project, so it imports only the table of relea
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -28,6 +28,8 @@ class Option:
     read: Callable[[str, Path], object]
     metavar: str
     help: str
+    is_repeatable: bool = False
+    """Whether the values on a command line add up to one list. Otherwise the last one counts."""
 
     @property
     def option(self) -> str:
@@ -54,6 +56,10 @@ class Option:
     def choices(self) -> tuple[str, ...]:
         """The usual values, for the completion in a shell."""
         return getattr(self.read, "choices", ())
+
+    def combine(self, values: Sequence[str]) -> str:
+        """Return the one value that results from all those on a command line."""
+        return ",".join(values) if self.is_repeatable else values[-1]
 
 
 def _parser(name: str, *choices: str) -> Callable[[str, Path], object]:
@@ -325,7 +331,10 @@ OPTIONS: tuple[Option, ...] = (
         default="",
         read=_read_text,
         metavar="IDS",
-        help="run only the scenarios with these ids, such as G4,V1, even if they are not in the profile",
+        help=(
+            "run only the scenarios with these ids, such as G4,V1, even if they are not in the profile; may be repeated"
+        ),
+        is_repeatable=True,
     ),
     Option(
         name="seed",

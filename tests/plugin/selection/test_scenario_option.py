@@ -35,6 +35,7 @@ def list_tests(file):
     [
         (["--rmq-scenario=n1"], ["test_gate"]),
         (["--rmq-scenario=V1, n13"], ["test_two_ids", "test_weekly"]),
+        (["--rmq-scenario=V1", "--rmq-scenario", "N13"], ["test_two_ids", "test_weekly"]),
         (["--rmq-scenario=V1,N13", "-n", "2"], ["test_two_ids", "test_weekly"]),
         (["--rmq-scenario=V1,N13", "-k", "weekly"], ["test_weekly"]),
     ],

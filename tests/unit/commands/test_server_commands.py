@@ -38,6 +38,15 @@ def test_accept_passes_its_options_and_combines_repeated_names(monkeypatch):
     assert arguments[-3:] == ["--rmq-also-affect=a,b,c", "--rmq-no-reboot", "--rmq-ssh-config=config"]
 
 
+def test_accept_combines_repeated_scenarios(monkeypatch):
+    arguments = []
+    monkeypatch.setattr(verify, "_become_pytest", lambda pytest_arguments: arguments.extend(pytest_arguments) or 0)
+
+    cli.main(["accept", "stack", "--scenario", "G4,G5", "--scenario=V1"])
+
+    assert arguments[-1] == "--rmq-scenario=G4,G5,V1"
+
+
 @pytest.mark.parametrize(
     ("words", "message"),
     [

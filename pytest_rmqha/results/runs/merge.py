@@ -3,6 +3,7 @@
 When several runs have a record of the same test:
 
 - The worst verdict stands. A later pass does not cancel a failure.
+- Of equal verdicts, the one that lost most messages stands, and then the one with the longest outage.
 - A verdict replaces an attempt that has none, such as an undecided one.
 - The exception is an attempt that lost messages. A pass without a loss does not replace it, because that pass shows
   that the test does not lose messages on purpose.
@@ -27,13 +28,13 @@ from pytest_rmqha.results.model import (
     FAILED,
     PASSED,
     SUCCESSFUL,
-    WORST_FIRST,
     FaultOutage,
     Manifest,
     ScenarioRecord,
     ServerChange,
     ServerDifference,
     ServersReport,
+    worst,
 )
 from pytest_rmqha.results.runs import identity
 from pytest_rmqha.results.runs.merge_gaps import MergedRuns, StackKey, get_record_stack, list_merged_runs
@@ -140,7 +141,9 @@ def select_worst_per_test(records: Iterable[ScenarioRecord]) -> list[ScenarioRec
 
 
 def _find_worst(records: Sequence[ScenarioRecord]) -> ScenarioRecord:
-    return min(records, key=lambda record: WORST_FIRST.index(record.outcome))
+    outcome = worst(record.outcome for record in records)
+    candidates = [record for record in records if record.outcome == outcome]
+    return max(candidates, key=lambda record: (record.measured.lost or 0, record.measured.outage or 0.0))
 
 
 def _choose_attempt(attempts: Sequence[ScenarioRecord]) -> ScenarioRecord:

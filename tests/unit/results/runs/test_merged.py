@@ -74,6 +74,21 @@ def test_later_pass_does_not_replace_a_failure(order: int) -> None:
 
 
 @pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize(
+    ("outcome", "worse"),
+    [("failed", {"lost": 3, "outage": 1.0}), ("failed", {"outage": 9.0}), ("passed", {"outage": 9.0})],
+)
+def test_of_equal_verdicts_the_greater_harm_stands(outcome: str, worse: dict[str, float], order: int) -> None:
+    harmful = scenario("a", outcome)
+    harmful["measured"].update(worse)
+    runs = [manifest("one", scenario("a", outcome)), manifest("two", harmful)]
+
+    [record] = merge(runs[::order], "x")["scenarios"]
+
+    assert {name: record["measured"][name] for name in worse} == worse
+
+
+@pytest.mark.parametrize("order", [1, -1])
 def test_accepted_result_passes_and_stays_conditional_after_a_later_pass(order: int) -> None:
     runs = [manifest("one", scenario("a", "accepted"), exit_status=0), manifest("two", scenario("a"))]
 

@@ -3,15 +3,42 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import TypedDict
 
 from pytest_rmqha.workload.history import QUIET_CLIENTS
 
-Status = Mapping[str, Any]
+
+class StreamStatus(TypedDict):
+    """A stream's counts of messages, and the state of its publisher."""
+
+    attempted: int
+    confirmed: int
+    nacked: int
+    returned: int
+    delivered: int
+    waiting: int  # messages that the broker has not answered yet
+    connected: bool
+    alive: bool
+
+
+class RoleStatus(TypedDict):
+    """The state of a consumer or a quiet client."""
+
+    alive: bool
+    connected: bool | None  # None for a client that does not keep a single connection
+    held: int
+    has_failed_to_connect: bool  # in its latest attempt
+
+
+class Status(TypedDict):
+    """The load client's report of its progress."""
+
+    streams: Mapping[str, StreamStatus]
+    roles: Mapping[str, RoleStatus]
 
 
 def find_unserved_clients(
-    wanted: Sequence[str], before: Mapping[str, Status], now: Status, queues: Sequence[str]
+    wanted: Sequence[str], before: Mapping[str, StreamStatus], now: Status, queues: Sequence[str]
 ) -> list[str]:
     """Describe the publishers that try but get no new confirm, and the consumers that cannot connect.
 
@@ -21,7 +48,7 @@ def find_unserved_clients(
     problems = []
     for name, status in now["streams"].items():
         if name in wanted:
-            problem = _describe_publisher_problem(before.get(name, {}), status)
+            problem = _describe_publisher_problem(before.get(name), status)
             if problem:
                 problems.append(f"{name} {problem}")
 
@@ -41,21 +68,23 @@ def list_unconnected_quiet_clients(status: Status) -> list[str]:
     return names
 
 
-def _describe_publisher_problem(before: Status, now: Status) -> str:
+def _describe_publisher_problem(before: StreamStatus | None, now: StreamStatus) -> str:
     """Return how the stack has failed a publisher between two reports of its status, or an empty string."""
-    is_served = int(now["confirmed"]) > int(before.get("confirmed", 0))
+    confirmed_before = before["confirmed"] if before else 0
+    is_served = now["confirmed"] > confirmed_before
     if is_served or not now["alive"]:  # a dead publisher is a harness error
         return ""
     if not now["connected"]:
         return "cannot connect"
 
-    rejected = _count_rejected(now) - _count_rejected(before)
+    rejected_before = _count_rejected(before) if before else 0
+    rejected = _count_rejected(now) - rejected_before
     if rejected > 0:
         return f"gets no confirms ({rejected} rejected)"
-    if int(now["waiting"]) > 0:
+    if now["waiting"] > 0:
         return f"gets no confirms ({now['waiting']} outstanding)"
     return ""
 
 
-def _count_rejected(status: Status) -> int:
-    return int(status.get("nacked", 0)) + int(status.get("returned", 0))
+def _count_rejected(status: StreamStatus) -> int:
+    return status.get("nacked", 0) + status.get("returned", 0)

@@ -11,7 +11,7 @@ import dataclasses
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, cast
 
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import Timeline
@@ -19,7 +19,7 @@ from pytest_rmqha.base.waiting import Budget, await_match, seconds, to_budget, w
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.protocols import Addressable, ClientWire
 from pytest_rmqha.model.topology import ServiceEndpoint
-from pytest_rmqha.workload.failed_connections import find_unserved_clients, list_unconnected_quiet_clients
+from pytest_rmqha.workload.failed_connections import Status, find_unserved_clients, list_unconnected_quiet_clients
 from pytest_rmqha.workload.fault_intervals import (
     list_cluster_changes,
     list_disturbances,
@@ -195,7 +195,7 @@ class Workload:
         """Let each client finish connecting, or its wait would count as endless. The checks judge one that cannot."""
         with contextlib.suppress(NoProgress):
             await_match(
-                lambda: list_unconnected_quiet_clients(self.status()),
+                lambda: list_unconnected_quiet_clients(self._read_status()),
                 lambda unconnected: not unconnected,
                 what="every client to connect again",
                 within=NEXT_ATTEMPT,
@@ -410,6 +410,9 @@ class Workload:
         """Return the counts and publisher state of each of the ``streams``, and the state of each of the ``roles``."""
         return self.wire.ask("progress", within=10)
 
+    def _read_status(self) -> Status:
+        return cast("Status", self.status())
+
     def ledger(self) -> Mapping[str, Any]:
         """Return the record so far, without stopping the workload."""
         dump: Mapping[str, Any] = self.wire.ask("dump", within=60)["dump"]
@@ -445,7 +448,7 @@ class Workload:
         except NoProgress as stalled:
             if not self._batch.was_served:
                 raise
-            unserved = find_unserved_clients(wanted, initial, self.status(), self.queues)
+            unserved = find_unserved_clients(wanted, initial, self._read_status(), self.queues)
             if unserved:
                 details = "; ".join(unserved)
                 raise InvariantNotUpheld(f"clients are not served: {details}; {stalled}") from stalled

@@ -255,15 +255,20 @@ class Servers:
 class LeaderDown:
     """Observations while the victim was down. Nodes are given by node name, and times in seconds after the kill."""
 
+    # The queues and definitions
     failover: Failover
-    reconnected: set[str]
     unreplicated_response: str
     other_leader_after: str
     two_replicas_during: Replicas | None
     may_be_replaced_late: bool
+    declared_during: NamesByKind
+
+    # The clients
+    reconnected: set[str]
+
+    # The balancers, each by its name
     backend_down_after: dict[str, float]
     slowest_detection: dict[str, float]
-    declared_during: NamesByKind
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -272,21 +277,27 @@ class LeaderKilled(LeaderDown):
 
     victim: str
     workload: Workload
+    history: History
+
+    # The queues and definitions
     other_leader_before: str
     two_replicas_before: Replicas | None
-    clients_on_victim: tuple[str, ...]
-    flood_unanswered: int
     unreplicated_counts: dict[str, int]
-    history: History
+    exports_after: dict[str, NamesByKind]
+
+    # The clients
+    clients_on_victim: tuple[str, ...]
+    clients_elsewhere: int
+    disconnected_elsewhere: tuple[str, ...]
+    flood: Stream  # the messages of the burst
+    flood_unanswered: int
+    default_publisher: default_publisher.DefaultPublisherResult | None
+
+    # The balancers
     misrouted: tuple[Connect, ...]
     plugin_ports_detection: dict[str, float]  # as slowest_detection, for MQTT, STOMP and streams
     other_ports_detection: dict[str, float]  # the same for the servers that carry no messages
     others_stayed_up: bool
-    clients_elsewhere: int
-    disconnected_elsewhere: tuple[str, ...]
-    exports_after: dict[str, NamesByKind]
-    flood: Stream
-    default_publisher: default_publisher.DefaultPublisherResult | None
 
 
 def get_victim(cluster: Cluster) -> Node:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 CONFIRMED = "confirmed"
-"""The entry of ``known_failures`` that lists assumptions which somebody has checked on the hosts."""
+"""The entry of ``known_failures`` that lists the assumptions which the user has confirmed on the hosts."""
 
 
 class AssumptionKind(StrEnum):

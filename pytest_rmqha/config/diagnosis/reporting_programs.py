@@ -1,7 +1,7 @@
 """Finds the programs with which keepalived's scripts report an event, such as a monitoring agent's sender.
 
-They change nothing on their host, and a sealed copy has nobody to report to. So the copy does not run them, and no
-verdict depends on them. They are known only by their names. Any other program that the copy lacks is a gap.
+They change nothing on their host, and a sealed copy cannot reach their recipients. So the copy does not run them, and
+no verdict depends on them. They are known only by their names. Any other program that the copy lacks is a gap.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import product
+from itertools import chain, product
 
 from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR
 from pytest_rmqha.checkers.verdict import CLEANS_UP, FINISHES, LOGS, RECOVERS, SAFETY_IS_CHECKED
@@ -39,6 +39,12 @@ def list_races(baseline: Baseline, scenario: str) -> Iterator[tuple[str, Race]]:
     for rule_id in dict.fromkeys(defect.rule for defect in baseline.defects if defect.is_proven):
         if rule := RULES_BY_ID.get(rule_id):
             yield from ((rule.cause, race) for race in rule.races if race.scenario == scenario)
+
+
+def _ends_by_chance(key: FailureKey) -> bool:
+    """Return whether the run cuts this wait short only because it would end at a random time, without a repair."""
+    races = chain.from_iterable(rule.races for rule in RULES_BY_ID.values())
+    return any(race.seconds and race.scenario == key.scenario and key.check in race.checks for race in races)
 
 
 class Failures:
@@ -133,7 +139,7 @@ class Failures:
         key = self._shorten(observation.key)
         check = observation.check
         extent = measure(check) if check else NO_EXTENT
-        if check and check.is_lower_limit and self._is_bounded_by_race(key):
+        if check and check.is_lower_limit and _ends_by_chance(key):
             extent = measure(replace(check, is_lower_limit=False))
         listed_as = self._generalise(key)
         if check and extent.at_most is None:  # a wait without a ceiling must not stand for the other waits
@@ -148,10 +154,6 @@ class Failures:
             listed_as=listed_as,
             extent=replace(extent, hosts=self._names.count_hosts(key.subject, failed)),
         )
-
-    def _is_bounded_by_race(self, key: FailureKey) -> bool:
-        """Return whether a defect's rule states how long this wait can last, so that it ends without a repair."""
-        return any(race.seconds and race.scenario == key.scenario and key.check in race.checks for race in self._races)
 
     def _find_causes(self, record: ScenarioRecord, observation: Observation) -> tuple[str, ...]:
         """Return the rules that are blamed, or else the defects that concern it, or else its scenario."""

@@ -167,14 +167,12 @@ def test_race_is_drafted_only_within_a_failed_test_and_with_a_ceiling(adopt):
     assert "V6" not in draft_run(run(record("V6", wait(1)), defects=[DEFECT]))
 
 
-def test_ceiling_of_a_race_accepts_a_wait_that_the_run_has_cut_short(adopt):
-    cut_short = record("V6", replace(wait(22), is_lower_limit=True))
-    with_bound = [replace(DEFECT, races=(Race("V6", (WAITS,), seconds=120),))]
-    entries = adopt(run(record("V6", wait(60)), defects=with_bound))
-    without_bound = [replace(DEFECT, races=(Race("V6", (WAITS,)),))]
+@pytest.mark.parametrize(("scenario", "expected"), [("V6", SAFE), ("V12", UNSAFE)])
+def test_ceiling_accepts_a_wait_that_was_cut_short_only_if_chance_would_have_ended_it(adopt, scenario, expected):
+    entries = adopt(run(record(scenario, wait(60))))
+    cut_short = record(scenario, replace(wait(22), is_lower_limit=True))
 
-    assert get_exit_code(run(cut_short, defects=with_bound, entries=entries)) == SAFE
-    assert get_exit_code(run(cut_short, defects=without_bound, entries=entries)) == UNSAFE
+    assert get_exit_code(run(cut_short, entries=entries)) == expected
 
 
 def test_raced_stall_must_end_too(adopt):

@@ -7,6 +7,7 @@ then the balancer stays in the FAULT state, or has a lower priority.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -64,6 +65,13 @@ def has_lowered_priority(log: str) -> bool:
     for instance, old, new in PRIORITY_CHANGE.findall(log.rpartition(STARTED)[2]):
         is_lowered[instance] = int(new) < int(old)
     return any(is_lowered.values())
+
+
+def count_takeovers(log: str) -> int:
+    """Return how often any one instance has become MASTER since keepalived started."""
+    states = INSTANCE_STATE.findall(log.rpartition(STARTED)[2])
+    takeovers = Counter(instance for instance, state in states if state.upper() == "MASTER")
+    return max(takeovers.values(), default=0)
 
 
 def select_lines(log: str, instance: str, checks: Collection[str]) -> str:

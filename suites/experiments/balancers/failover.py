@@ -267,7 +267,7 @@ def _run_split_brain(
 def _split_and_heal(stage: Stage, workload: Workload, make_fault: Callable[[Balancer, Vip], Fault]) -> _Split:
     holder = stage.vip.holder()
     announcements = Announcements(stage, holder)
-    with announcements.keep_entry_until_next():
+    with announcements.keep_period():
         with stage.chaos.inject(stage.expect_two_holders(make_fault(holder, stage.vip))):
             during = _await_holders(stage, 2, SPLIT_WITHIN)
             makes_progress(workload, seconds(15))  # a timeout is no error, because the history records the outage

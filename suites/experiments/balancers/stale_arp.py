@@ -15,9 +15,22 @@ from experiments.events import find_last_injection
 from experiments.waits import makes_progress
 from pytest_rmqha.config.keepalived.announcements import read_garp_refresh
 from pytest_rmqha.config.keepalived.election import read_advertisement_interval
+from pytest_rmqha.faults.vip import keepalived_reloaded
 from pytest_rmqha.model.protocols import ArpCache
 from pytest_rmqha.scenarios.leased_stack import require_disposable
-from pytest_rmqha.testing import Balancer, Budget, EventKind, Stage, Workload, clock, matches_in_time, seconds
+from pytest_rmqha.stack.readiness import count_takeovers, read_recent_log
+from pytest_rmqha.testing import (
+    Balancer,
+    Budget,
+    EventKind,
+    Stage,
+    Workload,
+    await_match,
+    clock,
+    matches_in_time,
+    seconds,
+    watch_for,
+)
 
 GARP_DELAY = 5.0
 """The seconds after which keepalived, by default, announces the VIP again. That would repair a stale ARP cache."""
@@ -25,6 +38,7 @@ SHORT_REFRESH = 5.0
 """The seconds up to which a refresh is in time for clients, whenever the split ends."""
 LONGEST_AWAITED_REFRESH = 45.0
 """In seconds. The entry of a Linux client often expires before a longer one is due."""
+RELOAD_TAKES = 1.0  # seconds after keepalived has logged it
 OUTAGE_IS_CERTAIN_AFTER = seconds(22)
 """This exceeds each limit on the clients' wait by more than their timers, and is less than the life of an entry."""
 
@@ -73,26 +87,49 @@ class Announcements:
             return 0.0
         return read_garp_refresh(instance)
 
-    @contextmanager
-    def keep_entry_until_next(self) -> Iterator[None]:
-        """Keep the client's entry from expiring before an awaited announcement."""
+    @property
+    def _is_aimed_at(self) -> bool:
+        """Whether the split waits for one. If a rival will keep the VIP, an entry that points to it is right."""
         if not self.is_awaited:
+            return False
+        instances = find_instances(self.stage, self.stage.vip)
+        return all(peer.healthy_priority <= instances[self.holder].healthy_priority for peer in instances.values())
+
+    @contextmanager
+    def keep_period(self) -> Iterator[None]:
+        """During the block, let nothing but the end of a whole period repair the client's entry."""
+        if not self._is_aimed_at:
             yield
             return
+        self._cancel_earlier_timers()
         with _open_cache(self.stage).prolong_entries(self.stage.vip.address):
             yield
 
+    def _cancel_earlier_timers(self) -> None:
+        """Reload a keepalived that has held a VIP before.
+
+        From 2.3.2 on, it starts a further timer each time that it takes a VIP, and only a reload or a restart cancels
+        them (vrrp_gratuitous_arp_refresh_thread). Earlier faults would then decide how often it announces the VIP.
+        """
+        if count_takeovers(read_recent_log(self.holder)) <= 1:
+            return
+        reload = keepalived_reloaded(self.holder)
+        reload.inject()
+        await_match(reload.in_effect, bool, what=f"keepalived on {self.holder} to reload", within=reload.within)
+        self.stage.timeline.add(EventKind.NOTE, str(self.holder), "reloaded keepalived to cancel its earlier timers")
+        watch_for(RELOAD_TAKES, "keepalived to finish its reload")
+
     def await_worst_moment(self, rivals: Sequence[Balancer]) -> None:
         """Wait for the next one, and let a rival's follow it, as happens whenever their periods are in that phase."""
-        if not self.is_awaited or not rivals:
+        if not self._is_aimed_at or not rivals:
             return
-        instances = find_instances(self.stage, self.stage.vip)
-        own = instances[self.holder]
-        if any(instances[rival].healthy_priority > own.healthy_priority for rival in rivals if rival in instances):
-            return  # the rival will keep the VIP, so an entry that points to it is right
+        rival = rivals[0]
+        if not points_to(self.stage, rival, seconds(GARP_DELAY), every=0.1):
+            return  # the rival does not announce the VIP, so it cannot make an entry stale
 
-        rival_mac = _read_mac(self.stage, rivals[0])
-        longest = self._period + read_advertisement_interval(own) + GARP_DELAY
+        rival_mac = _read_mac(self.stage, rival)
+        instance = find_instances(self.stage, self.stage.vip)[self.holder]
+        longest = self._period + read_advertisement_interval(instance) + GARP_DELAY
         with self.stage.timeline.waiting(f"the next announcement of the VIP by {self.holder}"):
             points_to(self.stage, self.holder, seconds(longest), every=0.05)
         _open_cache(self.stage).point(self.stage.vip.address, rival_mac)

@@ -290,3 +290,18 @@ def test_entry_is_not_pointed_at_a_rival_that_shares_the_mac_address(experiments
     run_split_brain(experiments, split)
 
     assert not split.arp_cache.point.called
+
+
+@pytest.mark.parametrize(("takeovers", "refresh", "is_reloaded"), [(2, 30, True), (1, 30, False), (2, 5, False)])
+def test_timers_of_earlier_takeovers_are_cancelled(experiments, monkeypatch, takeovers, refresh, is_reloaded):
+    stale_arp = importlib.import_module("experiments.balancers.stale_arp")
+    split = Split(["lb1"], OTHER_LINK)
+    split.configure(refresh)
+    reload = Mock(within=1)
+    monkeypatch.setattr(stale_arp, "keepalived_reloaded", lambda _holder: reload)
+    monkeypatch.setattr(stale_arp, "watch_for", Mock())
+    monkeypatch.setattr(stale_arp, "read_recent_log", lambda _holder: "(VI_1) Entering MASTER STATE\n" * takeovers)
+
+    run_split_brain(experiments, split)
+
+    assert reload.inject.called is is_reloaded

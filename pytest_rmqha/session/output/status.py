@@ -21,9 +21,10 @@ FAULT_PHASES: dict[str, str] = {
 }
 STALE_AFTER = 10.0  # seconds after the last sample, at which the rates disappear
 MIN_SAMPLE_INTERVAL = 1.0
-MIN_CHARACTERS = 9  # that remain of a shortened text
+MIN_CHARACTERS = 8  # that remain of a shortened text
 SHOW_MINUTES_FROM = 90  # seconds
 ELLIPSIS = "…"
+AT_MOST = "≤"
 WORKER_SEPARATOR = " || "
 
 
@@ -233,11 +234,16 @@ class Status:
         return parts.join()
 
     def _format_position(self, test: PlannedTest | None) -> str:
-        """Return a text such as "3/12 N1" or, while no test runs, "12 tests"."""
+        """Return a text such as "3/≤12 N1" or, while no test runs, "≤12 tests".
+
+        The total is an upper bound until the last test, because a later one may turn out not to apply.
+        """
+        total = len(self._tests)
         if test is None:
-            return format_count(len(self._tests), "test")
+            return AT_MOST + format_count(total, "test")
         number = list(self._tests).index(test.nodeid) + 1
-        return f"{number}/{len(self._tests)} {test.label}"
+        bound = AT_MOST if number < total else ""
+        return f"{number}/{bound}{total} {test.label}"
 
     def _read_rates(self) -> MessageRates | None:
         try:

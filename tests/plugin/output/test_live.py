@@ -57,7 +57,7 @@ def test_pipe_gets_plain_status_lines(fast: Session, capture: str) -> None:
     result = fast(SLOW, f"--capture={capture}")
 
     assert result.ret == pytest.ExitCode.OK
-    phase = r"rmqha \d\d:\d\d:\d\dZ \[1/2 N1\] fault in effect: SIGKILL rmq3"
+    phase = r"rmqha \d\d:\d\d:\d\dZ \[1/≤2 N1\] fault in effect: SIGKILL rmq3"
     rates = "300/s confirmed, 290/s delivered"
     result.stdout.re_match_lines(
         [rf"{phase} \| awaiting a leader, \d+ s left \| {rates} \| session: about \d+ (s|min) left$"]
@@ -126,9 +126,9 @@ def run_on_terminal(pytester: pytest.Pytester, *options: str) -> str:
 def test_terminal_gets_one_status_line_below_the_progress(session: Session, pytester: pytest.Pytester) -> None:
     session(SLOW, "--collect-only")
     text = run_on_terminal(pytester)
-    assert re.search(r"\x1b7\r\r\n\[1/2 N1\] fault in[^|]*… \| awaiting a leader, \d+ s left \| .* (s|min) left", text)
+    assert re.search(r"\x1b7\r\r\n\[1/≤2 N1\] fault in[^|]*… \| awaiting a leader, \d+ s left \| .* (s|min) left", text)
     assert text.rindex("\x1b[J") > text.rindex("\x1b8")
-    assert "Z [1/2 N1]" not in text  # the line with a time stamp, which is for logs
+    assert "Z [1/≤2 N1]" not in text  # the line with a time stamp, which is for logs
     assert "said by the test" not in text
 
 
@@ -136,7 +136,7 @@ def test_terminal_gets_one_status_line_below_the_progress(session: Session, pyte
 def test_a_terminal_that_tests_write_to_gets_plain_lines(fast: Session, pytester: pytest.Pytester) -> None:
     fast(SLOW, "--collect-only")
     text = run_on_terminal(pytester, "-s")
-    assert "Z [1/2 N1] fault in effect" in text
+    assert "Z [1/≤2 N1] fault in effect" in text
     assert "\x1b7" not in text
 
 

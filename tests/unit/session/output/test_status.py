@@ -32,11 +32,11 @@ def send_event(shown: Status, fake_clock: ManualClock, kind: str, subject: str =
 def test_status_shows_the_phase_of_the_scenario() -> None:
     fake_clock = ManualClock()
     shown = status(fake_clock)
-    assert shown.line() == "[3 tests] bring-up | session: about 2 min left"
+    assert shown.line() == "[≤3 tests] bring-up | session: about 2 min left"
 
     shown.begin("a")
     send_event(shown, fake_clock, "wait.begin", "bring-up: link proxies")
-    assert "[1/3 N1] bring-up: link proxies |" in shown.line()
+    assert "[1/≤3 N1] bring-up: link proxies |" in shown.line()
     for kind, expected in (
         ("scenario.begin", "no fault yet"),
         ("fault.injected", "fault injected: kill rmq3"),
@@ -47,16 +47,16 @@ def test_status_shows_the_phase_of_the_scenario() -> None:
         ("wait.begin", "fault gone: kill rmq3"),
     ):
         send_event(shown, fake_clock, kind, "kill rmq3")
-        assert f"[1/3 N1] {expected} |" in shown.line()
+        assert f"[1/≤3 N1] {expected} |" in shown.line()
     send_event(shown, fake_clock, "wait.begin", "steady state afterwards")
-    assert "[1/3 N1] steady state afterwards |" in shown.line()
+    assert "[1/≤3 N1] steady state afterwards |" in shown.line()
     send_event(shown, fake_clock, "scenario.end")
     assert "scenario finished" in shown.line()
 
     shown.end("a")
-    assert shown.line().startswith("[3 tests] between scenarios")
+    assert shown.line().startswith("[≤3 tests] between scenarios")
     shown.begin("not one of ours")
-    assert shown.line().startswith("[3 tests] between scenarios")
+    assert shown.line().startswith("[≤3 tests] between scenarios")
 
 
 def test_status_shows_the_current_wait_and_its_remaining_time() -> None:
@@ -79,7 +79,7 @@ def test_narrow_terminal_truncates_text_but_keeps_numbers() -> None:
     for width in (79, 100, len(full_line) - 1):
         cut = shown.line(width)
         assert len(cut) <= width
-        assert all(part in cut for part in ("[1/3 N1] fault gon", ", 52 s left", "298/s, 301/s", "2 min left")), cut
+        assert all(part in cut for part in ("[1/≤3 N1] fault go", ", 52 s left", "298/s, 301/s", "2 min left")), cut
 
 
 def test_status_shows_the_remaining_time_of_the_session() -> None:

@@ -68,7 +68,7 @@ def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_o
     traits=["restarts_cluster", "restarts_in_wrong_order"],
 )
 @pytest.mark.rmq_on_servers(several_members=True)
-@experiment(seconds=55, faults=[stopped_whole], symptoms=[Symptom.CLUSTER_FORMATION])
+@experiment(seconds=38, faults=[stopped_whole], symptoms=[Symptom.CLUSTER_FORMATION])
 def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """The brokers stop in turn. The first has stale metadata, so it must serve no client until the others start.
     The messages that the others confirmed after it had stopped must survive."""

@@ -251,7 +251,7 @@ class OrderedRestart:
     name: ClusterName
 
 
-@experiment(seconds=41, faults=[stopped_whole], symptoms=[Symptom.CLUSTER_FORMATION])
+@experiment(seconds=31, faults=[stopped_whole], symptoms=[Symptom.CLUSTER_FORMATION])
 def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
     """Restart in the documented order. If metadata needs a majority, do not wait for the first broker to run."""
     cluster = stage.cluster

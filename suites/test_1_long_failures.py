@@ -130,7 +130,7 @@ def _freeze_until_given_up(cluster: Cluster, node: Node, tick_time: float) -> Fa
     title="a quorum queue survives a freeze beyond the tick time, and the broker rejoins (on Mnesia, after a restart)",
     situation="queue leader frozen beyond the tick time",
 )
-@experiment(seconds=35, faults=[_freeze_until_given_up, killed, frozen])
+@experiment(seconds=35, faults=[_freeze_until_given_up, killed, frozen], ticks=1.25)
 def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage, rmq_budget, rmq_diagnose):
     """Freeze the leader's node until its peers give it up, as a suspended virtual machine would, and resume it.
 

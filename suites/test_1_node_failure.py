@@ -365,7 +365,7 @@ def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe
 )
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-@experiment(seconds=6, faults=[frozen])
+@experiment(seconds=6, faults=[frozen], ticks=0.5)
 def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rmq_stage, rmq_budget, rmq_diagnose):
     """Freeze the leader's node, as a paused virtual machine would, and resume it before its peers can give it up."""
     cluster = rmq_stage.cluster

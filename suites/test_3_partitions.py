@@ -275,7 +275,7 @@ def check_no_loss(name: str, channel: str, stream: Stream) -> Verdict:
 @pytest.mark.rmq_scenario("P3", kind="demonstration")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy")
-@experiment(seconds=29, faults=[isolated])
+@experiment(seconds=29, faults=[isolated], ticks=1.25)
 def test_new_channel_on_isolated_mirrored_leader_loses_confirmed_messages(rmq_stage):
     """Channels are opened on a broker whose silent isolation has not been detected yet.
 
@@ -426,7 +426,7 @@ def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(rmq_
     traits=["cuts_network"],
 )
 @pytest.mark.rmq_profile("nightly")
-@experiment(seconds=23, faults=[slowed], symptoms=[Symptom.PARTITION])
+@experiment(seconds=23, faults=[slowed], symptoms=[Symptom.PARTITION], ticks=1.5)
 def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(rmq_stage, rmq_budget, rmq_diagnose):
     """The latency outlasts the tick time. No broker may report a missing peer, and the queues keep their leaders."""
     cluster = rmq_stage.cluster
@@ -579,7 +579,7 @@ def measure_median_confirm(history: History, start: float, end: float) -> float:
 
 @pytest.mark.rmq_scenario("P14")
 @pytest.mark.rmq_profile("nightly")
-@experiment(seconds=25, faults=[one_way_cut], symptoms=[Symptom.PARTITION])
+@experiment(seconds=25, faults=[one_way_cut], symptoms=[Symptom.PARTITION], ticks=1.25)
 def test_cluster_recovers_from_one_way_partition(rmq_stage, rmq_budget, rmq_diagnose):
     """The traffic from one broker to another is dropped. These two may pause, but no other broker."""
     cluster = rmq_stage.cluster

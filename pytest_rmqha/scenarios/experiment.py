@@ -54,6 +54,7 @@ class Declaration:
     faults: tuple[Callable[..., Fault], ...] | None = None
     """None if they are not declared, so that the code must be searched."""
     places_backlog: bool = False
+    ticks: float = 0.0
 
     def get_seconds(self, variant: str | None) -> float | None:
         """Return the declared duration of the variant, or else that of the experiment."""
@@ -69,6 +70,7 @@ def experiment(
     companion: Companion | None = None,
     faults: Iterable[Callable[..., Fault]] | None = None,
     places_backlog: bool = False,
+    ticks: float = 0.0,
 ) -> Callable[[_Function], _Function]:
     """Describe an experiment, or a test that uses none, for planning. The decorator is optional.
 
@@ -79,6 +81,7 @@ def experiment(
     another experiment that may observe its fault. ``faults`` are the functions that make its faults, such as
     ``killed``, or ``[]`` if it injects none. Without that argument, its code is searched for them. With
     ``places_backlog``, it puts the agreement's backlog into queues of its choice, so the load comes without one.
+    ``ticks`` says how many times a shipped experiment waits for the brokers' ``net_ticktime``.
     """
     factories = None if faults is None else tuple(faults)
     for factory in factories or ():
@@ -95,6 +98,7 @@ def experiment(
             companion=companion,
             faults=factories,
             places_backlog=places_backlog,
+            ticks=ticks,
         )
         setattr(function, _ATTRIBUTE, declaration)
         return function

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.backends.choice import is_disposable
+from pytest_rmqha.config.loading.stack_timers import read_stack_timers
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.known_draft import write_draft
@@ -14,16 +17,20 @@ from pytest_rmqha.results.exit_code import SAFE
 from pytest_rmqha.results.known.comparison import compare_run, has_new
 from pytest_rmqha.results.model import SUCCESSFUL, WITHHELD, Manifest
 from pytest_rmqha.results.runs import manifest
+from pytest_rmqha.results.runs.digests import compute_config_digest
 from pytest_rmqha.results.runs.estimates import Estimates
 from pytest_rmqha.results.runs.manifest import newest_first, read_manifest
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.collection import resumed_run
+from pytest_rmqha.session.collection.companions import list_companion_tests
 from pytest_rmqha.session.collection.uncollected import list_collection_errors
+from pytest_rmqha.session.durations import Durations, StackPace
 from pytest_rmqha.session.known_failures import judge_plan
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.runtest import recorder
 from pytest_rmqha.session.stash import (
     ACCEPTED,
+    AGREEMENT,
     CHOSEN,
     CONFIGURATION,
     DEFECTS,
@@ -38,10 +45,25 @@ from pytest_rmqha.session.stash import (
 from pytest_rmqha.session.upgrade_script import complete_script
 
 
-def load_estimates(config: pytest.Config) -> Estimates:
-    """Return the durations of earlier runs of this stack."""
+def load_estimates(config: pytest.Config, items: Sequence[pytest.Item]) -> Durations:
+    """Return the estimates for these tests, from the stack's files and its earlier runs."""
     settings = config.stash[SETTINGS]
-    return Estimates(newest_first(settings.reports), topology=settings.subject, version=settings.version)
+    manifests = newest_first(settings.reports)
+    has_inputs = CONFIGURATION in config.stash and AGREEMENT in config.stash  # they may have been refused
+    if not items or not has_inputs:
+        return Durations(Estimates(manifests, topology=settings.subject, version=settings.version), StackPace())
+
+    files = config.stash[CONFIGURATION]
+    digest = compute_config_digest(settings, files) if manifests else ""
+    history = Estimates(manifests, topology=settings.subject, version=settings.version, config_digest=digest)
+    stack = StackPace(
+        timers=read_stack_timers(files),
+        brokers=len(files.topology.brokers),
+        turns=len(files.topology.balancers) + len(files.other_vips),
+        is_copy=is_disposable(settings),
+        failing_promises=plan.predict_failures(config, items),
+    )
+    return Durations(history, stack, companions={item.nodeid for item in list_companion_tests(items)})
 
 
 def finish(session: pytest.Session) -> None:
@@ -126,7 +148,8 @@ def _check_planned_files(session: pytest.Session) -> None:
     settings = stash[SETTINGS]
     findings = plan.check_files(stash[CONFIGURATION], settings)
     stash[FINDINGS] = findings
-    stash[DEFECTS] = plan.list_defects(session.config, findings)
+    chosen = stash.get(CHOSEN, [])
+    stash[DEFECTS] = plan.list_defects(session.config, findings, chosen)
     if settings.plan and plan.predict_refusal(findings, settings):
         session.exitstatus = pytest.ExitCode.USAGE_ERROR
     elif judge_plan(session.config) != SAFE:

@@ -128,7 +128,7 @@ def _start_run(config: pytest.Config, chosen: list[pytest.Item]) -> None:
     settings = config.stash[SETTINGS]
     is_serial = not config.pluginmanager.hasplugin(XDIST_SESSION)
     if is_serial:
-        live.begin(config, chosen, ending.load_estimates(config))
+        live.begin(config, chosen, ending.load_estimates(config, chosen))
     config.stash[RUN].facts["narrowed"] = narrowed(config)
     if ACCEPTED not in config.stash:  # collection has ended with a usage error
         return

@@ -36,7 +36,7 @@ from pytest_rmqha.session.deployed import (
 )
 from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.runtest.recorder import to_check
-from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, CONFIGURATION, DEFECTS, RUN, SETTINGS, is_dry_run
 
 PLAN_BASELINE: pytest.StashKey[Baseline] = pytest.StashKey()
 MAX_DRAFT_LINES = 150
@@ -47,7 +47,8 @@ def record_baseline(config: pytest.Config) -> None:
     """Store the entries and the defects in the manifest, so that a merge needs neither the agreement nor the files."""
     if compares_failures(config) and not is_dry_run(config):
         findings = plan.check_files(config.stash[CONFIGURATION], config.stash[SETTINGS])
-        config.stash[RUN].facts["baseline"] = _build_baseline(config, plan.list_defects(config, findings))
+        chosen = config.stash.get(CHOSEN, [])
+        config.stash[RUN].facts["baseline"] = _build_baseline(config, plan.list_defects(config, findings, chosen))
 
 
 def _build_baseline(config: pytest.Config, findings: Sequence[Finding]) -> Baseline:

@@ -168,7 +168,7 @@ def _describe_settings(config: pytest.Config) -> list[str]:
 def _format_short_plan(config: pytest.Config, planned: RunPlan) -> list[str]:
     settings = config.stash[SETTINGS]
     width = get_width()
-    experiments = group_by_experiment(list_planned_tests(config))
+    tests = list_planned_tests(config)
     findings = config.stash.get(DEFECTS, [])
 
     lines = format_problems(findings, verbose=False, folder=settings.own_files)
@@ -179,5 +179,5 @@ def _format_short_plan(config: pytest.Config, planned: RunPlan) -> list[str]:
     lines += [*format_faults(planned.experiments, width), ""]
     lines += wrap_all([escape(f"client limit: {state_client_limit(config).text}")], width)
     lines += wrap_all([describe_size(planned)], width)
-    lines += plan.advise_workers(config, experiments, ending.load_estimates(config))
+    lines += plan.advise_workers(config, group_by_experiment(tests), ending.load_estimates(config, tests))
     return lines + resumed_run.format_earlier_problems(config)

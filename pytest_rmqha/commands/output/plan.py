@@ -83,8 +83,9 @@ def build_plan(config: pytest.Config) -> RunPlan:
     """Return the plan of a session that has selected its scenarios."""
     settings = config.stash[SETTINGS]
     deselected = config.stash[DESELECTED]
-    groups = group_by_experiment(list_planned_tests(config))
-    estimates = ending.load_estimates(config)
+    tests = list_planned_tests(config)
+    groups = group_by_experiment(tests)
+    estimates = ending.load_estimates(config, tests)
     experiments_per_id: Counter[str] = Counter()
     for group in groups:
         experiments_per_id.update(group.ids)
@@ -97,7 +98,7 @@ def build_plan(config: pytest.Config) -> RunPlan:
             group=_choose_group(scenario) if scenario else FaultGroup.ORDINARY,
             scenarios=tuple(dict.fromkeys(group.scenarios)),
             tests=len(group.items),
-            seconds=estimates.of(group.nodeids, group.estimate).seconds,
+            seconds=estimates.of(group).seconds,
         )
         experiments.append(experiment)
     return RunPlan(
@@ -151,5 +152,7 @@ def format_faults(experiments: Sequence[PlannedExperiment], width: int) -> list[
 
 def describe_size(plan: RunPlan) -> str:
     tests = format_count(sum(experiment.tests for experiment in plan.experiments), "test")
+    if any(experiment.scenarios for experiment in plan.experiments):  # one may turn out not to apply
+        tests = f"At most {tests}"
     duration = format_count(max(round(plan.seconds / 60), 1), "minute")
     return f"{tests}, about {duration}. Add -v for the scenarios, what is left out, and the usual substitutions."

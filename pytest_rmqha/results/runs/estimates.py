@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.model import releases
-from pytest_rmqha.results.model import PASSED, Manifest
+from pytest_rmqha.results.model import FAILED, PASSED, Manifest
 
 BRING_UP = 32.0
 """The seconds that a stack takes to start, if no earlier run measured them."""
@@ -22,15 +22,30 @@ FACTOR_FROM_4 = 1.0
 REQUESTED = "requested"
 FROM_STEPS = "from the steps"
 DECLARED = "declared"
+ADJUSTED = "adjusted to this run"
 DEFAULT = "default"
 
 
 @dataclass(frozen=True)
 class Estimate:
-    """A duration and its source: "measured in RUN", "declared", "requested" or "default"."""
+    """A duration and its source: "measured in RUN", or one of the names above."""
 
     seconds: float
     source: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Adjustment:
+    """How a shipped experiment differs from its declaration in one session."""
+
+    waits: float = 0.0
+    """The further seconds that it waits for the stack. They do not depend on the machine."""
+    share: float = 1.0
+    """The share of all its seconds that it needs."""
+    is_expected_to_fail: bool = False
+
+
+AS_DECLARED = Adjustment()
 
 
 def estimate_without_history(declared: float | None, profile: str) -> Estimate:
@@ -43,27 +58,29 @@ def estimate_without_history(declared: float | None, profile: str) -> Estimate:
 class Estimates:
     """Durations measured in earlier runs of the same topology or deployment, and series.
 
-    ``manifests`` are newest first.
+    ``manifests`` are newest first. ``config_digest`` is that of the files which are to be tested now.
     """
 
-    def __init__(self, manifests: Sequence[Manifest], *, topology: str, version: str) -> None:
+    def __init__(self, manifests: Sequence[Manifest], *, topology: str, version: str, config_digest: str = "") -> None:
         self._runs = [run for run in manifests if run.subject == topology and run.setting("version") == version]
         self._factor = FACTOR_BEFORE_4 if releases.FASTER_BOOT.is_missing_from(version) else FACTOR_FROM_4
+        self._config_digest = config_digest
 
-    def of(self, nodeids: Sequence[str], fallback: Estimate) -> Estimate:
-        """Return the duration of an experiment in the newest run in which its tests passed, or else ``fallback``."""
+    def of(self, nodeids: Sequence[str], fallback: Estimate, adjustment: Adjustment = AS_DECLARED) -> Estimate:
+        """Return the duration of an experiment in the newest comparable run, or else the adjusted ``fallback``."""
         if fallback.source in (REQUESTED, FROM_STEPS):  # an earlier run may have had other options
             return fallback
 
         for manifest in self._runs:
-            seconds = _measure_experiment(manifest, nodeids)
-            if seconds is not None:
-                return Estimate(seconds, f"measured in {manifest.run}")
+            if self._is_comparable(manifest, nodeids, is_expected_to_fail=adjustment.is_expected_to_fail):
+                return Estimate(_measure_experiment(manifest, nodeids), f"measured in {manifest.run}")
 
         is_shipped = all(nodeid.startswith("suites/") for nodeid in nodeids)
-        if is_shipped and fallback.source == DECLARED:
-            return Estimate(fallback.seconds * self._factor, DECLARED)
-        return fallback
+        if not is_shipped or fallback.source != DECLARED:
+            return fallback
+        declared = fallback.seconds * self._factor
+        adjusted = (declared + adjustment.waits) * adjustment.share
+        return Estimate(adjusted, DECLARED if adjusted == declared else ADJUSTED)
 
     def bring_up(self) -> Estimate:
         """Return the time that the stack takes to start."""
@@ -72,12 +89,23 @@ class Estimates:
                 return Estimate(manifest.bring_up_seconds, f"measured in {manifest.run}")
         return Estimate(BRING_UP * self._factor, DEFAULT)
 
+    def _is_comparable(self, manifest: Manifest, nodeids: Sequence[str], *, is_expected_to_fail: bool) -> bool:
+        """Return whether the run has timed the experiment, either on the same files or with the expected outcome."""
+        outcomes = {record.outcome for record in manifest.scenarios if record.nodeid in nodeids}
+        if not outcomes or not outcomes <= {PASSED, FAILED}:
+            return False
+        # The first test may have run the experiment before it turned out not to apply. Its time is then not stored.
+        if any(test.nodeid == nodeids[0] and test.code == "not_applicable" for test in manifest.left_out):
+            return False
 
-def _measure_experiment(manifest: Manifest, nodeids: Sequence[str]) -> float | None:
-    """Return the seconds that the tests of an experiment took, or None unless they ran and passed."""
+        has_same_files = bool(self._config_digest) and manifest.config_digest == self._config_digest
+        has_failed = FAILED in outcomes
+        return has_same_files or has_failed == is_expected_to_fail
+
+
+def _measure_experiment(manifest: Manifest, nodeids: Sequence[str]) -> float:
+    """Return the seconds that the tests of an experiment took."""
     records = [record for record in manifest.scenarios if record.nodeid in nodeids]
-    if not records or any(record.outcome != PASSED for record in records):
-        return None
 
     # The experiment runs inside whichever of its tests comes first.
     seconds = sum(record.seconds for record in records)

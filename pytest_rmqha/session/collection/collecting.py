@@ -312,7 +312,8 @@ def _check_machine(config: pytest.Config, inputs: SessionInputs, items: Sequence
     try:
         _validate_machine(config, inputs)
     except ConsentRequired as proposal:
-        proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), ending.load_estimates(config))
+        estimates = ending.load_estimates(config, items)
+        proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), estimates)
         raise
 
 

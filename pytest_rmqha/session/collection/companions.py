@@ -25,6 +25,17 @@ def find_companion_test(lead: pytest.Item, function: object, items: Sequence[pyt
     return None
 
 
+def list_companion_tests(items: Sequence[pytest.Item]) -> list[pytest.Item]:
+    """Return the first test of each experiment that may share the fault of another among the items."""
+    companion_tests = []
+    for item in items:
+        for function in (get_test_function(item), *find_experiments(item)):
+            companion_test = find_companion_test(item, function, items)
+            if companion_test is not None:
+                companion_tests.append(companion_test)
+    return companion_tests
+
+
 def _may_share_faults(config: pytest.Config) -> bool:
     """Return whether this is the gate on a copy, without a stated load.
 

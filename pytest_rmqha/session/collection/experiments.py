@@ -35,7 +35,7 @@ class ExperimentGroup:
     """The tests that share an experiment, in running order.
 
     ``name`` is that of the experiment, or the node id of a test that uses none. ``faults`` holds names and
-    descriptions.
+    descriptions. ``ticks`` is as in ``@experiment``.
     """
 
     name: str
@@ -43,6 +43,7 @@ class ExperimentGroup:
     estimate: Estimate
     faults: tuple[tuple[str, str], ...] = ()
     symptoms: frozenset[str] = frozenset()
+    ticks: float = 0.0
 
     @property
     def scenarios(self) -> list[Scenario]:
@@ -142,6 +143,7 @@ def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> Experi
         estimate=_estimate(items[0], sources),
         faults=_describe_faults(items[0], sources[:1] if checks_healthy_stack else sources),
         symptoms=frozenset(symptoms),
+        ticks=sum(get_declaration(source).ticks for source in sources),
     )
 
 

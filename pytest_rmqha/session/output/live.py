@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.results.runs.estimates import Estimates
 from pytest_rmqha.session.collection.experiments import group_by_experiment
+from pytest_rmqha.session.durations import Durations
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output.causes import CausePrinter
 from pytest_rmqha.session.output.display import Display, StatusSender, WorkersDisplay, is_terminal
@@ -30,7 +30,7 @@ def prepare(config: pytest.Config) -> None:
         config.stash[OUTPUT] = os.dup(sys.stdout.fileno())
 
 
-def begin(config: pytest.Config, items: Sequence[pytest.Item], estimates: Estimates) -> None:
+def begin(config: pytest.Config, items: Sequence[pytest.Item], estimates: Durations) -> None:
     """Start the display, unless there is no terminal reporter or -qq is given."""
     if items:
         _start_if_wanted(config, Display, _build_status(items, estimates))
@@ -42,7 +42,7 @@ def begin_for_workers(config: pytest.Config, read: Callable[[], Sequence[WorkerP
 
 
 def relay(
-    config: pytest.Config, items: Sequence[pytest.Item], estimates: Estimates, send: Callable[[str, float], None]
+    config: pytest.Config, items: Sequence[pytest.Item], estimates: Durations, send: Callable[[str, float], None]
 ) -> None:
     """Pass a worker's status line and its remaining seconds to ``send``, instead of displaying them."""
     if items:
@@ -86,10 +86,10 @@ def end(config: pytest.Config) -> None:
         del config.stash[OUTPUT]
 
 
-def _build_status(items: Sequence[pytest.Item], estimates: Estimates) -> Status:
+def _build_status(items: Sequence[pytest.Item], estimates: Durations) -> Status:
     planned = {}
     for experiment in group_by_experiment(items):
-        seconds = estimates.of(experiment.nodeids, experiment.estimate).seconds
+        seconds = estimates.of(experiment).seconds
         for item in experiment.items:
             label = " ".join(item.stash[MARKS].ids)
             planned[item] = PlannedTest(

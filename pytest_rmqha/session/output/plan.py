@@ -27,14 +27,15 @@ from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.model.expectations.scenarios import describe_expectations
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.results.runs import shards
-from pytest_rmqha.results.runs.estimates import Estimate, Estimates, minutes
+from pytest_rmqha.results.runs.estimates import Estimate, minutes
 from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.session.collection.experiments import ExperimentGroup
 from pytest_rmqha.session.collection.sharding import preview_shards
 from pytest_rmqha.session.deployed import list_cut_routes, list_formerly_bound_routes
+from pytest_rmqha.session.durations import Durations
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.parallel import sizing
-from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, CONFIGURATION, SETTINGS
+from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings
 from pytest_rmqha.settings.settings import Settings
 
@@ -45,12 +46,12 @@ MIN_SAVING = 30.0
 
 
 def format_plan(
-    experiments: Sequence[ExperimentGroup], settings: Settings, estimates: Estimates, *, verbose: bool = True
+    experiments: Sequence[ExperimentGroup], settings: Settings, estimates: Durations, *, verbose: bool = True
 ) -> list[str]:
     """Format the plan, without the deselected tests."""
     if not experiments:
         return []
-    durations = [estimates.of(experiment.nodeids, experiment.estimate) for experiment in experiments]
+    durations = [estimates.of(experiment) for experiment in experiments]
     tests_per_id = _count_tests_per_id(experiments)
     lines = list(format_application(settings.app)) if settings.app else []
     if verbose:
@@ -66,7 +67,7 @@ def format_plan(
     return [*lines, _format_total(experiments, durations, estimates.bring_up())]
 
 
-def advise_workers(config: pytest.Config, experiments: Sequence[ExperimentGroup], estimates: Estimates) -> list[str]:
+def advise_workers(config: pytest.Config, experiments: Sequence[ExperimentGroup], estimates: Durations) -> list[str]:
     """Return a line with the ``-n`` to use and its saving, if the engine has room for several stacks."""
     settings = config.stash[SETTINGS]
     divisible_count = sum(1 for experiment in experiments if experiment.ids)
@@ -77,7 +78,7 @@ def advise_workers(config: pytest.Config, experiments: Sequence[ExperimentGroup]
     if most_workers == 1:
         return []
 
-    durations = [estimates.of(experiment.nodeids, experiment.estimate).seconds for experiment in experiments]
+    durations = [estimates.of(experiment).seconds for experiment in experiments]
     seconds_by_workers = {1: sum(durations)}
     for count in range(2, most_workers + 1):
         seconds_by_workers[count] = _estimate_longest_shard(experiments, durations, count)
@@ -106,9 +107,9 @@ def _estimate_longest_shard(experiments: Sequence[ExperimentGroup], durations: S
     return max(longest, shards.IDLE_SECONDS) if has_idle_clients else longest
 
 
-def format_duration(experiments: Sequence[ExperimentGroup], estimates: Estimates) -> str:
+def format_duration(experiments: Sequence[ExperimentGroup], estimates: Durations) -> str:
     """Format the duration and the ids of the scenarios, for the operator who is asked for consent."""
-    durations = [estimates.of(experiment.nodeids, experiment.estimate) for experiment in experiments]
+    durations = [estimates.of(experiment) for experiment in experiments]
     total = minutes(sum(duration.seconds for duration in durations) + estimates.bring_up().seconds)
     ids = list(_count_tests_per_id(experiments))
     lines = [f"Duration: {total} if no fault is left out, plus what your hosts need to boot."]
@@ -134,8 +135,14 @@ def check_files(files: Configuration, settings: Settings) -> list[Finding]:
     return list(dict.fromkeys(findings))
 
 
-def list_defects(config: pytest.Config, findings: Sequence[Finding]) -> list[Finding]:
-    """Add to the findings the defects and risks. Only a selected promise is expected to fail.
+def predict_failures(config: pytest.Config, items: Sequence[pytest.Item]) -> set[str]:
+    """Return the ids of the promises that a plan of these tests expects to fail."""
+    defects = config.stash[DEFECTS] if DEFECTS in config.stash else list_defects(config, [], items)
+    return {defect.promise for defect in defects if defect.promise}
+
+
+def list_defects(config: pytest.Config, findings: Sequence[Finding], items: Sequence[pytest.Item]) -> list[Finding]:
+    """Add to the findings the defects and risks. Only a promise that one of the ``items`` tests is expected to fail.
 
     After an upgrade, the promises are tested on other files and another series, so nothing is predicted for them.
     """
@@ -148,7 +155,7 @@ def list_defects(config: pytest.Config, findings: Sequence[Finding]) -> list[Fin
     if settings.upgrade_to is not None:
         stated = list_findings(files, settings.series, predicting=(), further=findings)
         return omit_accepted_streams(stated, unaccepted_streams)
-    selected_ids = {name for item in config.stash.get(CHOSEN, []) for name in item.stash[MARKS].ids}
+    selected_ids = {name for item in items for name in item.stash[MARKS].ids}
     # A lossy queue removes only the predictions about itself, and not those of whole rules.
     rules = select_predicting_rules(replace(terms, lossy_queues=()), settings.budget_scale)
     selected_rules = [rule for rule in rules if rule.predicts and rule.predicts.promise in {START, *selected_ids}]
@@ -227,6 +234,8 @@ def _format_ordinary_tests(experiment: ExperimentGroup) -> list[str]:
 
 def _format_total(experiments: Sequence[ExperimentGroup], durations: Sequence[Estimate], start_up: Estimate) -> str:
     tests = format_count(sum(len(experiment.items) for experiment in experiments), "test")
+    if any(experiment.ids for experiment in experiments):  # a scenario may turn out not to apply
+        tests = f"at most {tests}"
     total = minutes(sum(duration.seconds for duration in durations) + start_up.seconds)
     sources = Counter(duration.source for duration in durations).most_common()
     source_counts = ", ".join(f"{count} {source}" for source, count in sources)

@@ -87,10 +87,11 @@ def _format_plan(config: pytest.Config) -> list[str]:
     findings = stash.get(DEFECTS, [])
     deselected = stash[DESELECTED]
     verbose = get_verbosity(config) > 0
-    planned = group_by_experiment(list_planned_tests(config)) if is_dry_run(config) else []
+    tests = list_planned_tests(config) if is_dry_run(config) else []
+    planned = group_by_experiment(tests)
 
     lines = format_problems(findings, verbose=verbose, folder=stash[SETTINGS].own_files)
-    estimates = ending.load_estimates(config)
+    estimates = ending.load_estimates(config, tests)
     lines += plan.format_plan(planned, stash[SETTINGS], estimates, verbose=verbose)
     lines += plan.advise_workers(config, planned, estimates)
     lines += resumed_run.format_earlier_problems(config)

@@ -114,7 +114,7 @@ class Worker:
         """Handle signals, relay the status line, and stop when the controller says so or disappears."""
         config = self._config
         keep_signals(config)
-        live.relay(config, chosen, ending.load_estimates(config), self._send_status)
+        live.relay(config, chosen, ending.load_estimates(config, chosen), self._send_status)
         self._orders["channel"].setcallback(self._stop, endmarker="the controller has gone")
 
     @pytest.hookimpl(wrapper=True)

@@ -66,7 +66,7 @@ class Isolation:
         return self.history.without_waits_of("pinned")
 
 
-@experiment(seconds=40, faults=[isolated], under_load=True, places_backlog=True)
+@experiment(seconds=40, faults=[isolated], under_load=True, places_backlog=True, ticks=1.25)
 def isolate_broker_silently(stage: Stage) -> Isolation:
     """Isolate a broker silently. Publishers wait for their confirms until it has detected the cut and paused.
 

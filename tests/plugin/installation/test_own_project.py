@@ -13,7 +13,7 @@ from tests.support.warm_command import WarmCommand
 pytestmark = pytest.mark.xdist_group("wheel")
 PLAN = ("rmqha", "verify", "tests", "--plan")
 TEST = "def test_orders_survive(rmq_amqp_url): pass\n"
-TEST_COUNT = re.compile(r"^(\d+) tests?, about", re.MULTILINE)  # "52 tests, about 9 minutes."
+TEST_COUNT = re.compile(r"^(?:At most )?(\d+) tests?, about", re.MULTILINE)  # "At most 52 tests, about 9 minutes."
 
 
 @pytest.fixture

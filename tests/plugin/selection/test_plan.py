@@ -45,7 +45,7 @@ def test_plan_lists_each_experiment_once_with_fault_ids_and_duration(
             "         on 4.3, quorum: elected (*",
             "    K1   *",
             "  2 V1  promise; 0.7 min (default)  test_scenarios.py::test_alone",
-            "estimated total 1.9 min: 3 tests in 2 experiments, start-up 0.5 min (default); durations: 2 default",
+            "estimated total 1.9 min: at most 3 tests in 2 *, start-up 0.5 min (default); durations: 2 default",
         ]
     )
     result.stdout.no_fnmatch_line("*mirrored: *")
@@ -120,7 +120,7 @@ def test_tests_and_deselections_are_listed_only_when_verbose(session):
 
     assert result.outlines[-4:-1] == [
         "scenarios (see -v for their faults and tests): N1 K1 V1",
-        "estimated total 2.0 min: 3 tests in 2 experiments, start-up 0.6 min (default); durations: 2 default",
+        "estimated total 2.0 min: at most 3 tests in 2 experiments, start-up 0.6 min (default); durations: 2 default",
         "1 test deselected (see -v): 1 not applicable",
     ]
     assert "RabbitMQ HA plan" in result.outlines[-5]

@@ -47,7 +47,9 @@ def test_plan_without_scenarios_lists_the_ordinary_tests(session: Session, pytes
 def test_short_plan_counts_them_beside_the_scenarios(session: Session) -> None:
     result = session(ORDINARY + SHARED, "--rmq-plan")
 
-    result.stdout.fnmatch_lines(["scenarios (*): N1", "ordinary tests (*): 3", "*: 4 tests in 3 experiments, *"])
+    result.stdout.fnmatch_lines(
+        ["scenarios (*): N1", "ordinary tests (*): 3", "*: at most 4 tests in 3 experiments, *"]
+    )
 
 
 def test_observer_of_a_shared_experiment_is_named(session: Session) -> None:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
+
 from pytest_rmqha.results.runs.estimates import (
     BRING_UP,
     BY_PROFILE,
+    Adjustment,
     Estimate,
     Estimates,
     estimate_without_history,
@@ -75,3 +78,41 @@ def test_only_shipped_durations_are_longer_before_4_0():
     assert estimates_3_13.of(["suites/test_1.py::test_a"], declared).seconds == 48
     assert estimates_4_3.of(["suites/test_1.py::test_a"], declared).seconds == 40
     assert estimates_3_13.of(["tests/test_mine.py::test_a"], declared).seconds == 40
+
+
+def test_waits_are_added_to_shipped_durations_and_are_not_scaled():
+    estimates = Estimates([], topology="3node", version="3.13")
+    declared = estimate_without_history(40, "gate")
+
+    assert estimates.of(["suites/a"], declared, Adjustment(waits=60)) == Estimate(108, "adjusted to this run")
+    assert estimates.of(["tests/a"], declared, Adjustment(waits=60)) == declared
+
+
+@pytest.mark.parametrize(
+    ("outcome", "digest", "is_expected_to_fail", "is_used"),
+    [
+        ("failed", "abc", False, True),
+        ("failed", "edited", True, True),
+        ("failed", "edited", False, False),
+        ("passed", "abc", True, True),
+        ("passed", "edited", True, False),
+        ("undecided", "abc", True, False),
+    ],
+)
+def test_earlier_run_counts_on_the_same_files_or_with_the_expected_outcome(
+    outcome, digest, is_expected_to_fail, is_used
+):
+    run = parse(manifest("earlier", scenario("a", outcome, seconds=300), config_digest="abc"))
+    estimates = Estimates([run], topology="3node", version="3.10", config_digest=digest)
+
+    adjustment = Adjustment(is_expected_to_fail=is_expected_to_fail)
+    estimate = estimates.of(["a"], estimate_without_history(10, "gate"), adjustment)
+
+    assert estimate.seconds == (300 if is_used else 10)
+
+
+def test_earlier_run_is_ignored_if_the_test_that_ran_the_experiment_did_not_apply():
+    left_out = [{"nodeid": "a", "ids": ["G22"], "reason": "requires an MQTT port", "code": "not_applicable"}]
+    run = manifest("earlier", scenario("b", seconds=0.01), left_out=left_out)
+
+    assert estimate_from(run, declared=12) == Estimate(12, "declared")

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 from experiments.baseline.idle_connections import IDLE_FOR, RUNNING_CLIENTS
 
-from pytest_rmqha.scenarios.catalogue import SHIPPED, Trait
+from pytest_rmqha.scenarios.catalogue import SHIPPED
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.stash import CHOSEN
+from pytest_rmqha.session.stash import CHOSEN, FINAL_RESTARTS
 from pytest_rmqha.testing import Budgets, Diagnoser, Series, Stage
 
 
@@ -24,11 +24,10 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 def _spare_idle_clients(request: pytest.FixtureRequest) -> None:
     """Keep G1 from waiting for its full time at the end, after a restart of the cluster or a rebuild of the stack."""
     stash = request.config.stash
-    marks = request.node.stash.get(MARKS, None)
-    if RUNNING_CLIENTS not in stash or marks is None:
+    if RUNNING_CLIENTS not in stash or MARKS not in request.node.stash:
         return
     if any("G1" in item.stash[MARKS].ids for item in stash[CHOSEN]):
-        stash[RUNNING_CLIENTS].protect_evidence(IDLE_FOR, restarts_cluster=marks.has(Trait.RESTARTS_CLUSTER))
+        stash[RUNNING_CLIENTS].protect_evidence(IDLE_FOR, is_last_chance=request.node in stash[FINAL_RESTARTS])
 
 
 @pytest.fixture

@@ -27,7 +27,6 @@ MAX_EXTENDED_FACTOR = 3
 
 EARLY_END_INTERVAL = 2.0  # seconds between two searches for a reason to end a wait early
 EARLY_END_CONFIRMATIONS = 3
-"""A wait ends early once this many searches in a row have given the same reason."""
 
 
 class _Process:
@@ -120,11 +119,13 @@ class EarlyEnd(Generic[T]):
     """
 
     explain: Callable[[T], str]
+    confirmations: int = EARLY_END_CONFIRMATIONS
+    """How many searches in a row must give the same reason. One is enough for a reason that cannot be transient."""
     reason: str = field(default="", init=False)
     """Why the wait ended early. It is empty unless it did."""
     _searched_after: float = field(default=0.0, init=False)
     _candidate: str = field(default="", init=False)
-    _confirmations: int = field(default=0, init=False)
+    _repetitions: int = field(default=0, init=False)
 
     def observe(self, answer: T, waited: float) -> None:
         """Search for a reason if that is due, and set ``reason`` once it is confirmed."""
@@ -138,9 +139,9 @@ class EarlyEnd(Generic[T]):
 
         if candidate != self._candidate:
             self._candidate = candidate
-            self._confirmations = 0
-        self._confirmations += 1
-        if self._confirmations >= EARLY_END_CONFIRMATIONS:
+            self._repetitions = 0
+        self._repetitions += 1
+        if self._repetitions >= self.confirmations:
             self.reason = candidate
 
     def describe(self) -> str:

@@ -22,6 +22,7 @@ from pytest_rmqha.session import ending
 from pytest_rmqha.session.beginning import IS_LATE, is_worker
 from pytest_rmqha.session.beginning import read_settings as read_settings  # released as plugin.read_settings
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
+from pytest_rmqha.session.collection.order import list_final_restarts
 from pytest_rmqha.session.collection.uncollected import narrowed
 from pytest_rmqha.session.output import allure_view, live, server_reports
 from pytest_rmqha.session.output.header import describe_tested_stack
@@ -36,7 +37,7 @@ from pytest_rmqha.session.runtest.recorder import (
     require_verdict,
     to_no_verdict,
 )
-from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, CONFIGURATION, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, CONFIGURATION, FINAL_RESTARTS, RUN, SETTINGS, is_dry_run
 from pytest_rmqha.session.usage import BY_RUNNING_TEST
 
 pytest_plugins = (
@@ -119,6 +120,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         server_reports.require_private(config)
     chosen = [item for item in session.items if is_scenario(item)]
     config.stash[CHOSEN] = chosen
+    config.stash[FINAL_RESTARTS] = list_final_restarts(chosen)
     if chosen and not is_dry_run(config) and not is_worker(config):
         _start_run(config, chosen)
 

@@ -34,6 +34,8 @@ MANIFEST: pytest.StashKey[Manifest] = pytest.StashKey()
 MEASURED: pytest.StashKey[Measured] = pytest.StashKey()
 CHOSEN: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 """The selected scenarios, in running order."""
+FINAL_RESTARTS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
+"""Those of them that restart the cluster, and after which no client stays connected for long."""
 ORDINARY: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 """The selected tests that use the plugin without being scenarios; set only in a plan that was not refused."""
 ACCEPTED: pytest.StashKey[bool] = pytest.StashKey()

@@ -55,7 +55,7 @@ def explain_ignored_partitions(nodes: Iterable[Node]) -> str:
 
 
 def explain_no_pause(nodes: Iterable[Node]) -> str:
-    """Return why none of these brokers will pause while one is isolated. ``autoheal`` acts only after the cut."""
+    """Return why none of these brokers will pause in a partition. ``autoheal`` only restarts some afterwards."""
     strategies = {read_partition_strategy(node.evaluate) for node in nodes}
     if strategies.issubset(WITHOUT_PAUSE):
         return f"cluster_partition_handling is {' or '.join(sorted(strategies))}"

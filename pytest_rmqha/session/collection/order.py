@@ -16,6 +16,8 @@ from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
 SHORT_SECONDS = 30.0
 """The limit for a short experiment. Longer ones stay in chapter order."""
+LONG_SERIES_SECONDS = 120.0
+"""An idle client needs 90 s, and the first faults of a series may strike its broker."""
 
 
 def sort_for_session(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pytest.Item]:
@@ -78,6 +80,27 @@ def replace_scenarios(
     items[:] = placed
 
 
+def list_final_restarts(scenarios: Sequence[pytest.Item]) -> list[pytest.Item]:
+    """Return the restarts of the cluster that are not followed by a long series of faults which spare some clients."""
+    final_restarts: list[pytest.Item] = []
+    seconds_in_series = 0.0
+    for experiment in reversed(group_by_experiment(scenarios)):
+        if experiment.has(Trait.RESTARTS_CLUSTER):
+            final_restarts += experiment.items
+        spares_clients = _keeps_some_clients(experiment) and not experiment.has(Trait.RESTARTS_CLUSTER)
+        if spares_clients and not _runs_last(experiment):
+            seconds_in_series += experiment.estimate.seconds
+        else:
+            seconds_in_series = 0.0
+        if seconds_in_series >= LONG_SERIES_SECONDS:
+            break
+    return final_restarts
+
+
+def _keeps_some_clients(experiment: ExperimentGroup) -> bool:
+    return experiment.turn not in (BALANCERS, WHOLE_CLUSTER)
+
+
 def _get_worker_number(config: pytest.Config) -> int | None:
     """Return the number of this pytest-xdist worker, or None unless the session is one of several."""
     shard = config.stash[SETTINGS].shard
@@ -108,8 +131,7 @@ def _rank_short_experiment(experiment: ExperimentGroup) -> tuple[bool, bool, flo
     of single brokers, instead of delaying the end of the run.
     """
     has_faults = bool(experiment.faults)
-    keeps_some_clients = experiment.turn not in (BALANCERS, WHOLE_CLUSTER)
-    return has_faults, keeps_some_clients, experiment.estimate.seconds
+    return has_faults, _keeps_some_clients(experiment), experiment.estimate.seconds
 
 
 def _sort_for_worker(experiments: Sequence[ExperimentGroup], worker_number: int) -> list[ExperimentGroup]:

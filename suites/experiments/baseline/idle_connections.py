@@ -159,9 +159,12 @@ class IdleClients:
         waits = self._read(SHORT_RESULT_FILE)
         return waits if len(waits) == count else ()
 
-    def protect_evidence(self, budget: Budget, *, restarts_cluster: bool) -> None:
-        """Call this before each scenario, which may disconnect every client or begin with a rebuild."""
-        if restarts_cluster:
+    def protect_evidence(self, budget: Budget, *, is_last_chance: bool) -> None:
+        """Call this before each scenario, which may begin with a rebuild.
+
+        It ``is_last_chance`` if it disconnects every client, and the later ones leave no client alone for long enough.
+        """
+        if is_last_chance:
             self.await_if_nearly_proven(budget)
         if self._stack.needs_rebuild:
             self._keep_evidence(budget)

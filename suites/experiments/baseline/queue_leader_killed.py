@@ -501,7 +501,7 @@ def _await_leaders(
         return explain_unavailable_queues(leaderless, unreplicated)
 
     what = "new queue leaders"
-    early_end = EarlyEnd(explain_leaderless)
+    early_end = EarlyEnd(explain_leaderless, confirmations=1)  # a queue gains no replica while its broker is down
     with stage.timeline.waiting(what):
         matches_in_time(
             record_new_leaders,

@@ -18,7 +18,7 @@ from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.model.expectations import PartitionOutcome, expect_partial_partition
 from pytest_rmqha.model.objectives import LATEST
-from pytest_rmqha.stack.dead_ends import explain_ignored_partitions, explain_no_pause, has_noticed_isolation
+from pytest_rmqha.stack.dead_ends import explain_no_pause, has_noticed_isolation
 from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.testing import (
     Budget,
@@ -148,7 +148,7 @@ def await_pair_paused(cluster: Cluster) -> frozenset[str]:
         lambda nodes: len(nodes) >= 2,
         what="two brokers to pause",
         within=seconds(15),
-        early_end=EarlyEnd(lambda _paused: explain_ignored_partitions(cluster.nodes)),
+        early_end=EarlyEnd(lambda _paused: explain_no_pause(cluster.nodes), confirmations=1),
     )
     return watch_paused(cluster, WATCH_AFTER_PAUSE)
 
@@ -196,7 +196,7 @@ def rule_out_pause(cluster: Cluster, node: Node) -> EarlyEnd[bool]:
             return f"{node} has lost its peers and {strategy}"
         return ""
 
-    return EarlyEnd(explain)
+    return EarlyEnd(explain, confirmations=1)  # no connection can return during the cut
 
 
 def await_pause(

@@ -55,10 +55,10 @@ def stage(world, monkeypatch):
 @pytest.mark.parametrize(
     ("strategy", "peers_of_victim", "peers_of_keeper", "expected"),
     [
-        ("ignore", "[]", "[rabbit@host3]", 6),
+        ("ignore", "[]", "[rabbit@host3]", 2),
         ("ignore", f"[{A}]", "[rabbit@host3]", 30),
         ("ignore", "[]", f"[{B},rabbit@host3]", 30),
-        ("autoheal", "[]", "[rabbit@host3]", 6),
+        ("autoheal", "[]", "[rabbit@host3]", 2),
         ("autoheal", f"[{A}]", "[rabbit@host3]", 30),
         ("pause_minority", "[]", "[rabbit@host3]", 30),
     ],
@@ -76,7 +76,7 @@ def test_cut_is_held_until_both_sides_have_noticed_and_ignored_it(
     assert (paused_after, waited()) == (math.inf, expected)
 
 
-@pytest.mark.parametrize(("strategy", "expected"), [("ignore", 6), ("pause_minority", 15)])
+@pytest.mark.parametrize(("strategy", "expected"), [("ignore", 2), ("autoheal", 2), ("pause_minority", 15)])
 def test_pair_that_ignores_partitions_is_not_expected_to_pause(
     experiments, stage, evidence, waited, monkeypatch, strategy, expected
 ):
@@ -89,7 +89,7 @@ def test_pair_that_ignores_partitions_is_not_expected_to_pause(
     assert waited() == expected
 
 
-@pytest.mark.parametrize(("unreplicated", "expected"), [(2, 6), (1, 15)])
+@pytest.mark.parametrize(("unreplicated", "expected"), [(2, 2), (1, 15)])
 def test_new_leader_is_awaited_while_one_queue_may_get_it(experiments, world, stage, waited, unreplicated, expected):
     queues = [Queue.from_api(world.has_queue(name, node=A, state="down")) for name in ("one", "two")]
 

@@ -75,7 +75,7 @@ def test_rebuild_keeps_the_proof_that_an_idle_client_survives(monkeypatch, befor
         monkeypatch.setattr(clients, "waits", lambda: waits)
 
     log(before_rebuild)
-    clients.protect_evidence(seconds(90), restarts_cluster=False)
+    clients.protect_evidence(seconds(90), is_last_chance=False)
     log(after_rebuild)
 
     assert clients.measure_survival(seconds(90)).outcome is expected
@@ -93,7 +93,7 @@ def test_log_of_clients_that_have_died_is_not_kept_as_proof(monkeypatch, pgrep_c
     monkeypatch.setattr(clients, "await_verdict", clients._evaluate)
     monkeypatch.setattr(clients, "_read", lambda _path: (Wait("idle", "idle.0", 0, None, heartbeat=60),))
 
-    clients.protect_evidence(seconds(90), restarts_cluster=False)
+    clients.protect_evidence(seconds(90), is_last_chance=False)
     monkeypatch.setattr(clients, "waits", lambda: (Wait("idle", "idle.0", 195, None, heartbeat=60),))
 
     assert clients.measure_survival(seconds(90)).outcome is expected

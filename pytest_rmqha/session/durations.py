@@ -31,6 +31,8 @@ TURN = 20.0
 """One more balancer's turn as the holder of a VIP."""
 STALE_ARP = 6.0
 """The watch of clients whose ARP entry names the wrong balancer."""
+LONGEST_AWAITED_REFRESH = 45.0
+"""A split brain does not wait for a longer ``garp_master_refresh``."""
 LONGEST_WAIT = 90.0
 """No experiment waits longer for one timer of a balancer."""
 HEALTH_CHECK_SHARE = 0.4
@@ -118,7 +120,9 @@ def _estimate_stale_arp(experiment: ExperimentGroup, timers: StackTimers) -> flo
     is_refreshed_soon = 0 < timers.garp_refresh <= REFERENCE_TIMERS.garp_refresh
     if is_refreshed_soon or not _injects(experiment, vrrp_dropped.__name__):
         return 0.0
-    return STALE_ARP + min(timers.garp_refresh, LONGEST_WAIT)
+    if not 0 < timers.garp_refresh <= LONGEST_AWAITED_REFRESH:
+        return STALE_ARP
+    return STALE_ARP + 1.5 * timers.garp_refresh  # the wait for the next one, and the outage until the one after
 
 
 def _takes_turns(experiment: ExperimentGroup) -> bool:

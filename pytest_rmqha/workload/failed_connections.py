@@ -30,7 +30,7 @@ class RoleStatus(TypedDict):
     has_failed_to_connect: bool  # in its latest attempt
 
 
-class Status(TypedDict):
+class WorkloadStatus(TypedDict):
     """The load client's report of its progress."""
 
     streams: Mapping[str, StreamStatus]
@@ -38,7 +38,7 @@ class Status(TypedDict):
 
 
 def find_unserved_clients(
-    wanted: Sequence[str], before: Mapping[str, StreamStatus], now: Status, queues: Sequence[str]
+    wanted: Sequence[str], before: Mapping[str, StreamStatus], now: WorkloadStatus, queues: Sequence[str]
 ) -> list[str]:
     """Describe the publishers that try but get no new confirm, and the consumers that cannot connect.
 
@@ -59,7 +59,7 @@ def find_unserved_clients(
     return problems
 
 
-def list_unconnected_quiet_clients(status: Status) -> list[str]:
+def list_unconnected_quiet_clients(status: WorkloadStatus) -> list[str]:
     """Return the prober, the idle client and the holding consumer, if their latest attempt to connect has failed."""
     names = []
     for name, role in status.get("roles", {}).items():

@@ -19,7 +19,11 @@ from pytest_rmqha.base.waiting import Budget, await_match, seconds, to_budget, w
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.protocols import Addressable, ClientWire
 from pytest_rmqha.model.topology import ServiceEndpoint
-from pytest_rmqha.workload.failed_connections import Status, find_unserved_clients, list_unconnected_quiet_clients
+from pytest_rmqha.workload.failed_connections import (
+    WorkloadStatus,
+    find_unserved_clients,
+    list_unconnected_quiet_clients,
+)
 from pytest_rmqha.workload.fault_intervals import (
     list_cluster_changes,
     list_disturbances,
@@ -410,8 +414,8 @@ class Workload:
         """Return the counts and publisher state of each of the ``streams``, and the state of each of the ``roles``."""
         return self.wire.ask("progress", within=10)
 
-    def _read_status(self) -> Status:
-        return cast("Status", self.status())
+    def _read_status(self) -> WorkloadStatus:
+        return cast("WorkloadStatus", self.status())
 
     def ledger(self) -> Mapping[str, Any]:
         """Return the record so far, without stopping the workload."""

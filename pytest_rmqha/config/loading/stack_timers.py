@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.config.haproxy.check_timers import read_check_timers
 from pytest_rmqha.config.haproxy.parser import read_balancer_sections
+from pytest_rmqha.config.keepalived.announcements import read_garp_refresh
 from pytest_rmqha.config.keepalived.election import read_preemption_delay
-from pytest_rmqha.config.keepalived.parser import parse_statements, read
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, read_balancers
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.objectives import TICK_TIME
-
-_GARP_REFRESH_KEYWORDS = ("garp_master_refresh", "vrrp_garp_master_refresh")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -33,11 +31,12 @@ class StackTimers:
 
 def read_stack_timers(files: Configuration) -> StackTimers:
     """Return the timers. One that is missing or unreadable has its program's default."""
+    instances = _list_tested_instances(files)
     return StackTimers(
         tick_time=max(map(_read_tick_time, files.brokers.values()), default=TICK_TIME),
         health_check=max(_time_health_checks(files), default=0.0),
-        garp_refresh=max(_read_garp_refreshes(files.balancers.values()), default=0.0),
-        preemption_delay=max(_read_preemption_delays(files), default=None),
+        garp_refresh=max(map(read_garp_refresh, instances), default=0.0),
+        preemption_delay=max(_read_preemption_delays(instances), default=None),
     )
 
 
@@ -56,20 +55,16 @@ def _time_health_checks(files: Configuration) -> Iterator[float]:
                 yield timers.check_cycle + (timers.fall - 1) * timers.fast_interval
 
 
-def _read_garp_refreshes(balancers: Iterable[Sequence[ConfigFile]]) -> Iterator[float]:
-    for balancer in balancers:
-        for statement in parse_statements(read(balancer).lines):
-            if statement.keyword in _GARP_REFRESH_KEYWORDS and statement.argument.isdecimal():
-                yield float(statement.argument)
-
-
-def _read_preemption_delays(files: Configuration) -> Iterator[float]:
-    """Yield the delay of each balancer that takes the VIP from a healthy peer."""
+def _list_tested_instances(files: Configuration) -> list[VrrpInstance]:
     hosts = {balancer.service: balancer.hostname for balancer in files.topology.balancers}
     instances: list[VrrpInstance] = []
     for vrrp in read_balancers(files.balancers, hosts).values():
         instances += [instance for instance in vrrp.instances if files.topology.vip in instance.vips]
+    return instances
 
+
+def _read_preemption_delays(instances: Sequence[VrrpInstance]) -> Iterator[float]:
+    """Yield the delay of each balancer that takes the VIP from a healthy peer."""
     for instance in instances:
         if any(instance.preempts(peer) for peer in instances):
             yield read_preemption_delay(instance)

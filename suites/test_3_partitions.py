@@ -19,6 +19,7 @@ from experiments.partitions.cuts import (
     Isolation,
     await_any_pause,
     await_clients_moved,
+    await_clients_without_pause,
     await_pair_paused,
     await_pause,
     confirm_timeout,
@@ -181,6 +182,8 @@ def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_st
             paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, rule_out_pause(cluster, victim))
             if math.isfinite(paused_after):
                 await_clients_moved(rmq_stage, workload, clients, within=seconds(15))
+            else:
+                await_clients_without_pause(rmq_stage, workload)
             others_answered = all(node.answers() for node in cluster.others(victim))
 
     limit = rmq_budget.of(CLEAN_PARTITION, "noticed")

@@ -45,6 +45,7 @@ from pytest_rmqha.base.waiting import EarlyEnd
 from pytest_rmqha.errors import NoAnswer
 from pytest_rmqha.model.queues.plan import ABSENCE, Plan, Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.results.metrics.gaps import SHORTEST_WAIT_FOR_REPAIR
 from pytest_rmqha.stack.dead_ends import explain_unavailable_queues, explain_unsynchronised_mirrors, find_unreplicated
 from pytest_rmqha.testing import (
     NOT_TESTED,
@@ -497,6 +498,8 @@ def _await_leaders(
         return led_after
 
     def explain_leaderless(delays: Mapping[Queue, float]) -> str:
+        if clock.now() - injected_at <= SHORTEST_WAIT_FOR_REPAIR:  # the reports would take that for a failover
+            return ""
         leaderless = [queue for queue in queues if queue not in delays]
         return explain_unavailable_queues(leaderless, unreplicated)
 

@@ -11,7 +11,7 @@ from experiments.balancers.reaction import await_new_client, await_reaction
 from experiments.events import find_injection_time
 from experiments.partitions.new_channel import inject_with_new_channel
 from experiments.partitions.split import SplitRepair, publish_on_each_side
-from experiments.waits import note_early_end, time_match
+from experiments.waits import makes_progress, note_cut_short, note_early_end, time_match
 from experiments.workloads.backlog import LeaderBacklog
 from experiments.workloads.user_backlog import UserBacklog, UserTraffic
 from pytest_rmqha.base import dialling
@@ -43,6 +43,7 @@ MARGIN = 20.0
 """Seconds allowed for a broker to close its listeners after the latest possible detection of a silent peer."""
 PAUSING = 10.0
 """Seconds that publishers wait for that. The default limit on their outage then leaves them 5 s to reconnect."""
+SERVED_WITHOUT_PAUSE = seconds(8)  # a publisher gives up on a confirm after 8 s, of which at least 2 s have passed
 WATCH_AFTER_PAUSE = seconds(3)
 """Long enough to detect a third broker pausing: each checks once a second whether it is in a minority."""
 
@@ -131,6 +132,12 @@ def await_clients_moved(stage: Stage, workload: Workload, clients: Sequence[str]
     workload.await_progress(within=within, deliveries=False, streams=clients)
     workload.await_progress(within=within)
     await_new_client(workload)
+
+
+def await_clients_without_pause(stage: Stage, workload: Workload) -> None:
+    """Keep a cut that causes no pause until the clients are served. Otherwise its length would be their outage."""
+    if not makes_progress(workload, SERVED_WITHOUT_PAUSE):
+        note_cut_short(stage)
 
 
 def predict_partial_partition(stage: Stage, node: Node) -> tuple[bool, str]:

@@ -16,6 +16,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.execution import scenario
 from pytest_rmqha.execution.overload import is_timed
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.testing import InvariantNotUpheld
 from tests.support.doubles.fake_evidence import A, B, Evidence
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.stages import make_stage
@@ -76,6 +77,16 @@ def test_cut_is_held_until_both_sides_have_noticed_and_ignored_it(
     assert (paused_after, waited()) == (math.inf, expected)
 
 
+@pytest.mark.parametrize("is_served", [True, False])
+def test_outage_in_a_cut_without_a_pause_is_measured_or_marked_as_cut_short(experiments, stage, is_served):
+    workload = Mock()
+    workload.await_progress.side_effect = None if is_served else InvariantNotUpheld("no confirm")
+
+    experiments("partitions.cuts").await_clients_without_pause(stage, workload)
+
+    assert any(event.data.get("cut_short") for event in stage.timeline.events) is not is_served
+
+
 @pytest.mark.parametrize(("strategy", "expected"), [("ignore", 2), ("autoheal", 2), ("pause_minority", 15)])
 def test_pair_that_ignores_partitions_is_not_expected_to_pause(
     experiments, stage, evidence, waited, monkeypatch, strategy, expected
@@ -89,8 +100,12 @@ def test_pair_that_ignores_partitions_is_not_expected_to_pause(
     assert waited() == expected
 
 
-@pytest.mark.parametrize(("unreplicated", "expected"), [(2, 2), (1, 15)])
-def test_new_leader_is_awaited_while_one_queue_may_get_it(experiments, world, stage, waited, unreplicated, expected):
+@pytest.mark.parametrize(("unreplicated", "fault_age", "expected"), [(2, 6, 2), (1, 6, 15), (2, 1, 15)])
+def test_new_leader_is_awaited_while_one_queue_may_get_it(
+    experiments, world, stage, waited, monkeypatch, unreplicated, fault_age, expected
+):
+    now = stage.events[-1].at + fault_age
+    monkeypatch.setattr("pytest_rmqha.base.clock.now", lambda: now)
     queues = [Queue.from_api(world.has_queue(name, node=A, state="down")) for name in ("one", "two")]
 
     led_after = experiments("baseline.queue_leader_killed")._await_leaders(

@@ -2,7 +2,7 @@
 # The entries are model-labelled. tests/unit/project/test_defect_basis.py checks the runs, but not the sources.
 #
 # mutants: cases in results.json that have shown the harm
-# stacks:  for a stack in ordinary_results.json, the promise that it has failed
+# stacks:  for a stack in gate_results.json, the promise that it has failed
 # source:  the program's documentation or source code
 # note:    what that says, and the versions and values to which the defect is limited
 
@@ -178,7 +178,6 @@ haproxy.long-check-timeout:
 
 haproxy.no-redispatch:
   mutants: [H17b]
-  stacks: {typical-pair: N5}
   note: The dead broker stayed UP for 25 s and for up to 15 s. Less is a risk, because H17 passed.
 
 haproxy.no-shutdown-sessions:

@@ -1,174 +1,127 @@
-"""Measures whether a stack with several defects gets the same result in every run.
+"""Measures whether the gate passes an unchanged pull request, on stacks that have several defects each.
 
-``python -m tests.mutation.ordinary --evidence DIR`` makes the runs that have no result yet, and compares them all.
+``python -m tests.mutation.ordinary --evidence DIR`` adopts the gate on each stack that has no agreement yet, and makes
+the runs of pull requests that were not started yet. Without that option, it only prints the count.
 """
 
 from __future__ import annotations
 
 import argparse
-import json
 import shutil
 import sys
-import time
-from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+import tempfile
+from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, Any
+from typing import IO
 
+from pytest_rmqha.model.known_failures import PLACEHOLDER
 from tests.live import imitation
-from tests.mutation import judging, provenance
-from tests.mutation.shape_runs import execute
+from tests.mutation import judging
+from tests.mutation.counted_gates import Gate, Kind, StartedGate, load_gates, summarise
+from tests.mutation.shape_runs import RMQHA, execute
 
 FOLDERS = Path(__file__).with_name("ordinary_stacks")
-RESULTS = Path(__file__).with_name("ordinary_results.json")
-RMQHA = (sys.executable, "-m", "pytest_rmqha.cli")
-SHARDS_BY_SEED = {1: 1, 2: 1, 3: 3}
+AGREEMENTS = Path(__file__).with_name("ordinary_agreements")
+PULL_REQUESTS = (1, 1, 3)
+"""The number of shards in each run of a stack."""
 
 
 @dataclass(frozen=True)
 class OrdinaryStack:
-    folder: Path
-    imitated_series: str = ""
-    """For a Compose project, the release series of the official image that it names."""
+    name: str
+    series: str
+    is_compose: bool = False
+
+    @property
+    def agreement(self) -> Path:
+        return AGREEMENTS / f"{self.name}.yaml"
 
 
-STACKS = {
-    "legacy-pair": OrdinaryStack(FOLDERS / "legacy-pair"),
-    "one-proxy": OrdinaryStack(FOLDERS / "one-proxy", imitated_series="4.3"),
-    "typical-pair": OrdinaryStack(provenance.CHECKOUT / "examples" / "typical-pair"),
-    "join-script": OrdinaryStack(FOLDERS / "join-script", imitated_series="3.10"),
-}
+STACKS = (
+    OrdinaryStack("one-proxy", "4.3", is_compose=True),
+    OrdinaryStack("legacy-pair", "3.10"),
+    OrdinaryStack("marketplace-ru", "4.3"),
+    OrdinaryStack("ticketing-jp", "4.0"),
+)
 
 
-@dataclass(frozen=True, kw_only=True)
-class GateResult:
-    """One whole gate. The lists have the ids of promises."""
+def adopt(stack: OrdinaryStack, evidence: Path) -> None:
+    """Run the gate without an agreement, and keep its draft as one, as docs/ci.md tells a team to."""
+    folder = _make_folder(stack, evidence)
+    gate = run_gate(Kind.ADOPTION, stack, folder)
+    drafts = sorted(folder.glob("reports/*/known-failures.yaml"))
+    if not gate.is_complete or not drafts:
+        sys.exit(f"{stack.name}: expected a whole gate with a draft of known failures; see {folder / 'output.txt'}")
 
-    stack: str
-    seed: int
-    commit: str
-    seconds: int
-    failed: list[str]
-    undecided: list[str]  # also those that have failed, but have an undecided check
-    unverified: list[str]  # those with confirmed messages that were not accounted for
-    is_complete: bool
-
-
-def summarise(manifest: Mapping[str, Any], *, stack: str, seed: int, commit: str, seconds: int) -> GateResult:
-    failed = set()
-    undecided = set()
-    unverified = set()
-    for test in manifest["scenarios"]:
-        has_undecided_check = any(check["outcome"] == "undecided" for check in test["checks"])
-        if test["outcome"] == "failed":
-            failed.update(test["ids"])
-        if has_undecided_check or test["outcome"] not in ("passed", "failed"):
-            undecided.update(test["ids"])
-        if test["measured"]["undecided"]:
-            unverified.update(test["ids"])
-
-    return GateResult(
-        stack=stack,
-        seed=seed,
-        commit=commit,
-        seconds=seconds,
-        failed=sorted(failed),
-        undecided=sorted(undecided),
-        unverified=sorted(unverified),
-        is_complete=bool(manifest["scenarios"]) and not manifest["not_reached"] and not manifest.get("unfinished"),
-    )
+    AGREEMENTS.mkdir(exist_ok=True)
+    draft = drafts[-1].read_text(encoding="utf-8")
+    stack.agreement.write_text(draft.replace(PLACEHOLDER, "benchmark"), encoding="utf-8")
 
 
-def list_shortfalls(results: Sequence[GateResult]) -> list[str]:
-    """Return why the runs of one stack miss the target."""
-    seeds = {result.seed for result in results}
-    missing = [f"seed {seed} has not run" for seed in SHARDS_BY_SEED if seed not in seeds]
-    return [*missing, *list_disagreements(results)]
+def run_gate(kind: Kind, stack: OrdinaryStack, folder: Path, shards: int = 1) -> Gate:
+    shutil.copytree(FOLDERS / stack.name, folder / stack.name)
+    seed = len(load_gates()) + 1  # new for each gate, and the same in its shards
+    command = [*RMQHA, "verify", stack.name, "--fail-on-new", f"--seed={seed}"]
+    if kind == Kind.PULL_REQUEST:
+        shutil.copy(stack.agreement, folder / "agreement.yaml")
+        command.append("--agreement=agreement.yaml")
 
-
-def list_disagreements(results: Sequence[GateResult]) -> list[str]:
-    """Return how the runs of one stack differ, or lack the evidence to be compared."""
-    disagreements = []
-    failed_in_any = set().union(*(result.failed for result in results))
-    for result in results:
-        if not result.is_complete:
-            disagreements.append(f"seed {result.seed} did not reach every test")
-        if not result.failed:
-            disagreements.append(f"seed {result.seed} found no defect")
-        if missed := sorted(failed_in_any - set(result.failed)):
-            disagreements.append(f"seed {result.seed} did not fail {' '.join(missed)}")
-        if result.undecided:
-            disagreements.append(f"seed {result.seed} left {' '.join(result.undecided)} undecided")
-        if result.unverified:
-            disagreements.append(f"seed {result.seed} has unverified messages in {' '.join(result.unverified)}")
-    return disagreements
-
-
-def run_gate(name: str, seed: int, folder: Path) -> GateResult:
-    """Run the gate in a new folder. ``--fail-on-new`` makes each test go on after its first failed check."""
-    stack = STACKS[name]
-    commit = provenance.find_commit("HEAD")
-    shutil.copytree(stack.folder, folder / name)
-    command = [*RMQHA, "verify", name, "--fail-on-new", f"--seed={seed}"]
     with (folder / "output.txt").open("w", encoding="utf-8") as output:
-        if stack.imitated_series:
-            execute([sys.executable, imitation.__file__, "haproxy", stack.imitated_series], folder, output)
-            command.append(f"--image={imitation.management(stack.imitated_series)}")
+        if stack.is_compose:  # it names official images, and the benchmark must not need a registry
+            execute([sys.executable, imitation.__file__, "haproxy", stack.series], folder, output)
+            command.append(f"--image={imitation.management(stack.series)}")
             command.append(f"--balancer-image={imitation.plain('haproxy')}")
-        began = time.monotonic()
-        if SHARDS_BY_SEED[seed] == 1:
-            execute(command, folder, output)
-        else:
-            _run_in_shards(command, SHARDS_BY_SEED[seed], folder, output)
-    seconds = round(time.monotonic() - began)
-
-    manifest = judging.load_manifest(folder / "reports")
-    if manifest is None:
-        sys.exit(f"{name} left no manifest; see {folder / 'output.txt'}")
-    return summarise(manifest, stack=name, seed=seed, commit=commit, seconds=seconds)
+        started = StartedGate(kind, stack.name, stack.series, shards)
+        exit_code = execute(command, folder, output) if shards == 1 else _run_in_shards(command, shards, folder, output)
+    gate = started.finish(judging.load_manifest(folder / "reports"), exit_code)
+    sys.stdout.write(f"{folder.name}: {kind}, exit code {exit_code} after {gate.seconds} s\n")
+    sys.stdout.flush()
+    return gate
 
 
-def _run_in_shards(command: Sequence[str], count: int, folder: Path, output: IO[str]) -> None:
+def _run_in_shards(command: Sequence[str], count: int, folder: Path, output: IO[str]) -> int:
+    """Return the exit code of the merge, which decides in a pipeline."""
     for number in range(1, count + 1):
         execute([*command, f"--shard={number}/{count}", "--reports=shards"], folder, output)
     runs = sorted({str(manifest.resolve().parent) for manifest in folder.glob("shards/*/manifest.json")})
-    execute([*RMQHA, "report", "merge", *runs, "--fail-on-new", "--into=reports/merged"], folder, output)
+    return execute([*RMQHA, "report", "merge", *runs, "--fail-on-new", "--into=reports/merged"], folder, output)
 
 
-def load_results() -> list[GateResult]:
-    return [GateResult(**entry) for entry in json.loads(RESULTS.read_text(encoding="utf-8"))]
+def _make_folder(stack: OrdinaryStack, evidence: Path) -> Path:
+    evidence.mkdir(parents=True, exist_ok=True)
+    return Path(tempfile.mkdtemp(prefix=f"{stack.name}-", dir=evidence.resolve()))
 
 
-def save_result(result: GateResult) -> None:
-    results = sorted([*load_results(), result], key=lambda result: (result.stack, result.seed))
-    lines = ",\n".join(f" {json.dumps(asdict(result))}" for result in results)
-    RESULTS.write_text(f"[\n{lines}\n]\n", encoding="utf-8")
+def list_missing_runs(stack: OrdinaryStack) -> list[int]:
+    """Return the number of shards in each pull request that was not started yet."""
+    missing = list(PULL_REQUESTS)
+    for gate in load_gates(Kind.PULL_REQUEST):
+        if gate.stack == stack.name and gate.shards in missing:
+            missing.remove(gate.shards)
+    return missing
 
 
-def main() -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
+    names = [stack.name for stack in STACKS]
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--stack", action="append", choices=STACKS, help="select a stack (default: all)")
-    parser.add_argument("--seed", action="append", type=int, choices=SHARDS_BY_SEED, help="select a run (default: all)")
-    parser.add_argument("--evidence", type=Path, help="make the missing runs, and keep them in this folder")
-    options = parser.parse_args()
-    names = options.stack or list(STACKS)
+    parser.add_argument("--stack", action="append", choices=names, help="select a stack (default: all)")
+    parser.add_argument("--evidence", type=Path, metavar="DIR", help="make the missing runs, and keep them there")
+    parser.add_argument("--again", action="store_true", help="repeat all pull requests; the earlier ones still count")
+    options = parser.parse_args(arguments)
+    stacks = [stack for stack in STACKS if stack.name in (options.stack or names)]
 
-    measured = {(result.stack, result.seed) for result in load_results()}
-    for seed in options.seed or SHARDS_BY_SEED:
-        for name in names:
-            if options.evidence and (name, seed) not in measured:
-                folder = options.evidence.resolve() / f"{name}-{seed}"
-                if folder.exists():
-                    parser.error(f"{folder} has an earlier run; move it, or choose another folder")
-                save_result(run_gate(name, seed, folder))
+    if options.evidence:
+        for stack in stacks:
+            if not stack.agreement.exists():
+                adopt(stack, options.evidence)
+            for shards in PULL_REQUESTS if options.again else list_missing_runs(stack):
+                run_gate(Kind.PULL_REQUEST, stack, _make_folder(stack, options.evidence), shards)
 
-    exit_code = 0
-    for name in names:
-        shortfalls = list_shortfalls([result for result in load_results() if result.stack == name])
-        sys.stdout.write(f"{name}: {'; '.join(shortfalls) or 'the same result in every run'}\n")
-        if shortfalls:
-            exit_code = 1
-    return exit_code
+    gates = [gate for gate in load_gates(Kind.PULL_REQUEST) if gate.stack in (options.stack or names)]
+    missing = sum(len(list_missing_runs(stack)) for stack in stacks)
+    sys.stdout.write(f"pull requests: {summarise(gates)}; {missing} have not run\n")
+    return 0 if not missing and all(gate.has_passed for gate in gates) else 1
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from tests.mutation.shapes import Shape
 Case = Mutant | Harmless | Shape
 CaseT = TypeVar("CaseT", bound=Case)
 CHECKOUT = Path(__file__).resolve().parents[2]
-EXCEPT_OWN_OUTPUT = (":!tests/mutation/*results.json", ":!tests/mutation/README.md")
+EXCEPT_OWN_OUTPUT = (":!tests/mutation/*results.json", ":!tests/mutation/README.md", ":!tests/mutation/*agreements/*")
 
 UNCOMMITTED_CHANGES = "with uncommitted changes"
 """The ``Result.commit_note`` of a run in a checkout that differed from its commit."""
@@ -26,10 +26,15 @@ UNCOMMITTED_CHANGES = "with uncommitted changes"
 def measure(case: CaseT, run: Callable[[CaseT], Result]) -> Result:
     """Run a case, and return its result with the commit and the files that the run began with."""
     commit = find_commit("HEAD")
-    has_changes = bool(_run_git("status", "--porcelain", "--untracked-files=no", "--", *EXCEPT_OWN_OUTPUT).stdout)
-    note = UNCOMMITTED_CHANGES if has_changes else ""
+    note = note_changes()
     digest = digest_files(case)
     return replace(run(case), commit=commit, commit_note=note, files_digest=digest)
+
+
+def note_changes() -> str:
+    """Return the note for a result of the checkout as it is now, which is empty if that equals its commit."""
+    has_changes = bool(_run_git("status", "--porcelain", "--untracked-files=no", "--", *EXCEPT_OWN_OUTPUT).stdout)
+    return UNCOMMITTED_CHANGES if has_changes else ""
 
 
 def is_measured(case: Case, result: Result | None, since: str | None = None) -> bool:

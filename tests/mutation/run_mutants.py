@@ -26,6 +26,7 @@ from functools import partial
 from pathlib import Path
 
 from tests.mutation import fixing, judging, table
+from tests.mutation.counted_gates import Kind, StartedGate
 from tests.mutation.harmless import CONTROLS, HARMLESS
 from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant
@@ -80,15 +81,20 @@ def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
         f"--rmq-reports={reports}", "-q", "--tb=line", "-p", "no:cacheprovider",
         f"--rmq-version={change.series}", "--rmq-profile=gate", *options,
     ]  # fmt: skip
+    counted_gate = StartedGate(Kind.SOUND, change.id, change.series) if isinstance(change, Harmless) else None
+    exit_code = None
     try:
         environment = {name: value for name, value in os.environ.items() if not name.startswith("RMQ_")}
         process = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=TIMEOUT, env=environment)
         output = process.stdout + process.stderr
+        exit_code = process.returncode
     except subprocess.TimeoutExpired:
         output = f"ERROR: the gate did not end within {TIMEOUT} s"
     reports.with_suffix(".txt").write_text(output, encoding="utf-8")
 
     manifest = judging.load_manifest(reports, without=f"{folder}/")
+    if counted_gate is not None:
+        counted_gate.finish(manifest, exit_code)
     output = output.replace(f"{folder}/", "").replace(f"{folder.parent}/", "")
     if isinstance(change, Mutant):
         result = judging.judge_mutant(change.id, change.expected_failure, manifest, output)

@@ -15,9 +15,11 @@ from typing import IO
 
 from tests.live import imitation
 from tests.mutation import judging
+from tests.mutation.counted_gates import Kind, StartedGate
 from tests.mutation.judging import Result
 from tests.mutation.shapes import Shape
 
+RMQHA = (sys.executable, "-m", "pytest_rmqha.cli")
 TIMEOUT = 3600
 """Seconds after which a run counts as hung."""
 CLEAN_UP_TIMEOUT = 180
@@ -39,23 +41,28 @@ def run_shape(shape: Shape, *, budget_scale: str, evidence: Path | None = None) 
 
 def _run_in(folder: Path, shape: Shape, budget_scale: str) -> Result:
     shape.write(folder / shape.id)
-    command = [sys.executable, "-m", "pytest_rmqha.cli", "verify", shape.id, f"--budget-scale={budget_scale}"]
+    command = [*RMQHA, "verify", shape.id, f"--budget-scale={budget_scale}"]
     log = folder / "output.txt"
     with log.open("w", encoding="utf-8") as output:
         if shape.is_compose:  # it names official images, and the benchmark must not need a registry
             execute([sys.executable, imitation.__file__, "nginx", shape.series], folder, output)
             command += [f"--image={imitation.management(shape.series)}", f"--balancer-image={imitation.plain('nginx')}"]
+        gate = StartedGate(Kind.SOUND, shape.id, shape.series)
         began = time.monotonic()
-        execute(command, folder, output)
+        exit_code = execute(command, folder, output)
     seconds = round(time.monotonic() - began, 1)
 
     manifest = judging.load_manifest(folder / "reports", without=f"{folder}/")
+    gate.finish(manifest, exit_code)
     text = log.read_text(encoding="utf-8").replace(f"{folder}/", "")
     return replace(judging.judge_sound(shape.id, manifest, text), seconds=seconds)
 
 
-def execute(command: Sequence[str], folder: Path, output: IO[str]) -> None:
-    """Run a command without RMQ_* variables. If it hangs, interrupt it first, so that it removes its containers."""
+def execute(command: Sequence[str], folder: Path, output: IO[str]) -> int:
+    """Run a command without RMQ_* variables, and return its exit code.
+
+    If it hangs, interrupt it first, so that it removes its containers.
+    """
     environment = {name: value for name, value in os.environ.items() if not name.startswith("RMQ_")}
     environment["PYTHONUNBUFFERED"] = "1"
     with subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=subprocess.STDOUT) as process:
@@ -67,3 +74,4 @@ def execute(command: Sequence[str], folder: Path, output: IO[str]) -> None:
                 process.wait(CLEAN_UP_TIMEOUT)
             except subprocess.TimeoutExpired:
                 process.kill()
+    return process.returncode

@@ -13,7 +13,7 @@ from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 MUTATION = Path(__file__).parents[2] / "mutation"
 BASES = yaml.safe_load((MUTATION / "defect_basis.yaml").read_bytes())
 MUTANT_RESULTS = json.loads((MUTATION / "results.json").read_bytes())
-STACK_RUNS = json.loads((MUTATION / "ordinary_results.json").read_bytes())
+STACK_RUNS = json.loads((MUTATION / "gate_results.json").read_bytes())
 
 
 def test_table_lists_exactly_the_rules_that_can_state_a_defect():

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.mutation import judging, run_mutants, shape_runs, shapes, table
+from tests.mutation import counted_gates, judging, run_mutants, shape_runs, shapes, table
 from tests.mutation.shapes import SHAPES, build_files
 from tests.plugin.bad_input import machine
 from tests.support.manifests import manifest, scenario
@@ -103,18 +103,22 @@ def test_shape_runs_without_a_control_and_passes_only_if_safe(
         run = folder / "reports" / "run"
         run.mkdir(parents=True)
         (run / "manifest.json").write_text(json.dumps(manifest("run", scenario("a::b", outcome), promises=promises)))
+        return exit_code
 
     page = tmp_path / "README.md"
     page.write_text(f"{table.BEGIN}\n{table.END}\n")
     monkeypatch.setattr(run_mutants, "PAGE", page)
     monkeypatch.setattr(run_mutants, "RESULTS", tmp_path / "results.json")
     monkeypatch.setattr(run_mutants, "run", lambda change, **_: pytest.fail(f"{change.id} was run"))
+    monkeypatch.setattr(counted_gates, "RESULTS", tmp_path / "gate_results.json")
     monkeypatch.setattr(shape_runs, "execute", run_gate)
 
     assert run_mutants.main(["five-listed", "--evidence", str(tmp_path)]) == exit_code
 
     assert cells in re.sub(r"\| \d+ s \|", "| 0 s |", page.read_text())
     assert (tmp_path / "five-listed" / "output.txt").is_file()
+    [gate] = counted_gates.load_gates()
+    assert (gate.stack, gate.has_passed) == ("five-listed", exit_code == 0)
 
 
 def test_shapes_option_selects_only_the_shapes(capsys):

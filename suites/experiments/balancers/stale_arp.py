@@ -6,6 +6,7 @@ refresh, only the expiry of the entry repairs it. That is a random time of the c
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -44,12 +45,15 @@ OUTAGE_IS_CERTAIN_AFTER = seconds(22)
 
 
 def points_to(stage: Stage, balancer: Balancer, within: Budget, *, every: float = 0.5) -> bool:
-    """Return whether the load client's ARP cache maps the VIP to the balancer's MAC address in time."""
-    mac = _read_mac(stage, balancer)
+    """Return whether the load client's ARP cache maps the VIP to a MAC address of the balancer in time.
+
+    With ``use_vmac``, that is the address of a further interface, which keepalived creates.
+    """
+    macs = re.findall(r"link/ether (\S+)", balancer.run("ip", "-o", "link", "show"))
     return matches_in_time(
         lambda: stage.stack.client.try_run("ip", "neigh", "show", stage.vip.address).out,
-        lambda text: mac in text,
-        what=f"{stage.vip.address} at {mac} in the client's ARP cache",
+        lambda text: any(mac in text for mac in macs),
+        what=f"{stage.vip.address} at a MAC address of {balancer} in the client's ARP cache",
         within=within,
         every=every,
     )

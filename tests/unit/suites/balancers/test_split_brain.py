@@ -26,6 +26,7 @@ from tests.support.stages import make_stage, stub
 
 LINK = "02:00:00:00:00:01"
 OTHER_LINK = "02:00:00:00:00:02"
+VIRTUAL_LINK = "00:00:5e:00:01:33"
 VIP = "198.18.2.100"
 HEALED = 130.0
 
@@ -51,6 +52,7 @@ class Split:
         self.final_holders = final_holders
         self.cached = cached
         self.served = served
+        self.macs = [LINK]
         spans = ((HEALED - 9, HEALED - 1), (HEALED - 3, HEALED + 2), (HEALED + 0.4, HEALED + 49.4))
         self.history = tuple(SimpleNamespace(start=start, end=end) for start, end in spans)
 
@@ -80,6 +82,9 @@ class Split:
     def respond(self, service: str, command: tuple[str, ...]) -> Answer:
         if command == ("cat", "/sys/class/net/ens192/address"):
             return Answer(out=f"{LINK}\n")
+        if command == ("ip", "-o", "link", "show"):
+            interfaces = [f"2: ens192: <UP> mtu 1500 link/ether {mac} brd ff:ff:ff:ff:ff:ff" for mac in self.macs]
+            return Answer(out="\n".join(interfaces))
         if command[:2] == ("ip", "neigh"):
             return Answer(out=f"198.18.2.100 dev eth0 lladdr {self.cached} REACHABLE\n")
         return self.default_response(service, command)
@@ -283,8 +288,16 @@ def test_split_is_made_again_if_a_rare_refresh_may_have_repaired_the_entry(exper
     assert make_fault.call_count == splits
 
 
+@pytest.mark.parametrize(("macs", "is_right"), [([LINK, VIRTUAL_LINK], True), ([LINK], False)])
+def test_entry_may_have_the_virtual_mac_address_of_the_holder(experiments, macs, is_right):
+    split = Split(["lb1"], VIRTUAL_LINK)
+    split.macs = macs
+
+    assert run_split_brain(experiments, split).neighbour_is_holder is is_right
+
+
 def test_entry_is_not_pointed_at_a_rival_that_shares_the_mac_address(experiments):
-    split = Split(["lb1"], "00:00:5e:00:01:33")
+    split = Split(["lb1"], VIRTUAL_LINK)
     split.configure(30, more="use_vmac")
 
     run_split_brain(experiments, split)

@@ -18,6 +18,8 @@ BROKERS = (*STATIC, "G4", "G5")
 BALANCERS = (*STATIC, "G7", "G8", "V4")
 MANAGEMENT_CHECK = f"tcp-check connect port 15672\n{DEFAULT_SERVER}"
 SERVER_1, SERVER_2, SERVER_3 = AMQP_SERVERS.splitlines(keepends=True)
+VIP_ON_ETH0 = "/24 dev eth0\n    }\n"
+VIP_ON_VIRTUAL_MAC = "/24\n    }\n    use_vmac\n    vmac_xmit_base\n"
 
 
 def _build_control(series: str) -> Harmless:
@@ -118,6 +120,15 @@ HARMLESS: tuple[Harmless, ...] = (
         description="another VRID on both",
         edits=tuple(Replaced(file, "virtual_router_id 111", "virtual_router_id 112") for file in (LB1_CONF, LB2_CONF)),
         scenarios=BALANCERS,
+    ),
+    Harmless(
+        id="virtual-mac",
+        description="`use_vmac`, so that the balancers share a MAC address",
+        edits=(
+            Replaced(LB1_CONF, VIP_ON_ETH0, VIP_ON_VIRTUAL_MAC),
+            Replaced(LB2_CONF, VIP_ON_ETH0, VIP_ON_VIRTUAL_MAC),
+        ),
+        scenarios=(*BALANCERS, "V6"),
     ),
     Harmless(
         id="heartbeat-15",

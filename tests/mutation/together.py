@@ -23,6 +23,7 @@ SHARED_STACKS: Mapping[str, tuple[str, ...]] = {
         "inter-faster",
         "leastconn",
         "other-vrid",
+        "virtual-mac",
         "heartbeat-15",
         "statistics-port",
     ),

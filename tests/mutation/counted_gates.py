@@ -65,7 +65,8 @@ class StartedGate:
         _save_gates([*earlier_gates, self._gate])
         self._began = time.monotonic()
 
-    def finish(self, manifest: Mapping[str, Any] | None, exit_code: int | None) -> Gate:
+    def finish(self, manifest: Mapping[str, Any] | None, exit_code: int | None, required: Sequence[str] = ()) -> Gate:
+        """Record the result. The gate is complete only if it has run the ``required`` scenarios too."""
         gate = replace(self._gate, seconds=round(time.monotonic() - self._began), exit_code=exit_code)
         if manifest is not None:
             result = judging.judge_sound(gate.stack, manifest, output="")
@@ -74,7 +75,7 @@ class StartedGate:
                 gate,
                 seed=manifest.get("seed"),
                 verdict=result.verdict,
-                is_complete=bool(result.ran) and not has_ended_early,
+                is_complete=bool(result.ran) and set(required) <= set(result.ran) and not has_ended_early,
                 failed=result.failed,
                 undecided=result.undecided,
             )

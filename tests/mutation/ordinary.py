@@ -94,10 +94,14 @@ def _make_folder(stack: OrdinaryStack, evidence: Path) -> Path:
 
 
 def list_missing_runs(stack: OrdinaryStack) -> list[int]:
-    """Return the number of shards in each pull request that was not started yet."""
+    """Return the number of shards in each pull request that was not started since the latest adoption."""
     missing = list(PULL_REQUESTS)
-    for gate in load_gates(Kind.PULL_REQUEST):
-        if gate.stack == stack.name and gate.shards in missing:
+    for gate in load_gates():
+        if gate.stack != stack.name:
+            continue
+        if gate.kind == Kind.ADOPTION:
+            missing = list(PULL_REQUESTS)
+        elif gate.shards in missing:
             missing.remove(gate.shards)
     return missing
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import sys
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 from tests.mutation import judging
@@ -16,12 +17,23 @@ from tests.mutation.counted_gates import Gate, Kind, StartedGate, load_gates, su
 from tests.mutation.harmless import CONTROLS
 from tests.mutation.shape_runs import RMQHA, execute
 
+REFERENCE = "reference"
+SOUND_GATES = 30
+GATES_OF_EACH_SERIES = 5
+
 
 def run_gate(series: str, folder: Path) -> Gate:
     with (folder / "output.txt").open("w", encoding="utf-8") as output:
-        gate = StartedGate(Kind.SOUND, "reference", series)
+        gate = StartedGate(Kind.SOUND, REFERENCE, series)
         exit_code = execute([*RMQHA, "verify", f"--version={series}"], folder, output)
     return gate.finish(judging.load_manifest(folder / "reports"), exit_code)
+
+
+def count_missing_gates(gates: Sequence[Gate]) -> int:
+    """Return how many more gates on sound stacks the target needs."""
+    measured_series = [gate.series for gate in gates if gate.stack == REFERENCE]
+    of_reference = sum(max(0, GATES_OF_EACH_SERIES - measured_series.count(series)) for series in CONTROLS)
+    return max(of_reference, SOUND_GATES - len(gates))
 
 
 def main() -> int:
@@ -41,8 +53,9 @@ def main() -> int:
         sys.stdout.write(f"{folder.name}: {gate.verdict or 'no verdict'} after {gate.seconds} s\n")
 
     gates = load_gates(Kind.SOUND)
-    sys.stdout.write(f"sound stacks: {summarise(gates)}\n")
-    return 0 if gates and all(gate.has_passed for gate in gates) else 1
+    missing = count_missing_gates(gates)
+    sys.stdout.write(f"sound stacks: {summarise(gates)}; {missing} have not run\n")
+    return 0 if not missing and all(gate.has_passed for gate in gates) else 1
 
 
 if __name__ == "__main__":

@@ -94,7 +94,7 @@ def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
 
     manifest = judging.load_manifest(reports, without=f"{folder}/")
     if counted_gate is not None:
-        counted_gate.finish(manifest, exit_code)
+        counted_gate.finish(manifest, exit_code, change.scenarios)
     output = output.replace(f"{folder}/", "").replace(f"{folder.parent}/", "")
     if isinstance(change, Mutant):
         result = judging.judge_mutant(change.id, change.expected_failure, manifest, output)
@@ -196,6 +196,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     controls_passed = True
     if not options.table:
         cases = with_control(cases, results, options.since)
+        if options.budget_scale != "1" and (shapes or any(isinstance(case, Harmless) for case in cases)):
+            report("bench: a control or a sound case counts in the published figures; run it without --budget-scale")
+            return 2
         controls_passed = run_cases(cases, results, options)
         if controls_passed:
             run_shapes(shapes, results, options)

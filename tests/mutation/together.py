@@ -23,7 +23,6 @@ SHARED_STACKS: Mapping[str, tuple[str, ...]] = {
         "inter-faster",
         "leastconn",
         "other-vrid",
-        "virtual-mac",
         "heartbeat-15",
         "statistics-port",
     ),
@@ -34,7 +33,8 @@ SHARED_STACKS: Mapping[str, tuple[str, ...]] = {
 """The cases of each stack, in the order of their edits.
 
 Edits that can be applied together may still hide each other: ``balance source`` has no effect with one active broker,
-and ``erlang-terms`` deletes the file that ``log-level`` changes. The groups are therefore not computed.
+``erlang-terms`` deletes the file that ``log-level`` changes, and with ``virtual-mac`` no ARP entry can be stale. The
+groups are therefore not computed.
 """
 
 

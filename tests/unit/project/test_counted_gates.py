@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from tests.mutation import counted_gates, ordinary, reference, run_mutants
-from tests.mutation.counted_gates import Kind, StartedGate, bound_failure_rate, load_gates
+from tests.mutation.counted_gates import Gate, Kind, StartedGate, bound_failure_rate, load_gates
 from tests.support.manifests import manifest, scenario
 
 DRAFT = "known_failures:\n  - owner: TODO\n"
@@ -45,6 +45,34 @@ def test_gate_passes_only_if_it_is_whole_and_does_not_block(kind, run, exit_code
     StartedGate(kind, "stack", "4.3").finish(run, exit_code)
 
     assert [gate.has_passed for gate in load_gates(kind)] == [has_passed]
+
+
+def test_gate_without_a_scenario_of_its_case_does_not_pass():
+    assert not StartedGate(Kind.SOUND, "stack", "4.3").finish(make_run(), 0, required=["V6"]).has_passed
+
+
+@pytest.mark.parametrize("case_id", ["control", "leastconn", "five-listed"])
+def test_counted_gate_is_refused_with_wider_limits(case_id, monkeypatch):
+    monkeypatch.setattr(run_mutants, "run_cases", lambda *_: pytest.fail("a case was run"))
+
+    assert run_mutants.main([case_id, "--budget-scale=5"]) == 2
+
+
+@pytest.mark.parametrize(("on_3_10", "on_4_3", "missing"), [(0, 0, 30), (30, 1, 4), (25, 5, 0)])
+def test_target_needs_thirty_gates_and_both_series(on_3_10, on_4_3, missing):
+    all_series = ["3.10"] * on_3_10 + ["4.3"] * on_4_3
+    gates = [Gate(kind=Kind.SOUND, stack="reference", series=series, commit="") for series in all_series]
+
+    assert reference.count_missing_gates(gates) == missing
+
+
+def test_new_adoption_needs_new_pull_requests():
+    stack = ordinary.STACKS[0]
+    StartedGate(Kind.PULL_REQUEST, stack.name, stack.series, shards=3)
+    assert ordinary.list_missing_runs(stack) == [1, 1]
+
+    StartedGate(Kind.ADOPTION, stack.name, stack.series)
+    assert ordinary.list_missing_runs(stack) == [1, 1, 3]
 
 
 def test_killed_and_failed_gates_still_count_after_a_repetition():

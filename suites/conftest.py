@@ -8,7 +8,7 @@ from experiments.baseline.idle_connections import IDLE_FOR, RUNNING_CLIENTS
 
 from pytest_rmqha.scenarios.catalogue import SHIPPED
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.stash import CHOSEN, FINAL_RESTARTS
+from pytest_rmqha.session.stash import CHOSEN, FINAL_RESTARTS, SETTINGS
 from pytest_rmqha.testing import Budgets, Diagnoser, Series, Stage
 
 
@@ -27,7 +27,11 @@ def _spare_idle_clients(request: pytest.FixtureRequest) -> None:
     if RUNNING_CLIENTS not in stash or MARKS not in request.node.stash:
         return
     if any("G1" in item.stash[MARKS].ids for item in stash[CHOSEN]):
-        stash[RUNNING_CLIENTS].protect_evidence(IDLE_FOR, is_last_chance=request.node in stash[FINAL_RESTARTS])
+        stash[RUNNING_CLIENTS].protect_evidence(
+            IDLE_FOR,
+            is_last_chance=request.node in stash[FINAL_RESTARTS],
+            is_in_chapter_order=not stash[SETTINGS].own_files,
+        )
 
 
 @pytest.fixture

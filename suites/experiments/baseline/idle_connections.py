@@ -159,13 +159,17 @@ class IdleClients:
         waits = self._read(SHORT_RESULT_FILE)
         return waits if len(waits) == count else ()
 
-    def protect_evidence(self, budget: Budget, *, is_last_chance: bool) -> None:
+    def protect_evidence(self, budget: Budget, *, is_last_chance: bool, is_in_chapter_order: bool = False) -> None:
         """Call this before each scenario, which may begin with a rebuild.
 
         It ``is_last_chance`` if it disconnects every client, and the later ones leave no client alone for long enough.
+        In chapter order, the faults of single brokers come first, and may strike every broker within the budget. All
+        later faults disconnect every client, so a short wait among the first ones saves a long one at the end.
         """
         if is_last_chance:
             self.await_if_nearly_proven(budget)
+        elif is_in_chapter_order:
+            self.await_if_nearly_proven(budget, longest_share=1 / 3)
         if self._stack.needs_rebuild:
             self._keep_evidence(budget)
 
@@ -181,8 +185,8 @@ class IdleClients:
             elif verdict.outcome is Outcome.BROKEN:
                 self._earlier_survival = None
 
-    def await_if_nearly_proven(self, budget: Budget) -> None:
-        """If an idle connection has lasted half of the budget, wait for the rest, so that it need not begin again."""
+    def await_if_nearly_proven(self, budget: Budget, *, longest_share: float = 1 / 2) -> None:
+        """If an idle connection lacks at most this share of the budget, wait, so that it need not begin again."""
         if self._earlier_survival or not self._stack.entry_proxies:  # without a proxy, a short run is enough
             return
         with suppress(HarnessError):
@@ -192,7 +196,7 @@ class IdleClients:
             is_undecided = idle_client_survives(waits, faults, now, budget).outcome is Outcome.UNDECIDED
             ages = [wait.lasted(now) for wait in waits if wait.kind == "idle" and wait.cut is None]
             remaining = budget.seconds - max(ages, default=0.0)
-            if is_undecided and remaining <= budget.seconds / 2:
+            if is_undecided and remaining <= budget.seconds * longest_share:
                 what = f"an idle client to last {budget}"
                 with self._stack.timeline.waiting(what):
                     watch_for(remaining, what)

@@ -97,3 +97,32 @@ def test_log_of_clients_that_have_died_is_not_kept_as_proof(monkeypatch, pgrep_c
     monkeypatch.setattr(clients, "waits", lambda: (Wait("idle", "idle.0", 195, None, heartbeat=60),))
 
     assert clients.measure_survival(seconds(90)).outcome is expected
+
+
+@pytest.mark.parametrize(
+    ("age", "is_last_chance", "is_in_chapter_order", "expected"),
+    [
+        (50, True, False, [40]),
+        (40, True, True, []),
+        (70, False, True, [20]),
+        (50, False, True, []),
+        (70, False, False, []),
+        (95, True, True, []),
+    ],
+)
+def test_scenario_waits_for_a_client_that_has_nearly_lasted(
+    monkeypatch, age, is_last_chance, is_in_chapter_order, expected
+):
+    module = importlib.import_module("experiments.baseline.idle_connections")
+    clock = FakeClock()
+    clock.at = 200.0
+    clock.install(monkeypatch)
+    waited = []
+    monkeypatch.setattr(module, "watch_for", lambda duration, _what: waited.append(duration))
+    stack = MagicMock(needs_rebuild=False, timeline=Timeline())
+    clients = module.IdleClients(stack, silent_for=seconds(185))
+    monkeypatch.setattr(clients, "_read", lambda _path: (Wait("idle", "idle.0", 200 - age, None, heartbeat=60),))
+
+    clients.protect_evidence(seconds(90), is_last_chance=is_last_chance, is_in_chapter_order=is_in_chapter_order)
+
+    assert waited == expected

@@ -18,8 +18,8 @@ BROKERS = (*STATIC, "G4", "G5")
 BALANCERS = (*STATIC, "G7", "G8", "V4")
 MANAGEMENT_CHECK = f"tcp-check connect port 15672\n{DEFAULT_SERVER}"
 SERVER_1, SERVER_2, SERVER_3 = AMQP_SERVERS.splitlines(keepends=True)
-VIP_ON_ETH0 = "/24 dev eth0\n    }\n"
-VIP_ON_VIRTUAL_MAC = "/24\n    }\n    use_vmac\n    vmac_xmit_base\n"
+VIP_ON_ETH0 = "        198.18.40.46/24 dev eth0\n    }\n"
+VIP_ON_VIRTUAL_MAC = "        198.18.40.46/24\n    }\n    use_vmac\n    vmac_xmit_base\n"
 
 
 def _build_control(series: str) -> Harmless:

@@ -98,24 +98,25 @@ def _activate_for_scenarios(config: pytest.Config, items: Sequence[pytest.Item])
             activation.activate(config, is_late=True)
 
 
-def _activate_for_selected(config: pytest.Config, items: list[pytest.Item]) -> None:
-    try:
-        activation.activate(config, is_late=True)
-    except pytest.UsageError:
-        if hasattr(config, "workerinput"):
-            items.clear()  # pytest-xdist would crash on sending them to this worker, which is about to end
-        raise
-
-
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, None, None]:
     collected = list(items)
     _activate_for_scenarios(config, items)
     activation.mark_plain_users(items)
     yield
+    try:
+        _settle_selection(config, collected, items)
+    except pytest.UsageError:
+        if hasattr(config, "workerinput"):
+            items.clear()  # pytest-xdist would crash on sending them to this worker, which is about to end
+        raise
+
+
+def _settle_selection(config: pytest.Config, collected: Sequence[pytest.Item], items: list[pytest.Item]) -> None:
+    """Activate the plugin if the selected ``items`` need it, and raise UsageError if they cannot run."""
     is_needed = activation.is_needed_after_collection(config, items)  # another plugin may have added a marker
     if is_needed:
-        _activate_for_selected(config, items)
+        activation.activate(config, is_late=True)
     if activation.is_active(config):
         from pytest_rmqha.session.collection import collecting
 

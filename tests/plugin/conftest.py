@@ -41,6 +41,19 @@ def broken():
     judge(Verdict(Outcome.BROKEN, "nothing_confirmed_is_lost", "3 confirmed messages were never delivered", ()))
 """
 
+LATE_CONTROLLER = """
+import time
+
+
+def pytest_sessionfinish():  # lets the other worker finish its collection too
+    time.sleep(1)
+
+
+def pytest_xdist_node_collection_finished():  # lets both end before the controller schedules
+    time.sleep(1.5)
+"""
+"""A conftest.py with which workers that refuse a parallel session have ended before they are sent a test."""
+
 REQUIRE_NO_PROMISES = "from pytest_rmqha.results.runs import manifest; manifest.list_promises = lambda profile: ()"
 """Code that empties the profile's list of required promises, so that a session with a few tests counts as complete."""
 

@@ -7,7 +7,7 @@ import pytest
 
 from pytest_rmqha.session import usage
 from pytest_rmqha.session.markers import MARKERS
-from tests.plugin.conftest import HEAD, in_session, installed
+from tests.plugin.conftest import HEAD, LATE_CONTROLLER, in_session, installed
 
 UNRELATED = """
 import signal, sys
@@ -138,17 +138,7 @@ def test_invalid_variable_ends_a_session_with_scenarios(pytester, monkeypatch, w
 def test_invalid_variable_is_reported_if_the_workers_end_before_any_test_is_sent(pytester, monkeypatch):
     monkeypatch.setenv("RMQ_VERSION", "banana")
     pytester.makepyfile(HEAD + SCENARIOS)
-    pytester.makeconftest(
-        """
-        import time
-
-        def pytest_sessionfinish():  # lets the other worker finish its collection too
-            time.sleep(1)
-
-        def pytest_xdist_node_collection_finished():  # lets both end before the controller schedules
-            time.sleep(1.5)
-        """
-    )
+    pytester.makeconftest(LATE_CONTROLLER)
 
     result = in_session("-n", "2")
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.plugin import without_engine
-from tests.plugin.conftest import HEAD, in_session, installed
+from tests.plugin.conftest import HEAD, LATE_CONTROLLER, in_session, installed
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 OTHERS = """
@@ -267,6 +267,22 @@ def test_run_of_scenarios_stops_early(pytester, monkeypatch, conftest, cause, wo
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines([f"ERROR: *got {cause}*"])
     result.stdout.no_fnmatch_line("*passed*")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("conftest", "cause"), [("", "none on PATH"), (WINDOWS, "Windows")], ids=["no engine", "Windows"]
+)
+def test_refusal_is_reported_if_the_workers_end_before_any_test_is_sent(pytester, monkeypatch, conftest, cause):
+    monkeypatch.setenv("PATH", str(pytester.path))
+    monkeypatch.setenv("RMQ_DEPLOYMENT", str(EXAMPLES / "five-hosts"))
+    pytester.makeconftest(f"{conftest}\n{LATE_CONTROLLER}")
+    pytester.makepyfile(test_scenario=SCENARIO)
+
+    result = in_session("-n", "2")
+
+    assert result.ret == pytest.ExitCode.USAGE_ERROR
+    result.stderr.fnmatch_lines([f"ERROR: *got {cause}*"])
 
 
 def test_refused_files_end_only_the_tests_that_need_the_stack(fake_stack, monkeypatch):

@@ -132,10 +132,10 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budg
 
     reason = f"two brokers must wait for the third: the first {first_wait}; the second {second_wait}"
     waited = first_wait.waited and second_wait.waited and not ports_of_first
-    has_served = bool(ports_of_first or first_wait.served or second_wait.served)
+    has_stopped_waiting = bool(ports_of_first) or first_wait.has_stopped_waiting or second_wait.has_stopped_waiting
     diagnosis = rmq_diagnose(Symptom.CLUSTER_FORMATION)
-    # A slow machine can explain a wait that was not observed, but not a broker that served clients.
-    judge(check("each_waits_for_the_last_one", waited, reason, diagnosis, timed=not has_served))
+    # A slow machine can explain a wait that was not observed, but not a broker that served clients or gave up.
+    judge(check("each_waits_for_the_last_one", waited, reason, diagnosis, timed=not has_stopped_waiting))
     judge(check_healthy(load.restart.healthy_after, rmq_budget, rmq_diagnose))
     judge(check_messages_kept(load.restart, rmq_diagnose))
 

@@ -90,7 +90,7 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     rmq_note(*load.user_traffic.notes)
     reason = f"the broker that was stopped first must wait for its peers; it was {wait}"
     diagnosis = rmq_diagnose(Symptom.CLUSTER_FORMATION)
-    judge(check("the_first_stopped_waits", wait.waited, reason, diagnosis, timed=not wait.served))
+    judge(check("the_first_stopped_waits", wait.waited, reason, diagnosis, timed=not wait.has_stopped_waiting))
     if solo_start is not None:
         judge(check_solo_start(solo_start, rmq_diagnose))
     judge(check_healthy(load.restart.healthy_after, rmq_budget, rmq_diagnose))

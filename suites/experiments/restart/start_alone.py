@@ -7,6 +7,9 @@ A broker counts as waiting for its peers if it serves no clients and either of t
 - It has been *silent* for 70 s: only its distribution port listens. This works at any log level. A normal boot serves
   within 15 s, and one that continues alone first dials its dead peers for 40 s.
 
+A report proves nothing if it announces a wait of at most those 5 s. Such a broker is watched until it gives up, which
+takes up to twice as long (3.10.8). Otherwise the speed of its peers' boot would decide whether it does.
+
 The broker that was stopped last normally starts alone. However, Mnesia blocks its start while only a stopped peer knows
 the outcome of a transaction (``max_wait_for_decision``, infinity by default). The operator must then start that peer,
 and nothing is lost.
@@ -37,6 +40,8 @@ from pytest_rmqha.testing import (
 )
 
 WAITING = "Waiting for Mnesia tables"
+# "Waiting for Mnesia tables for 30000 ms, 9 retries left"
+ANNOUNCED_WAIT = re.compile(rf"{WAITING} for (?P<milliseconds>\d+) ms, (?P<retries>\d+) retries left")
 # The cause and the remedy that a failed boot logs (rabbit_prelaunch_errors.erl, v3.10.8).
 FAILED = "Timeout contacting cluster nodes"
 REMEDY = "rabbitmqctl force_boot"
@@ -84,10 +89,17 @@ class PeerWait:
     lasted: float  # seconds since its start
     reported_for: float = 0.0  # seconds since the first poll that saw the report
     polls: int = 0
+    is_brief: bool = False  # whether it announced a wait that is too short to prove anything
+    gave_up: bool = False  # whether it logged, after such a wait, that its boot had failed
+
+    @property
+    def has_stopped_waiting(self) -> bool:
+        return bool(self.served) or self.gave_up
 
     @property
     def waited(self) -> bool:
-        return not self.served and (self.reported_for >= MIN_REPORTED_WAIT or self.silent_for >= MIN_SILENT_WAIT)
+        has_reported_enough = self.reported_for >= MIN_REPORTED_WAIT and not self.is_brief
+        return not self.has_stopped_waiting and (has_reported_enough or self.silent_for >= MIN_SILENT_WAIT)
 
     @property
     def proves_exclusion(self) -> bool:
@@ -95,6 +107,8 @@ class PeerWait:
         return self.polls > 0 and (self.reported_for >= MIN_REPORTED_WAIT or self.lasted >= EXCLUDED_FOR)
 
     def __str__(self) -> str:
+        if self.gave_up:
+            return f"started alone for {self.lasted:.0f} s: it gave up waiting for its peers, and its boot failed"
         verb = "reported" if self.reported else "did not report"
         parts = [
             f"started alone for {self.lasted:.0f} s: it {verb} waiting for its peers",
@@ -114,9 +128,10 @@ def extend_by_watch_time(budget: Budget, *waits: PeerWait | SoloStart | None) ->
 
 
 def watch_waiting(node: Node, since: float, series: Series | None = None) -> PeerWait:
-    """Watch a broker, started at ``since`` (monotonic seconds), until it waits, serves, or 90 s have passed."""
+    """Watch a broker, started at ``since`` (monotonic seconds), until it waits, serves or gives up, or for 90 s."""
+    what = f"{node} to wait for its peers"
     observer = _BootObserver(node, since, series)
-    return observer.watch(lambda wait: wait.waited, what=f"{node} to wait for its peers", within=MAX_WATCH)
+    return observer.watch(lambda wait: wait.waited or wait.gave_up, what=what, within=MAX_WATCH)
 
 
 def watch_excluded(node: Node, since: float, series: Series | None = None) -> PeerWait:
@@ -135,6 +150,7 @@ class _BootObserver:
         self._series = series
         self._silent_since: float | None = None
         self._reported_since: float | None = None
+        self._is_brief = False
         self.evidence = PeerWait(reported=False, served=frozenset(), silent_for=0.0, lasted=0.0)
 
     def poll(self) -> PeerWait:
@@ -150,6 +166,7 @@ class _BootObserver:
         may_report = self._reported_since is None and self._node.distribution_port in ports
         if may_report and reports_waiting(self._node, self._started_at, self._series):
             self._reported_since = now
+            self._is_brief = announces_brief_wait(self._node, self._started_at)
 
         self.evidence = PeerWait(
             reported=self._reported_since is not None,
@@ -158,6 +175,8 @@ class _BootObserver:
             lasted=now - self._started_at,
             reported_for=0.0 if self._reported_since is None else now - self._reported_since,
             polls=self.evidence.polls + 1,
+            is_brief=self._is_brief,
+            gave_up=self._is_brief and any(FAILED in line for line in self._node.read_log(self._started_at)),
         )
         return self.evidence
 
@@ -182,6 +201,15 @@ def reports_waiting(node: Node, since: float, series: Series | None = None) -> b
         return REQUESTS_VOTES.search(node.evaluate(ELECTION)) is not None
     except ToolFailed:  # the Erlang VM is not running yet
         return False
+
+
+def announces_brief_wait(node: Node, since: float) -> bool:
+    """Return whether all attempts that the broker first announces take at most ``MIN_REPORTED_WAIT`` together."""
+    announcement = ANNOUNCED_WAIT.search("\n".join(node.read_log(since)))
+    if announcement is None:
+        return False
+    attempts = int(announcement["retries"]) + 1
+    return attempts * int(announcement["milliseconds"]) / 1000 <= MIN_REPORTED_WAIT
 
 
 def client_ports(ports: frozenset[int], node: Node | None = None) -> frozenset[int]:

@@ -109,6 +109,31 @@ def test_brief_wait_of_a_normal_boot_does_not_count(experiment: Any, fake_clock:
     assert (observation.waited, observation.served) == (False, {15672})
 
 
+@pytest.mark.parametrize(
+    ("announcement", "has_waited", "lasted"),
+    [
+        ("5000 ms, 0 retries left", False, 10),
+        ("500 ms, 9 retries left", False, 10),
+        ("5000 ms, 9 retries left", True, 5),
+    ],
+)
+def test_broker_that_announces_a_brief_wait_is_watched_until_it_gives_up(
+    experiment: Any, fake_clock: FakeClock, announcement: str, has_waited: bool, lasted: int
+) -> None:
+    world = World()
+    script_ports(world, fake_clock, (0, CLUSTER_PORTS))
+    report = f"9999 Waiting for Mnesia tables for {announcement}"
+    failure = "9999 Timeout contacting cluster nodes: [rabbit@rmq3,rabbit@rmq2]."
+    world.containers.lines["rmq1"] = [report]
+    fake_clock.then = lambda: fake_clock.at >= 110 and world.containers.lines.update(rmq1=[report, failure])
+
+    observation = experiment.watch_waiting(world.nodes[0], 100.0)
+
+    assert observation.waited == has_waited
+    assert observation.lasted == pytest.approx(lasted, abs=1)
+    assert ("its boot failed" in str(observation)) != has_waited
+
+
 def test_ports_are_watched_for_longer_if_the_log_is_silent(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
     script_ports(world, fake_clock, (3, CLUSTER_PORTS))

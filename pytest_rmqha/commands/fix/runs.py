@@ -13,7 +13,7 @@ from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.procedures.fix.trials import START, Failure, OpenTest, Trial
 from pytest_rmqha.results.exit_code import INTERRUPTED
-from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Check, Error, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, WAIT_CHECKS, Check, Error, Manifest, ScenarioRecord
 from pytest_rmqha.results.ranking import list_problems
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.manifest import read_manifest
@@ -106,10 +106,7 @@ def read_trial(manifest: Manifest, folder: Path) -> Trial:
     for record in promises:
         if record.outcome == FAILED:
             failures += _list_failures(record)
-        names_with_problems = {check.name for check in record.checks if check.outcome != PASSED}
-        passed_checks |= {
-            (record.nodeid, check.name) for check in record.checks if check.name not in names_with_problems
-        }
+        passed_checks |= {(record.nodeid, name) for name in _find_passed_checks(record)}
     if manifest.refused:
         rules = tuple(location.rule for location in manifest.refused_locations if location.rule)
         failures.append(Failure(test="", ids=tuple(manifest.promises[:1]), check=START, rules=rules))
@@ -129,6 +126,19 @@ def read_trial(manifest: Manifest, folder: Path) -> Trial:
         is_finished=not is_cut_short and not manifest.unfinished and manifest.exit_status is not None,
         keepalived_checks=manifest.keepalived_checks,
     )
+
+
+def _find_passed_checks(record: ScenarioRecord) -> set[str]:
+    """Return the names of the checks that the files are known to pass.
+
+    Chance decides which clients are caught in an outage that lasts until the repair. The waits of the others prove
+    nothing about the files.
+    """
+    passed = {check.name for check in record.checks}
+    passed -= {check.name for check in record.checks if check.outcome != PASSED}
+    if any(check.name in WAIT_CHECKS and check.outcome == FAILED and check.needed_repair for check in record.checks):
+        passed -= WAIT_CHECKS
+    return passed
 
 
 def _list_failures(record: ScenarioRecord) -> list[Failure]:

@@ -145,5 +145,7 @@ ALL: tuple[Mutant, ...] = (
         ),
         scenarios=BRING_UP,
         expected_failure=r"haproxy\.cfg:2\d|haproxy exited|statistics page",
+        miss_reason="HAProxy 1.5 accepts the line, and the folder does not say which version you have. The copy "
+        "translates it, with a warning. In a pull request, `--fail-on-new` is undecided until the line is confirmed",
     ),
 )

@@ -125,7 +125,13 @@ def test_broker_that_announces_a_brief_wait_is_watched_until_it_gives_up(
     report = f"9999 Waiting for Mnesia tables for {announcement}"
     failure = "9999 Timeout contacting cluster nodes: [rabbit@rmq3,rabbit@rmq2]."
     world.containers.lines["rmq1"] = [report]
-    fake_clock.then = lambda: fake_clock.at >= 110 and world.containers.lines.update(rmq1=[report, failure])
+
+    def give_up() -> None:
+        if fake_clock.at >= 110:
+            world.containers.lines["rmq1"] = [report, failure]
+            world.containers.says = lambda _service, _command: Answer(code=1, err="container is not running")
+
+    fake_clock.then = give_up
 
     observation = experiment.watch_waiting(world.nodes[0], 100.0)
 

@@ -106,7 +106,10 @@ def read_trial(manifest: Manifest, folder: Path) -> Trial:
     for record in promises:
         if record.outcome == FAILED:
             failures += _list_failures(record)
-        passed_checks |= {(record.nodeid, name) for name in _find_passed_checks(record)}
+        names_with_problems = {check.name for check in record.checks if check.outcome != PASSED}
+        passed_checks |= {
+            (record.nodeid, check.name) for check in record.checks if check.name not in names_with_problems
+        }
     if manifest.refused:
         rules = tuple(location.rule for location in manifest.refused_locations if location.rule)
         failures.append(Failure(test="", ids=tuple(manifest.promises[:1]), check=START, rules=rules))
@@ -128,20 +131,8 @@ def read_trial(manifest: Manifest, folder: Path) -> Trial:
     )
 
 
-def _find_passed_checks(record: ScenarioRecord) -> set[str]:
-    """Return the names of the checks that the files are known to pass.
-
-    Chance decides which clients are caught in an outage that lasts until the repair. The waits of the others prove
-    nothing about the files.
-    """
-    passed = {check.name for check in record.checks}
-    passed -= {check.name for check in record.checks if check.outcome != PASSED}
-    if any(check.name in WAIT_CHECKS and check.outcome == FAILED and check.needed_repair for check in record.checks):
-        passed -= WAIT_CHECKS
-    return passed
-
-
 def _list_failures(record: ScenarioRecord) -> list[Failure]:
+    lasting_waits = frozenset(check.name for check in record.checks if _is_lasting_wait(check))
     failures = []
     for problem in list_problems(record):
         if isinstance(problem, Check) and problem.outcome != FAILED:
@@ -154,9 +145,17 @@ def _list_failures(record: ScenarioRecord) -> list[Failure]:
                 check=_name_problem(problem),
                 rules=tuple(dict.fromkeys(location.rule for location in locations if location.rule)),
                 is_safety_failure=problem in record.safety_failures,
+                lasting_waits=lasting_waits if _is_lasting_wait(problem) else frozenset(),
             )
         )
     return failures or [Failure(test=record.nodeid, ids=record.ids, check="")]
+
+
+def _is_lasting_wait(problem: Check | Error) -> bool:
+    """Return whether a client has waited until the fault was repaired."""
+    if not isinstance(problem, Check):
+        return False
+    return problem.name in WAIT_CHECKS and problem.outcome == FAILED and problem.needed_repair
 
 
 def _name_problem(problem: Check | Error) -> str:

@@ -23,6 +23,8 @@ class Failure:
     rules: tuple[str, ...] = ()
     """The ids of the rules that have found a suspect line, the most likely first."""
     is_safety_failure: bool = False
+    lasting_waits: frozenset[str] = field(default=frozenset(), compare=False)
+    """If a client has waited until the repair: this check, and the others of its test in which one has."""
 
     @property
     def label(self) -> str:
@@ -88,6 +90,10 @@ class Trial:
     def has_failed(self, test: str) -> bool:
         return any(failure.test == test for failure in self.failures)
 
+    def has_same_outage(self, failure: Failure) -> bool:
+        """Return whether a failure of another run is part of an outage that lasts until the repair in this one too."""
+        return any(own.test == failure.test and own.lasting_waits & failure.lasting_waits for own in self.failures)
+
     def find_status(self, failure: Failure) -> FailureStatus:
         """Return what this run says about a failure of another. A test that did not run says nothing."""
         if failure.check == START:
@@ -139,6 +145,9 @@ def never_starts(trials: Sequence[Trial]) -> bool:
 
 def is_worse(failure: Failure, originals: Sequence[Trial]) -> bool:
     """Return whether the user's own files have passed what the patched ones fail, and have never failed it."""
+    # Chance decides which clients are caught in an outage that lasts until the repair, so one more is no worse.
+    if any(trial.has_same_outage(failure) for trial in originals):
+        return False
     statuses = {trial.find_status(failure) for trial in originals}
     return FailureStatus.PASSES in statuses and FailureStatus.FAILS not in statuses
 

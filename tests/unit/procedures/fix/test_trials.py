@@ -13,10 +13,10 @@ DELIVERY = "delivery_stalls_for_at_most(30 s)"
 LOSS = "nothing_confirmed_is_lost"
 
 
-def run_isolation(*failed, needed_repair):
+def run_isolation(*, until_repair=(), failed=()):
     checks = [
-        Check(name, "failed", "", needed_repair=needed_repair and name != LOSS)
-        if name in failed
+        Check(name, "failed", "", needed_repair=name in until_repair)
+        if name in (*until_repair, *failed)
         else Check(name, "passed", "")
         for name in (PUBLISHING, DELIVERY, LOSS)
     ]
@@ -25,16 +25,26 @@ def run_isolation(*failed, needed_repair):
     return read_trial(manifest, Path("run"))
 
 
+def test_patch_is_not_blamed_for_a_further_client_in_the_same_outage():
+    original = run_isolation(until_repair=[PUBLISHING])
+    patched = run_isolation(until_repair=[PUBLISHING, DELIVERY])
+
+    assert compare(patched.failures, patched, [original]) == PatchEffect()
+
+
 @pytest.mark.parametrize(
-    ("further_failure", "needed_repair", "worse"),
+    ("original", "patched"),
     [
-        pytest.param(DELIVERY, True, (), id="the consumer is caught in the same outage"),
-        pytest.param(DELIVERY, False, ("P16",), id="the original had recovered by itself"),
-        pytest.param(LOSS, True, ("P16",), id="a message is lost"),
+        pytest.param({"failed": [PUBLISHING]}, {"until_repair": [PUBLISHING, DELIVERY]}, id="no longer recovers"),
+        pytest.param({"until_repair": [PUBLISHING]}, {"until_repair": [DELIVERY]}, id="another outage"),
+        pytest.param(
+            {"until_repair": [PUBLISHING]}, {"until_repair": [PUBLISHING], "failed": [DELIVERY]}, id="slow delivery"
+        ),
+        pytest.param({"until_repair": [PUBLISHING]}, {"until_repair": [PUBLISHING], "failed": [LOSS]}, id="loss"),
     ],
 )
-def test_patch_is_blamed_for_a_further_failure_unless_chance_explains_it(further_failure, needed_repair, worse):
-    original = run_isolation(PUBLISHING, needed_repair=needed_repair)
-    patched = run_isolation(PUBLISHING, further_failure, needed_repair=True)
+def test_patch_is_blamed_for_a_further_failure_that_chance_does_not_explain(original, patched):
+    before = run_isolation(**original)
+    after = run_isolation(**patched)
 
-    assert compare(patched.failures, patched, [original]) == PatchEffect(worse=worse)
+    assert compare(after.failures, after, [before]) == PatchEffect(worse=("P16",))

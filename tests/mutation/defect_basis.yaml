@@ -127,9 +127,8 @@ deployment.too-few-brokers:
   note: One of two nodes is no majority.
 
 haproxy.address-in-heading:
-  mutants: [H23]
   source: HAProxy 1.6 to 2.7, the configuration parser
-  note: A defect only if the image's tag states the version.
+  note: HAProxy 3.0.11 refuses the file. It is a defect only if the image's tag states the version.
 
 definitions.lost-dead-letter-route:
   source: rabbitmq.com/docs/dlx

@@ -136,14 +136,17 @@ class LeaderChange:
 def leader_changes(log: str) -> Iterator[LeaderChange]:
     """Yield the leader changes in a timestamped log. Each follower logs its leader, and again when it returns.
 
+    During an election, it also logs the former leader as new. A broker that it cannot reach is therefore ignored.
     Source: ra_server_proc.erl and rabbit_mirror_queue_slave.erl, level info; 3.8 calls a mirror a slave.
     """
+    unreachable: set[str] = set()
     for line in log.splitlines():
+        _track_connections(line, unreachable)
         if "queue '" not in line:  # much faster than the patterns
             continue
         change = ELECTED.search(line) or PROMOTED.search(line)
         stamp = TIME_STAMP.match(line)
-        if change and stamp:
+        if change and stamp and change["node"] not in unreachable:
             term = change.groupdict().get("term")
             yield LeaderChange(
                 at=_parse_time(stamp),
@@ -152,6 +155,17 @@ def leader_changes(log: str) -> Iterator[LeaderChange]:
                 node=change["node"],
                 term=int(term) if term else None,
             )
+
+
+def _track_connections(line: str, unreachable: set[str]) -> None:
+    """Update the peers to which the broker has no connection."""
+    if "Starting RabbitMQ" in line:  # it does not log the connections that it makes early in its boot
+        unreachable.clear()
+    elif change := _match_peer_change(line):
+        if change["state"] == "up":
+            unreachable.discard(change["peer"])
+        elif not change["app"]:
+            unreachable.add(change["peer"])
 
 
 def deduplicate_changes(changes: Iterable[LeaderChange], vhost: str) -> list[LeaderChange]:
@@ -188,12 +202,16 @@ def peer_changes(log: str) -> Iterator[PeerChange]:
     rabbit_node_monitor.erl, level info, unchanged since 3.8.
     """
     for line in log.splitlines():
-        # Thousands of lines are about clients; trying the pattern on each would cost 0.2 s per experiment.
-        if "node" not in line or not (" down" in line or " up" in line):
-            continue
-        change = PEER_CHANGE.match(line)
+        change = _match_peer_change(line)
         if change and (change["state"] == "down" or change["app"]):
             yield PeerChange(_parse_time(change), change["peer"], change["state"])
+
+
+def _match_peer_change(line: str) -> re.Match[str] | None:
+    # Thousands of lines are about clients; trying the pattern on each would cost 0.2 s per experiment.
+    if "node" not in line or not (" down" in line or " up" in line):
+        return None
+    return PEER_CHANGE.match(line)
 
 
 def _parse_time(stamp: re.Match[str]) -> datetime:

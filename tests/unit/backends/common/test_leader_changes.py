@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from pytest_rmqha.backends.common.member_logs import LeaderChange, deduplicate_changes, leader_changes
 
 VHOST = "rmqha.the-leaders-node-is-killed"
@@ -38,6 +40,33 @@ def test_quorum_leader_is_recorded_once_per_term() -> None:
         ("rabbit@rmq3", 2, 55, 739000),
         ("rabbit@rmq3", 3, 56, 0),
     ]
+
+
+def test_former_leader_is_not_new_while_it_is_cut_off() -> None:
+    changes = read_changes(
+        AT.format("01.597", "01.597") + "node rabbit@rmq3 down: connection_closed",
+        elected("01.846", "q", "rabbit@rmq3", 1),
+        elected("01.856", "q", "rabbit@rmq3", 2),
+        elected("01.859", "q", "rabbit@rmq1", 2),
+    )
+    assert [(change.node, change.term) for change in changes] == [("rabbit@rmq1", 2)]
+
+
+@pytest.mark.parametrize(
+    "messages",
+    [
+        ["node rabbit@rmq3 down: connection_closed", "node rabbit@rmq3 up"],
+        ["node rabbit@rmq3 down: connection_closed", "Starting RabbitMQ 3.10.8 on Erlang 25.2.3"],
+        ["rabbit on node rabbit@rmq3 down"],
+    ],
+    ids=["it has reconnected", "the follower has restarted", "only its application had stopped"],
+)
+def test_broker_that_was_down_can_become_the_leader(messages: list[str]) -> None:
+    lines = [AT.format("01.597", "01.597") + message for message in messages]
+
+    changes = read_changes(*lines, elected("20.000", "q", "rabbit@rmq3", 3))
+
+    assert [change.node for change in changes] == ["rabbit@rmq3"]
 
 
 def test_old_term_from_a_returning_broker_does_not_change_the_leader() -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from pytest_rmqha.base.location import Location
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, format_ranges
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.model.notes import format_count, format_list
@@ -22,6 +23,12 @@ RECOVERY_POINT = "recovery_point"
 PHANTOM = "nothing_comes_from_nowhere"
 REPEAT = "redeliveries_are_flagged"
 AT_RISK = "messages_were_at_risk"
+QUORUM_PREFIX = "quorum."
+"""The start of the name of each quorum queue that a test declares."""
+SPARE_QUORUM_QUEUES = frozenset(
+    {"rabbitmq.lossy-partition-strategy", "definitions.promotes-unsynchronised", "definitions.single-copy"}
+)
+"""The rules that cannot explain a loss in a quorum queue, which has no mirrors and confirms nothing in a minority."""
 AFTERMATH = 30.0
 """Seconds after a disturbance in which queues may still move, as when a mirror synchronises or ``autoheal`` acts."""
 NOTICED_WITHIN = 2.0
@@ -97,6 +104,18 @@ def messages_were_at_risk(history: History) -> Verdict:
 def is_accounted_for(stream: Stream) -> bool:
     """Return whether the stream has confirmed messages, and the fate of each is known."""
     return bool(stream.confirmed.count()) and not stream.unseen.count()
+
+
+def is_loss_in_quorum_queues(verdict: Verdict) -> bool:
+    """Return whether the verdict reports a loss, and only in the test's own quorum queues."""
+    return bool(verdict.lost_streams) and all(queue.startswith(QUORUM_PREFIX) for _, queue in verdict.lost_streams)
+
+
+def select_suspects(verdict: Verdict, suspects: Iterable[Location]) -> tuple[Location, ...]:
+    """Return the suspect lines, without those that cannot harm the queues whose loss the verdict reports."""
+    if is_loss_in_quorum_queues(verdict):
+        return tuple(suspect for suspect in suspects if suspect.rule not in SPARE_QUORUM_QUEUES)
+    return tuple(suspects)
 
 
 def name_queues(streams: Iterable[Stream]) -> list[str]:

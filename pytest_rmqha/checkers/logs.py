@@ -112,6 +112,13 @@ _TWO_SOCKETS_TO_PEER = re.compile(
     r"\{failed_to_start_child,\s*rabbit_mgmt_external_stats,(?s:.{0,600}?)\{rabbit_net,\s*dist_info"
 )
 
+# The former leader has applied entries that were never committed. Its state then points to one that is no message:
+# error:function_clause ... {rabbit_fifo,get_msg, [{register_enqueuer,<14922.4951.0>}],
+_ENTRY_IS_NO_MESSAGE = r"function_clause(?s:.{0,800}?)\{rabbit_fifo,\s*get_msg,"
+# It has also acknowledged them, so the new leader looks for an entry beyond the end of its own log:
+# {{case_clause,undefined}, [{ra_server,make_rpc_effect,5,
+_ENTRY_IS_MISSING = r"\{case_clause,\s*undefined\},(?s:.{0,200}?)\{ra_server,\s*make_rpc_effect,"
+
 
 @dataclass(frozen=True)
 class KnownBug:
@@ -140,6 +147,11 @@ NOT_RESUMED = KnownBug(
     "a paused broker did not resume, because its management agent crashed on a stale socket "
     "(seen on 3.10.8; fixed by 3.13.7)",
     unrelated_rules=("rabbitmq.default-ticktime", "rabbitmq.long-ticktime"),  # it occurs with a tick time of 10 s too
+)
+DIVERGED_QUEUE = KnownBug(
+    re.compile(f"{_ENTRY_IS_NO_MESSAGE}|{_ENTRY_IS_MISSING}"),
+    "the members of a quorum queue diverged when its former leader returned, which can lose and repeat messages "
+    "(rabbitmq-server pull request 13326, fixed in 4.0.7)",
 )
 KNOWN_BUGS = (
     KnownBug(_GLOBAL_HANG, "the boot hangs in Erlang's global module (rabbitmq-server issue 6034, fixed in 3.10.9)"),
@@ -172,6 +184,7 @@ KNOWN_BUGS = (
         "a quorum queue elects no leader: a member declined the same candidate at least five times "
         "(Ra issue 439, fixed in 3.13)",
     ),
+    DIVERGED_QUEUE,
 )
 """RabbitMQ bugs that a broker's log proves. They explain a failure but never excuse it."""
 KNOWN = "A defect of this RabbitMQ version, not of the files"

@@ -27,6 +27,7 @@ from pytest_rmqha.checkers.delivery import (
     messages_were_at_risk,
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
+    select_suspects,
 )
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.checkers.vip import TRANSITION, Window, vip_is_not_held_twice
@@ -240,5 +241,5 @@ def _diagnose(stage: Stage, verdict: Verdict, symptom: Symptom) -> Verdict:
     """Add the suspect lines to a failed verdict."""
     if verdict.outcome is Outcome.BROKEN:
         with warn_on_error("find the suspect lines"):
-            return replace(verdict, locations=tuple(stage.stack.suspects([symptom])))
+            return replace(verdict, locations=select_suspects(verdict, stage.stack.suspects([symptom])))
     return verdict

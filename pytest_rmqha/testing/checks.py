@@ -10,6 +10,7 @@ from typing import NamedTuple, Protocol
 
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.waiting import Budget, to_budget
+from pytest_rmqha.checkers.delivery import select_suspects
 from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.config.diagnosis.rules import RULES
@@ -172,7 +173,8 @@ def blame(verdict: Verdict, diagnosis: Diagnosis | None) -> Verdict:
     """Attach the diagnosis if the check failed."""
     if diagnosis is None or verdict.outcome is not Outcome.BROKEN:
         return verdict
-    return replace(verdict, locations=diagnosis.locations, findings=diagnosis.findings, symptoms=diagnosis.symptoms)
+    locations = select_suspects(verdict, diagnosis.locations)
+    return replace(verdict, locations=locations, findings=diagnosis.findings, symptoms=diagnosis.symptoms)
 
 
 def attach_diagnosis(checker: Checker, blamed: Diagnoser, symptom: Symptom | Iterable[Symptom]) -> Checker:

@@ -15,6 +15,7 @@ from pytest_rmqha.base.location import Location, format_locations
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.checkers.deferral import UNCHECKED_REST, defer_failures
+from pytest_rmqha.checkers.logs import BrokerBugs
 from pytest_rmqha.checkers.verdict import CLEANS_UP, Outcome, Verdict, recording
 from pytest_rmqha.config.source.shipped import suites_folder
 from pytest_rmqha.errors import (
@@ -25,6 +26,7 @@ from pytest_rmqha.errors import (
     add_further_error,
     get_further_errors,
 )
+from pytest_rmqha.execution.failure_causes import explain_by_divergence
 from pytest_rmqha.report.allure_verdict import write_verdict
 from pytest_rmqha.report.upgrade import list_step_properties
 from pytest_rmqha.results.former_names import find_former_nodeid
@@ -79,6 +81,8 @@ class Phases:
     reported_verdict: Verdict | None = None
     """The verdict for which ``error`` was raised, if it says nothing else."""
     error_symptoms: tuple[str, ...] = ()
+    known_bugs: tuple[BrokerBugs, ...] = ()
+    """The bugs in the logs of a failed test, unless its error blames them already."""
 
     def keep_first_error(self, error: BaseException) -> None:
         if self.error is not None:
@@ -229,6 +233,11 @@ def add_verdicts(item: pytest.Item, verdicts: Sequence[Verdict]) -> None:
     phases.outcomes += [OUTCOMES[verdict.outcome] for verdict in verdicts]
 
 
+def add_known_bugs(item: pytest.Item, known_bugs: tuple[BrokerBugs, ...]) -> None:
+    """Keep the bugs, so that the record names them in the checks that they explain."""
+    item.stash.setdefault(PHASES, Phases()).known_bugs = known_bugs
+
+
 def to_no_verdict(skip: BaseException) -> NoVerdict:
     """Return the error for a scenario that ended with a skip or an xfail."""
     return NoVerdict(
@@ -304,6 +313,7 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
     """Return the record so far. A failure is recorded at once, because the session can end before teardown does."""
     phases = phases or item.stash[PHASES]
     marks = item.stash[MARKS]
+    verdicts = [explain_by_divergence(verdict, phases.known_bugs) for verdict in phases.verdicts]
     record = ScenarioRecord(
         ids=marks.ids,
         nodeid=item.nodeid,
@@ -311,11 +321,11 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
         outcome=worst(phases.outcomes),
         seconds=phases.seconds,
         measured=item.stash.get(MEASURED, Measured()),
-        verdicts=tuple(map(format_verdict, phases.verdicts)),
+        verdicts=tuple(map(format_verdict, verdicts)),
         error=str(phases.error or ""),
         accepted=tuple(format_verdict(verdict) for verdict in phases.verdicts if verdict.is_accepted),
         costs=tuple(dict.fromkeys(verdict.cost for verdict in phases.verdicts if verdict.cost)),
-        checks=tuple(map(to_check, phases.verdicts)),
+        checks=tuple(map(to_check, verdicts)),
         exception=phases.describe_error(),
         notes=collect_notes(item),
         runbook=item.stash.get(RUNBOOK, ()),

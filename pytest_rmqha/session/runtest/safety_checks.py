@@ -25,7 +25,14 @@ from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output import failure_evidence
 from pytest_rmqha.session.runtest.observations import OBSERVED, ORDINARY_VERDICTS
 from pytest_rmqha.session.runtest.own_lease import STAGE
-from pytest_rmqha.session.runtest.recorder import PHASES, Phases, add_verdicts, classify, save_failures
+from pytest_rmqha.session.runtest.recorder import (
+    PHASES,
+    Phases,
+    add_known_bugs,
+    add_verdicts,
+    classify,
+    save_failures,
+)
 from pytest_rmqha.session.stack_fixture import STACK
 from pytest_rmqha.session.stash import RUN
 
@@ -128,7 +135,10 @@ def _judge_safety_verdicts(item: pytest.Item, verdicts: Sequence[Verdict], cause
     except DiagnosedError as error:
         if observed := item.stash.get(OBSERVED, None):
             folder = item.config.stash[RUN].folder
-            failure_evidence.save_for_experiment(item.config.stash[STACK], folder, observed.name, error, observed.began)
+            bugs = failure_evidence.save_for_experiment(
+                item.config.stash[STACK], folder, observed.name, error, since=observed.began, until=observed.ended
+            )
+            add_known_bugs(item, bugs)
         if isinstance(cause, Exception) and compares_failures(item.config):
             _keep_replaced_error(item, error, cause)
         raise error from cause

@@ -60,7 +60,7 @@ from pytest_rmqha.session.runtest.own_lease import (
     end_lease_afterwards,
     end_lease_if_uncalled,
 )
-from pytest_rmqha.session.runtest.recorder import is_scenario, save_failures
+from pytest_rmqha.session.runtest.recorder import add_known_bugs, is_scenario, save_failures
 from pytest_rmqha.session.runtest.repetition import allows_repetition
 from pytest_rmqha.session.runtest.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, judge_safety_afterwards
 from pytest_rmqha.session.sampling import reduce_queues
@@ -197,7 +197,7 @@ def _run_test(item: pytest.Function) -> Generator[None, object, object]:
         deselect(item, Reason(withheld.args[0], WITHHELD))
     except BaseException as error:  # pytest.fail does not derive from Exception
         if observed := item.stash.get(OBSERVED, None):
-            _explain_failure(item.config, observed, error)
+            _explain_failure(item, observed, error)
         raise
 
 
@@ -208,10 +208,10 @@ def _discard_outages(item: pytest.Item) -> None:
         outages.pop(observed.name, None)
 
 
-def _explain_failure(config: pytest.Config, observed: Observed, error: BaseException) -> None:
+def _explain_failure(item: pytest.Item, observed: Observed, error: BaseException) -> None:
     """Save the experiment's evidence. If known RabbitMQ bugs explain the failure, raise one that says so."""
-    stack = config.stash[STACK]
-    folder = config.stash[RUN].folder
+    stack = item.config.stash[STACK]
+    folder = item.config.stash[RUN].folder
     bugs = failure_evidence.save_for_experiment(
         stack, folder, observed.name, error, since=observed.began, until=observed.ended
     )
@@ -219,6 +219,7 @@ def _explain_failure(config: pytest.Config, observed: Observed, error: BaseExcep
         explained = explain_by_known_bugs(stack, error, bugs)
         if explained is not error:
             raise explained from error
+    add_known_bugs(item, bugs)
 
 
 @pytest.fixture(scope="session")

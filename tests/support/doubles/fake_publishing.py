@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 
-def publish(stage, *, lost=0, stream="s", holds=lambda _: False, collect=True, workload=None, **options):
-    workload = workload or stage.workload("q", holds=holds)
+def publish(stage, *, lost=0, stream="s", queue="q", holds=lambda _: False, collect=True, workload=None, **options):
+    workload = workload or stage.workload(queue, holds=holds)
     workload.prepare()
-    workload.publish("q", stream=stream, limit=20, **options)
+    workload.publish(queue, stream=stream, limit=20, **options)
     ledger = stage.stack.wire.ledger.streams[stream]
     for number in range(20):
         ledger.confirm(ledger.attempt())

@@ -15,6 +15,7 @@ from pytest_rmqha.checkers.logs import (
     format_log_lines,
 )
 from pytest_rmqha.session.markers import rmq_allows_log
+from tests.support.inputs.diverged_queue import FORMER_LEADER_LOG, NEW_LEADER_LOG
 
 ENDED = (
     "2026-01-01T00:00:00Z start-broker: the broker ended with 1 by itself; it is started again in 10 s "
@@ -245,6 +246,10 @@ NO_FLAGS_YET = (FLAGS, "{badrpc,", "{'EXIT',", "{{badmap,undefined},", "[{maps,g
         ("\n".join(CHECK_FAILED), "Mnesia was removed in 4.3"),
         ("\n".join(CHECK_FAILED).replace("{normal,", "{{shutdown,bad_config},"), ""),
         (HUNG.replace("killed", "noproc"), ""),
+        (FORMER_LEADER_LOG, "fixed in 4.0.7"),
+        (FORMER_LEADER_LOG.replace("get_msg", "apply"), ""),
+        (NEW_LEADER_LOG, "fixed in 4.0.7"),
+        (NEW_LEADER_LOG.replace("make_rpc_effect", "handle_leader"), ""),
         (f"{AT} mnesia_event got {{inconsistent_database, starting_partitioned_network, rabbit@rmq1}}", ""),
         (f"{AT} mnesia_event got {{inconsistent_database, running_partitioned_network, rabbit@rmq1}}", ""),
     ],

@@ -13,6 +13,7 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict, format_ranges
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.workload import load
 from pytest_rmqha.workload.history import History, Redeliveries, Stream
 
 LOSS = "nothing_confirmed_is_lost"
@@ -23,8 +24,8 @@ RECOVERY_POINT = "recovery_point"
 PHANTOM = "nothing_comes_from_nowhere"
 REPEAT = "redeliveries_are_flagged"
 AT_RISK = "messages_were_at_risk"
-QUORUM_PREFIX = "quorum."
-"""The start of the name of each quorum queue that a test declares."""
+QUORUM_PREFIXES = ("quorum.", f"{load.PREFIX}.")
+"""A queue of the tests or of the stated load whose name begins like this is a quorum queue in every release series."""
 SPARE_QUORUM_QUEUES = frozenset(
     {"rabbitmq.lossy-partition-strategy", "definitions.promotes-unsynchronised", "definitions.single-copy"}
 )
@@ -107,8 +108,8 @@ def is_accounted_for(stream: Stream) -> bool:
 
 
 def is_loss_in_quorum_queues(verdict: Verdict) -> bool:
-    """Return whether the verdict reports a loss, and only in the test's own quorum queues."""
-    return bool(verdict.lost_streams) and all(queue.startswith(QUORUM_PREFIX) for _, queue in verdict.lost_streams)
+    """Return whether the verdict reports a loss, and only in queues that are known to be quorum queues."""
+    return bool(verdict.lost_streams) and all(queue.startswith(QUORUM_PREFIXES) for _, queue in verdict.lost_streams)
 
 
 def select_suspects(verdict: Verdict, suspects: Iterable[Location]) -> tuple[Location, ...]:

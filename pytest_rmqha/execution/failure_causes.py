@@ -3,22 +3,17 @@
 from __future__ import annotations
 
 import contextlib
-from dataclasses import replace
 
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.checkers.delivery import PHANTOM, REPEAT, is_loss_in_quorum_queues
-from pytest_rmqha.checkers.logs import DIVERGED_QUEUE, BrokerBugs, blamed_on_the_version
-from pytest_rmqha.checkers.ordering import ORDER
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.checkers.logs import BrokerBugs, blamed_on_the_version
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, StackNotUp
+from pytest_rmqha.execution.divergence import find_divergence
 from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.scenarios.stage import LeasedStack, Stage
 
 LEAD_TO_BUGS = (Symptom.HEALED, Symptom.PARTITION, Symptom.CLUSTER_FORMATION, Symptom.SYNCHRONISED, Symptom.LOSS)
 """The symptoms of the settings that can bring a cluster into the states in which the known bugs occur."""
-DIVERGENCE_FIX = "Upgrade RabbitMQ to 4.0.7 or later."
 
 
 def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
@@ -59,8 +54,9 @@ def explain_by_known_bugs(
     stack: LeasedStack, error: InvariantNotUpheld, known_bugs: tuple[BrokerBugs, ...]
 ) -> InvariantNotUpheld:
     """Attribute a failure to the RabbitMQ bugs in the logs, unless a suspect setting may have led to them."""
-    if error.verdicts and (finding := _find_divergence(error.verdicts[0], known_bugs)):
-        error.findings += (finding,)  # no setting prevents this bug, so none is a suspect
+    divergence = find_divergence(known_bugs, stack.series)
+    if divergence and error.verdicts and divergence.explains(error.verdicts[0]):
+        error.findings += (divergence.finding,)  # it can follow any partition, so no setting is a suspect
         return error
 
     suspects = _find_suspects(stack, error)
@@ -75,26 +71,6 @@ def explain_by_known_bugs(
         return blame_version(error, defects)
     error.findings += tuple(f"known RabbitMQ behaviour in the log of {defect}" for defect in defects)
     return error
-
-
-def explain_by_divergence(verdict: Verdict, known_bugs: tuple[BrokerBugs, ...]) -> Verdict:
-    """Add the cause and its remedy to a check that a diverged quorum queue has failed.
-
-    The test's error does not say this if it leads with a setting that has failed another check.
-    """
-    if finding := _find_divergence(verdict, known_bugs):
-        return replace(verdict, findings=(*verdict.findings, finding), fix=DIVERGENCE_FIX)
-    return verdict
-
-
-def _find_divergence(verdict: Verdict, known_bugs: tuple[BrokerBugs, ...]) -> str:
-    """Describe the diverged quorum queue that explains a failed check of messages. Return "" if there is none."""
-    brokers = [broker_bugs.broker for broker_bugs in known_bugs if DIVERGED_QUEUE in broker_bugs.bugs]
-    is_unexplained = verdict.outcome is Outcome.BROKEN and not verdict.locations and not verdict.fix
-    is_effect = verdict.checker in (PHANTOM, REPEAT, ORDER) or is_loss_in_quorum_queues(verdict)
-    if not (brokers and is_unexplained and is_effect):
-        return ""
-    return f"a bug of RabbitMQ in the log of {format_list(brokers)}: {DIVERGED_QUEUE.description}"
 
 
 def _collect_unrelated_rules(known_bugs: tuple[BrokerBugs, ...]) -> set[str]:

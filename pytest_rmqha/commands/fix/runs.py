@@ -137,7 +137,8 @@ def _list_failures(record: ScenarioRecord) -> list[Failure]:
     for problem in list_problems(record):
         if isinstance(problem, Check) and problem.outcome != FAILED:
             continue
-        locations = problem.locations or record.locations
+        has_own_remedy = isinstance(problem, Check) and bool(problem.fix)
+        locations = problem.locations if problem.locations or has_own_remedy else record.locations
         failures.append(
             Failure(
                 test=record.nodeid,

@@ -439,7 +439,8 @@ def _describe_failure(
 
     reason = _describe_loss(blamed, lossy_experiments) if lossy_experiments else problem.message
     same_test = [other for other in collect_problems(manifest) if other.nodeid == problem.nodeid]
-    return [f"{summary}{_format_reason(reason)}.", *_refer_to(problem.locations or list_suspects(same_test))]
+    suspects = problem.locations if problem.locations or problem.fix else list_suspects(same_test)
+    return [f"{summary}{_format_reason(reason)}.", *_refer_to(suspects)]
 
 
 def describe_worst_cause(manifest: Manifest) -> list[str]:

@@ -15,7 +15,6 @@ from pytest_rmqha.base.location import Location, format_locations
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.checkers.deferral import UNCHECKED_REST, defer_failures
-from pytest_rmqha.checkers.logs import BrokerBugs
 from pytest_rmqha.checkers.verdict import CLEANS_UP, Outcome, Verdict, recording
 from pytest_rmqha.config.source.shipped import suites_folder
 from pytest_rmqha.errors import (
@@ -26,7 +25,7 @@ from pytest_rmqha.errors import (
     add_further_error,
     get_further_errors,
 )
-from pytest_rmqha.execution.failure_causes import explain_by_divergence
+from pytest_rmqha.execution.divergence import Divergence
 from pytest_rmqha.report.allure_verdict import write_verdict
 from pytest_rmqha.report.upgrade import list_step_properties
 from pytest_rmqha.results.former_names import find_former_nodeid
@@ -81,8 +80,8 @@ class Phases:
     reported_verdict: Verdict | None = None
     """The verdict for which ``error`` was raised, if it says nothing else."""
     error_symptoms: tuple[str, ...] = ()
-    known_bugs: tuple[BrokerBugs, ...] = ()
-    """The bugs in the logs of a failed test, unless its error blames them already."""
+    divergence: Divergence | None = None
+    """It is found after the verdicts were recorded, when the logs of a failed test are searched."""
 
     def keep_first_error(self, error: BaseException) -> None:
         if self.error is not None:
@@ -233,9 +232,9 @@ def add_verdicts(item: pytest.Item, verdicts: Sequence[Verdict]) -> None:
     phases.outcomes += [OUTCOMES[verdict.outcome] for verdict in verdicts]
 
 
-def add_known_bugs(item: pytest.Item, known_bugs: tuple[BrokerBugs, ...]) -> None:
-    """Keep the bugs, so that the record names them in the checks that they explain."""
-    item.stash.setdefault(PHASES, Phases()).known_bugs = known_bugs
+def add_divergence(item: pytest.Item, divergence: Divergence | None) -> None:
+    """Let the record name a diverged quorum queue in the checks that it explains."""
+    item.stash.setdefault(PHASES, Phases()).divergence = divergence
 
 
 def to_no_verdict(skip: BaseException) -> NoVerdict:
@@ -313,7 +312,7 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
     """Return the record so far. A failure is recorded at once, because the session can end before teardown does."""
     phases = phases or item.stash[PHASES]
     marks = item.stash[MARKS]
-    verdicts = [explain_by_divergence(verdict, phases.known_bugs) for verdict in phases.verdicts]
+    verdicts = tuple(map(phases.divergence.annotate, phases.verdicts)) if phases.divergence else phases.verdicts
     record = ScenarioRecord(
         ids=marks.ids,
         nodeid=item.nodeid,

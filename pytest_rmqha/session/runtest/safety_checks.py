@@ -15,6 +15,7 @@ from pytest_rmqha.checkers.deferral import UNCHECKED_REST, to_unfinished
 from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, AT_RISK
 from pytest_rmqha.checkers.verdict import RECOVERS, SAFETY_IS_CHECKED, Outcome, Verdict, judge
 from pytest_rmqha.errors import DiagnosedError, NoVerdict, RecordedNote, add_further_error, get_further_errors
+from pytest_rmqha.execution.divergence import find_divergence
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION
 from pytest_rmqha.execution.overload import CLOCKS
 from pytest_rmqha.execution.safety import find_unreported
@@ -28,7 +29,7 @@ from pytest_rmqha.session.runtest.own_lease import STAGE
 from pytest_rmqha.session.runtest.recorder import (
     PHASES,
     Phases,
-    add_known_bugs,
+    add_divergence,
     add_verdicts,
     classify,
     save_failures,
@@ -134,11 +135,12 @@ def _judge_safety_verdicts(item: pytest.Item, verdicts: Sequence[Verdict], cause
         judge(*verdicts)
     except DiagnosedError as error:
         if observed := item.stash.get(OBSERVED, None):
+            stack = item.config.stash[STACK]
             folder = item.config.stash[RUN].folder
             bugs = failure_evidence.save_for_experiment(
-                item.config.stash[STACK], folder, observed.name, error, since=observed.began, until=observed.ended
+                stack, folder, observed.name, error, since=observed.began, until=observed.ended
             )
-            add_known_bugs(item, bugs)
+            add_divergence(item, find_divergence(bugs, stack.series))
         if isinstance(cause, Exception) and compares_failures(item.config):
             _keep_replaced_error(item, error, cause)
         raise error from cause

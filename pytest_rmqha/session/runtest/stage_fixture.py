@@ -25,6 +25,7 @@ from pytest_rmqha.config.diagnosis.missing_policies import find_unjudged_queues
 from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, UnsupportedSetting, UserInputError
 from pytest_rmqha.execution.client_access import set_default_queue_type
 from pytest_rmqha.execution.companion import CompanionRun
+from pytest_rmqha.execution.divergence import find_divergence
 from pytest_rmqha.execution.experiment_runner import Observations
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs
 from pytest_rmqha.execution.observation import Observed
@@ -60,7 +61,7 @@ from pytest_rmqha.session.runtest.own_lease import (
     end_lease_afterwards,
     end_lease_if_uncalled,
 )
-from pytest_rmqha.session.runtest.recorder import add_known_bugs, is_scenario, save_failures
+from pytest_rmqha.session.runtest.recorder import add_divergence, is_scenario, save_failures
 from pytest_rmqha.session.runtest.repetition import allows_repetition
 from pytest_rmqha.session.runtest.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, judge_safety_afterwards
 from pytest_rmqha.session.sampling import reduce_queues
@@ -219,7 +220,7 @@ def _explain_failure(item: pytest.Item, observed: Observed, error: BaseException
         explained = explain_by_known_bugs(stack, error, bugs)
         if explained is not error:
             raise explained from error
-    add_known_bugs(item, bugs)
+    add_divergence(item, find_divergence(bugs, stack.series))
 
 
 @pytest.fixture(scope="session")

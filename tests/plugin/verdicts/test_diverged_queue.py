@@ -4,19 +4,22 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.commands.fix.runs import read_trial
+from pytest_rmqha.execution.divergence import FIX
+from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.runs.manifest import read_manifest
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
 
 STRATEGY = "rabbitmq.partition-strategy"
-UPGRADE = "Upgrade RabbitMQ to 4.0.7 or later."
 BODY = """
 from unittest.mock import Mock
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.session.runtest import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
-from pytest_rmqha.testing import Symptom, build_safety_checkers, verify
+from pytest_rmqha.testing import Symptom, build_safety_checkers, check, verify
 from pytest_rmqha.testing.checks import make_diagnoser
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 from tests.support.doubles.fake_publishing import publish
@@ -28,8 +31,11 @@ AUTOHEAL = ("rabbitmq.conf", 10, "cluster_partition_handling = autoheal")
 @pytest.fixture
 def stack(request):
     stack = request.config.stash[STACK] = FakeStack(World(), FakeClient())
-    for symptom in (Symptom.LOSS, Symptom.FAILOVER_LOSS):
-        stack.files[symptom] = Location(*AUTOHEAL, rule="rabbitmq.lossy-partition-strategy")
+    stack.series = Series({series!r})
+    stack.files[Symptom.HEALED] = Location(*AUTOHEAL, rule="rabbitmq.partition-strategy")
+    if stack.series.has_mirrors:
+        for symptom in (Symptom.LOSS, Symptom.FAILOVER_LOSS):
+            stack.files[symptom] = Location(*AUTOHEAL, rule="rabbitmq.lossy-partition-strategy")
     if {has_diverged}:
         stack.logged["rmq3"] = ("broker", FORMER_LEADER_LOG)
     yield stack
@@ -51,39 +57,53 @@ def experiment(stage):
 @pytest.mark.rmq_safety_checks
 def test_it(observe, stack):
     history = observe(experiment)
+    diagnose = make_diagnoser(stack)
+    judge(check("an_isolated_broker_pauses", {has_paused}, "it must pause", diagnose(Symptom.HEALED)))
     if {checks_itself}:
-        verify(history, *build_safety_checkers(make_diagnoser(stack), is_partition=True))
-    judge(Verdict(Outcome.HELD, "majority_keeps_serving", "every broker in the majority responded"))
+        verify(history, *build_safety_checkers(diagnose, is_partition=True))
 """
 
 
 @pytest.fixture(params=[True, False], ids=["checked by the test", "checked by the lease"])
-def find_cause(request, session, pytester):
+def run(request, session, pytester):
     pytester.makeconftest(CONFTEST + REQUIRE_NO_PROMISES)
 
-    def find_cause(queue, *, has_diverged):
-        session(BODY.format(queue=queue, has_diverged=has_diverged, checks_itself=request.param))
+    def run(series, queue, *, has_diverged=True, has_paused=True):
+        case = {"series": series, "queue": queue, "has_diverged": has_diverged, "has_paused": has_paused}
+        session(BODY.format(checks_itself=request.param, **case))
         [folder] = Path("reports").glob("*")
         manifest = read_manifest(folder, asked_by="the test")
         assert [record.outcome for record in manifest.scenarios] == ["failed"]
-        [cause] = collect_causes(manifest)
-        return cause
+        return manifest
 
-    return find_cause
+    return run
 
 
-def test_loss_in_a_diverged_quorum_queue_is_blamed_on_the_release(find_cause):
-    cause = find_cause("quorum.load", has_diverged=True)
+@pytest.mark.parametrize(("series", "queue"), [("3.10", "quorum.load"), ("4.0", "ha.load")])
+def test_loss_in_a_diverged_quorum_queue_is_blamed_on_the_release(run, series, queue):
+    [cause] = collect_causes(run(series, queue))
 
-    assert (cause.rule, cause.locations, cause.fix) == ("", (), UPGRADE)
+    assert (cause.rule, cause.locations, cause.fix) == ("", (), FIX)
     assert "rmq3: the members of a quorum queue diverged" in "".join(cause.observed)
 
 
-def test_partition_strategy_is_not_blamed_for_a_loss_in_a_quorum_queue(find_cause):
-    cause = find_cause("quorum.load", has_diverged=False)
+def test_setting_that_fails_another_check_is_not_blamed_for_that_loss(run):
+    manifest = run("4.0", "quorum.load", has_paused=False)
+
+    loss, no_pause = collect_causes(manifest)
+    assert (loss.fix, no_pause.rule) == (FIX, STRATEGY)
+    assert "rabbitmq.conf" not in format_final_lines(manifest)[-1]
+    rules = {failure.check: failure.rules for failure in read_trial(manifest, Path("run")).failures}
+    assert rules == {"an_isolated_broker_pauses": (STRATEGY,), "nothing_confirmed_is_lost": ()}
+
+
+def test_partition_strategy_is_not_blamed_for_a_loss_in_a_quorum_queue(run):
+    [cause] = collect_causes(run("3.10", "quorum.load", has_diverged=False))
 
     assert (cause.rule, cause.locations, cause.fix) == ("", (), "")
 
 
-def test_diverged_quorum_queue_does_not_explain_a_loss_in_a_mirrored_one(find_cause):
-    assert find_cause("ha.load", has_diverged=True).rule == STRATEGY
+def test_diverged_quorum_queue_does_not_explain_a_loss_in_a_mirrored_one(run):
+    [cause] = collect_causes(run("3.10", "ha.load"))
+
+    assert cause.rule == STRATEGY

@@ -137,7 +137,7 @@ rule(
     pattern=r"\s*cluster_partition_handling\s*=\s*(ignore|autoheal|pause_if_all_down)",
     required=_STRATEGY,
     setting="cluster_partition_handling",
-    needs="has_partition_strategies",
+    needs="has_mirrors",  # no other queue confirms messages on both sides
     rank=1,
     symptoms=[Symptom.LOSS],
     message="the messages on one side of a partition are discarded",

@@ -13,7 +13,6 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict, format_ranges
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.model.severity import Severity
-from pytest_rmqha.workload import load
 from pytest_rmqha.workload.history import History, Redeliveries, Stream
 
 LOSS = "nothing_confirmed_is_lost"
@@ -24,7 +23,7 @@ RECOVERY_POINT = "recovery_point"
 PHANTOM = "nothing_comes_from_nowhere"
 REPEAT = "redeliveries_are_flagged"
 AT_RISK = "messages_were_at_risk"
-QUORUM_PREFIXES = ("quorum.", f"{load.PREFIX}.")
+QUORUM_PREFIXES = ("quorum.", "rmqha-stated.")
 """A queue of the tests or of the stated load whose name begins like this is a quorum queue in every release series."""
 SPARE_QUORUM_QUEUES = frozenset(
     {"rabbitmq.lossy-partition-strategy", "definitions.promotes-unsynchronised", "definitions.single-copy"}

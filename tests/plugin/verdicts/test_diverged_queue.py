@@ -9,6 +9,7 @@ from pytest_rmqha.execution.divergence import FIX
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.workload import load
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
 
 STRATEGY = "rabbitmq.partition-strategy"
@@ -97,8 +98,9 @@ def test_setting_that_fails_another_check_is_not_blamed_for_that_loss(run):
     assert rules == {"an_isolated_broker_pauses": (STRATEGY,), "nothing_confirmed_is_lost": ()}
 
 
-def test_partition_strategy_is_not_blamed_for_a_loss_in_a_quorum_queue(run):
-    [cause] = collect_causes(run("3.10", "quorum.load", has_diverged=False))
+@pytest.mark.parametrize("queue", ["quorum.load", f"{load.PREFIX}.live.rmq1"])
+def test_partition_strategy_is_not_blamed_for_a_loss_in_a_quorum_queue(run, queue):
+    [cause] = collect_causes(run("3.10", queue, has_diverged=False))
 
     assert (cause.rule, cause.locations, cause.fix) == ("", (), "")
 

@@ -306,6 +306,13 @@ def test_setting_that_the_series_lacks_is_not_reported_as_missing(
     assert reported == measures
 
 
+@pytest.mark.parametrize(("series", "is_suspect"), [("3.13", True), ("4.0", False)])
+def test_autoheal_explains_a_loss_only_where_queues_are_mirrored(tmp_path: Path, series: str, is_suspect: bool) -> None:
+    (tmp_path / "rabbitmq.conf").write_text("cluster_partition_handling = autoheal\n")
+
+    assert ("autoheal" in describe_suspects("loss", tmp_path, Series(series))) is is_suspect
+
+
 def test_rule_requirements_are_known_facts_of_a_series() -> None:
     assert {rule.needs for rules in RULES.values() for rule in rules} <= {"", *Series("3.10").facts}
 

@@ -45,9 +45,22 @@ def _format_entry_point(front: str, cluster: Cluster) -> str:
     return front
 
 
-def sample_clients(cluster: Cluster, workload: Workload, down: Sequence[Node], within: Budget | float) -> Counter[Node]:
-    """Connect a few idle clients, count them by broker, and close them. The brokers that are ``down`` are not asked."""
-    roles = [f"sample.{number}" for number in range(SAMPLES_PER_BROKER * len(cluster.nodes))]
+def choose_sample_size(stack: LeasedStack) -> int:
+    """Return how many clients show each broker's share.
+
+    With ``leastconn``, each proxy gives its first clients to the idle brokers, whatever their weight. The sample
+    therefore grows with the proxies, or those clients alone would look like a share.
+    """
+    has_proxies = stack.cluster.nodes[0].services.amqp_at_vip is not None
+    proxies = len(stack.front.split(",")) if has_proxies else 1
+    return SAMPLES_PER_BROKER * len(stack.cluster.nodes) * proxies
+
+
+def sample_clients(
+    cluster: Cluster, workload: Workload, size: int, down: Sequence[Node], within: Budget | float
+) -> Counter[Node]:
+    """Connect idle clients, count them by broker, and close them. The brokers that are ``down`` are not asked."""
+    roles = [f"sample.{number}" for number in range(size)]
 
     def are_connected() -> bool:
         states = workload.status()["roles"]

@@ -347,7 +347,7 @@ class Stage:
             raise HarnessError("the load client is not connected: the stack never became healthy")
         access = clients.build_access(self.stack, self.cluster, None)
         workload = Workload(SessionWire(self.stack.wire, "sample"), self.timeline, access, ())
-        return clients.sample_clients(self.cluster, workload, down, within)
+        return clients.sample_clients(self.cluster, workload, clients.choose_sample_size(self.stack), down, within)
 
     def find_serving_brokers(self) -> tuple[Node, ...]:
         """Return the brokers that new clients reach now. With ``backup`` servers or ``balance source``, that is one."""

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.scenarios.clients import choose_sample_size
 from pytest_rmqha.testing import judge, skip_diagnosis
 from tests.support.doubles.fakes import World
 from tests.support.rewritten import file
@@ -101,3 +102,15 @@ def test_preferred_victim_is_replaced_if_clients_rarely_reach_it(counts, victim)
     stub(stage, "sample_clients", return_value=Counter(dict(zip(world.nodes, counts, strict=True))))
 
     assert str(stage.choose_broker_with_clients(world.cluster.node("rmq2"))) == victim
+
+
+@pytest.mark.parametrize("proxies", [1, 2, 3])
+def test_first_client_of_each_leastconn_proxy_does_not_make_a_broker_the_victim(proxies):
+    world = World()
+    stage = make_stage(world)
+    stage.stack.front = ",".join(f"198.18.0.{number}" for number in range(1, proxies + 1))
+    rest = choose_sample_size(stage.stack) - proxies
+    counts = (rest // 2, rest - rest // 2, proxies)
+    stub(stage, "sample_clients", return_value=Counter(dict(zip(world.nodes, counts, strict=True))))
+
+    assert str(stage.choose_broker_with_clients(world.cluster.node("rmq3"))) == "rmq2"

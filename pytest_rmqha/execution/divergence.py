@@ -8,8 +8,10 @@ from dataclasses import dataclass, replace
 from pytest_rmqha.checkers.delivery import is_loss_in_quorum_queues
 from pytest_rmqha.checkers.logs import DIVERGED_QUEUE, BrokerBugs
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.releases import VALIDATED_RAFT_LOG
 
 FIX = "If your brokers are older than 4.0.7, upgrade them. Otherwise, test an image of their own version with --image."
 """The shipped image of a release series can be older than the user's brokers."""
@@ -17,16 +19,19 @@ FIX = "If your brokers are older than 4.0.7, upgrade them. Otherwise, test an im
 
 @dataclass(frozen=True)
 class Divergence:
-    """The brokers whose logs prove the bug in one experiment."""
+    """What is known about the bug in one experiment."""
 
     brokers: tuple[str, ...]
+    """Those whose logs prove it. There may be none, because diverged members do not always crash."""
     has_mirrors: bool
 
     @property
     def finding(self) -> str:
+        if not self.brokers:
+            return f"a bug of RabbitMQ is likely, although no log proves it: {DIVERGED_QUEUE.description}"
         return f"a bug of RabbitMQ in the log of {format_list(self.brokers)}: {DIVERGED_QUEUE.description}"
 
-    def explains(self, verdict: Verdict) -> bool:
+    def can_explain(self, verdict: Verdict) -> bool:
         """Return whether this is a failed check of messages that has no other explanation."""
         if verdict.outcome is not Outcome.BROKEN or verdict.locations or verdict.fix:
             return False
@@ -34,13 +39,21 @@ class Divergence:
             return is_loss_in_quorum_queues(verdict)
         return verdict.unit == "messages"
 
-    def annotate(self, verdict: Verdict) -> Verdict:
-        """Return the verdict with the bug and its remedy, if the bug explains it."""
-        if not self.explains(verdict):
-            return verdict
+    def annotate(self, verdicts: Sequence[Verdict]) -> tuple[Verdict, ...]:
+        """Add the bug and its remedy to a test's verdicts, given a proof, or a loss in a partition."""
+        effects = [verdict for verdict in verdicts if self.can_explain(verdict)]
+        has_loss_in_partition = any(Symptom.LOSS in verdict.symptoms for verdict in effects)
+        if not self.brokers and not has_loss_in_partition:
+            return tuple(verdicts)
+        return tuple(self._add_cause(verdict) if verdict in effects else verdict for verdict in verdicts)
+
+    def _add_cause(self, verdict: Verdict) -> Verdict:
         return replace(verdict, findings=(*verdict.findings, self.finding), fix=FIX)
 
 
 def find_divergence(known_bugs: Sequence[BrokerBugs], series: Series) -> Divergence | None:
+    """Return None for a release series that never had the bug."""
+    if VALIDATED_RAFT_LOG.is_in(series.name):
+        return None
     brokers = tuple(broker_bugs.broker for broker_bugs in known_bugs if DIVERGED_QUEUE in broker_bugs.bugs)
-    return Divergence(brokers, series.has_mirrors) if brokers else None
+    return Divergence(brokers, series.has_mirrors)

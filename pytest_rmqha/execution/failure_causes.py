@@ -55,7 +55,7 @@ def explain_by_known_bugs(
 ) -> InvariantNotUpheld:
     """Attribute a failure to the RabbitMQ bugs in the logs, unless a suspect setting may have led to them."""
     divergence = find_divergence(known_bugs, stack.series)
-    if divergence and error.verdicts and divergence.explains(error.verdicts[0]):
+    if divergence and divergence.brokers and error.verdicts and divergence.can_explain(error.verdicts[0]):
         error.findings += (divergence.finding,)  # it can follow any partition, so no setting is a suspect
         return error
 

@@ -241,5 +241,6 @@ def _diagnose(stage: Stage, verdict: Verdict, symptom: Symptom) -> Verdict:
     """Add the suspect lines to a failed verdict."""
     if verdict.outcome is Outcome.BROKEN:
         with warn_on_error("find the suspect lines"):
-            return replace(verdict, locations=select_suspects(verdict, stage.stack.suspects([symptom])))
+            locations = select_suspects(verdict, stage.stack.suspects([symptom]))
+            return replace(verdict, locations=locations, symptoms=(symptom,))
     return verdict

@@ -201,6 +201,8 @@ KUBERNETES_WITHOUT_API = SeriesChange("4.1")
 """The plugin joins the peer ending in ``-0`` without an API call (rabbit_peer_discovery_k8s.erl)."""
 BLANK_MEMBER_REJOINS = SeriesChange("4.1")
 """Such a member asks its peers to forget it, and joins again (rabbitmq-server 13643)."""
+VALIDATED_RAFT_LOG = SeriesChange("4.1")
+"""A follower applies only entries that it has compared with the leader's log. 4.0.7 and later do so too."""
 
 KHEPRI_STABLE = SeriesChange("4.2")
 """Khepri is the default, and enabling all stable feature flags moves a cluster to it."""

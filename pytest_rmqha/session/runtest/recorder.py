@@ -312,7 +312,7 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
     """Return the record so far. A failure is recorded at once, because the session can end before teardown does."""
     phases = phases or item.stash[PHASES]
     marks = item.stash[MARKS]
-    verdicts = tuple(map(phases.divergence.annotate, phases.verdicts)) if phases.divergence else phases.verdicts
+    verdicts = phases.divergence.annotate(phases.verdicts) if phases.divergence else phases.verdicts
     record = ScenarioRecord(
         ids=marks.ids,
         nodeid=item.nodeid,

@@ -17,6 +17,7 @@ BODY = """
 from unittest.mock import Mock
 
 from pytest_rmqha.base.location import Location
+from pytest_rmqha.execution import safety
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.session.runtest import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
@@ -47,6 +48,8 @@ def stack(request):
 def observe(request, stack, monkeypatch):
     for name in ("make_ready", "reduce_queues"):
         monkeypatch.setattr(stage_fixture, name, Mock())
+    loss = Symptom.LOSS if {is_partition} else Symptom.FAILOVER_LOSS
+    monkeypatch.setattr(safety, "choose_loss_symptom", lambda _stage: loss)
     return stage_fixture.rmq_observe.__wrapped__(request, stack, stage_fixture.Observations())
 
 
@@ -61,7 +64,7 @@ def test_it(observe, stack):
     diagnose = make_diagnoser(stack)
     judge(check("an_isolated_broker_pauses", {has_paused}, "it must pause", diagnose(Symptom.HEALED)))
     if {checks_itself}:
-        verify(history, *build_safety_checkers(diagnose, is_partition=True))
+        verify(history, *build_safety_checkers(diagnose, is_partition={is_partition}))
 """
 
 
@@ -69,9 +72,9 @@ def test_it(observe, stack):
 def run(request, session, pytester):
     pytester.makeconftest(CONFTEST + REQUIRE_NO_PROMISES)
 
-    def run(series, queue, *, has_diverged=True, has_paused=True):
+    def run(series, queue, *, has_diverged=True, has_paused=True, is_partition=True):
         case = {"series": series, "queue": queue, "has_diverged": has_diverged, "has_paused": has_paused}
-        session(BODY.format(checks_itself=request.param, **case))
+        session(BODY.format(checks_itself=request.param, is_partition=is_partition, **case))
         [folder] = Path("reports").glob("*")
         manifest = read_manifest(folder, asked_by="the test")
         assert [record.outcome for record in manifest.scenarios] == ["failed"]
@@ -102,7 +105,15 @@ def test_setting_that_fails_another_check_is_not_blamed_for_that_loss(run):
 def test_partition_strategy_is_not_blamed_for_a_loss_in_a_quorum_queue(run, queue):
     [cause] = collect_causes(run("3.10", queue, has_diverged=False))
 
-    assert (cause.rule, cause.locations, cause.fix) == ("", (), "")
+    assert (cause.rule, cause.locations) == ("", ())
+
+
+@pytest.mark.parametrize(("series", "is_partition", "fix"), [("4.0", True, FIX), ("4.0", False, ""), ("4.1", True, "")])
+def test_without_a_proof_the_bug_is_only_likely_after_a_partition_of_an_affected_series(run, series, is_partition, fix):
+    [cause] = collect_causes(run(series, "quorum.load", has_diverged=False, is_partition=is_partition))
+
+    assert cause.fix == fix
+    assert ("is likely, although no log proves it" in "".join(cause.observed)) == bool(fix)
 
 
 def test_diverged_quorum_queue_does_not_explain_a_loss_in_a_mirrored_one(run):

@@ -13,6 +13,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.scenarios.experiment import experiment
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.execution import overload, scenario, stated_load
@@ -26,6 +27,7 @@ from pytest_rmqha.workload.history import History, Stream
 def observe(request, monkeypatch):
     # A test that requested rmq_stack would need an engine.
     stack = request.config.stash[STACK] = Mock(timeline=Timeline(), steady=SimpleNamespace(queue_count=0))
+    stack.series = Series("3.10")
 
     def generate(stage, load):
         achieved = replace(load, rate={rate})

@@ -156,7 +156,8 @@ class _BootObserver:
     def poll(self) -> PeerWait:
         """Look at the broker once, and return the updated evidence."""
         # The log comes first, because the container of a broker that has given up may have exited.
-        if self._is_brief and any(FAILED in line for line in self._node.read_log(self._started_at)):
+        may_give_up = self._is_brief and not self.evidence.gave_up
+        if may_give_up and any(FAILED in line for line in self._node.read_log(self._started_at)):
             self.evidence = replace(self.evidence, gave_up=True, lasted=clock.now() - self._started_at)
             return self.evidence
 
@@ -181,6 +182,7 @@ class _BootObserver:
             reported_for=0.0 if self._reported_since is None else now - self._reported_since,
             polls=self.evidence.polls + 1,
             is_brief=self._is_brief,
+            gave_up=self.evidence.gave_up,
         )
         return self.evidence
 

@@ -140,6 +140,19 @@ def test_broker_that_announces_a_brief_wait_is_watched_until_it_gives_up(
     assert ("its boot failed" in str(observation)) != has_waited
 
 
+def test_broker_that_serves_after_it_gave_up_is_not_excluded(experiment: Any, fake_clock: FakeClock) -> None:
+    world = World()
+    script_ports(world, fake_clock, (0, CLUSTER_PORTS), (4, {*CLUSTER_PORTS, 5672}))
+    world.containers.lines["rmq1"] = [
+        "9999 Waiting for Mnesia tables for 500 ms, 0 retries left",
+        "9999 Timeout contacting cluster nodes: [rabbit@rmq3,rabbit@rmq2].",
+    ]
+
+    observation = experiment.watch_excluded(world.nodes[0], 100.0)
+
+    assert (observation.gave_up, observation.served) == (True, {5672})
+
+
 def test_ports_are_watched_for_longer_if_the_log_is_silent(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
     script_ports(world, fake_clock, (3, CLUSTER_PORTS))

@@ -6,14 +6,15 @@ import pytest
 
 from pytest_rmqha.testing import (
     BROKER_KILL,
+    EventKind,
     Node,
     NoVerdict,
     Stage,
     Workload,
     await_match,
     build_checkers,
-    clock,
     experiment,
+    find_event,
     killed,
     require,
     seconds,
@@ -55,13 +56,14 @@ def test_a_stream_survives_its_leader_and_consumers_resume_at_their_offset(rmq_s
     workload.await_progress(within=seconds(20))
 
     with rmq_stage.chaos.inject(killed(rmq_stage.cluster, victim)):
-        killed_at = clock.now()
         for stream in STREAMS:
             rmq_stage.cluster.await_leader(stream, other_than=victim, within=seconds(20))
         workload.await_progress(within=seconds(20))
     workload.await_progress(within=seconds(40))
     history = workload.collect()
 
+    # The consumer can be back before the kill is confirmed, which is when the block above begins.
+    killed_at = find_event(rmq_stage.events, EventKind.FAULT_INJECTED).at
     has_resumed = any(connect.ok and connect.role == READER and connect.at > killed_at for connect in history.connects)
     require(has_resumed, "the consumer on the killed broker did not connect again")
     verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, prober=False))

@@ -624,11 +624,12 @@ def test_auto_ack_loses_messages_when_the_leader_is_killed(rmq_stage):
     queue = rmq_stage.mirrored("ha.auto-acked", home=victim)
     backlog = 12_000  # enough to outlast the broker
     warm_up = 1_500  # after this many deliveries, the mirrors are informed of each further one
+    work = 0.002  # a consumer that keeps up with the broker may have nothing in flight
     workload = rmq_stage.workload(queue, quiet_clients=False)
     rmq_stage.expect_loss(queue, reason="they are acknowledged automatically")
     workload.prepare()
     workload.publish_some(queue, backlog, stream=queue, body=4_000, within=seconds(60))
-    workload.consume(queue, role="acknowledges by itself", host=victim.address, ack=False, reconnect=False)
+    workload.consume(queue, role="acknowledges by itself", host=victim.address, ack=False, work=work, reconnect=False)
 
     what = f"{warm_up} deliveries from {queue}"
     await_counter(workload, queue, "delivered", warm_up, what=what, within=seconds(15), every=0.02)

@@ -71,6 +71,8 @@ class ConsumerOptions:
     """Whether it uses manual acknowledgements."""
     hold: bool
     """Whether it acknowledges nothing until ``Consumer.release``."""
+    work: float
+    """The seconds that it spends on each message, during which it does not read from its connection."""
     follow: bool
     """Whether its queue may also receive messages that were published to other queues, such as dead letters."""
     resume: bool
@@ -92,6 +94,7 @@ class ConsumerOptions:
             arguments=dict(request.get("arguments") or {}),
             ack=bool(request.get("ack", True)),
             hold=bool(request.get("hold", False)),
+            work=float(request.get("work", 0)),
             follow=bool(request.get("follow", False)),
             resume=bool(request.get("resume", False)),
             timed=bool(request.get("timed", True)),
@@ -323,12 +326,17 @@ class Consumer(Client):
         if self._subscription.first_delivery_due:
             self._subscription.first_delivery_due = False
             event(ClientEventKind.FIRST_DELIVERY, self.name)
+        self._process(method.delivery_tag)
 
+    def _process(self, delivery_tag: int) -> None:
+        """Work on a recorded message, and then hold it or leave it for the next acknowledgement."""
+        if self.options.work:
+            time.sleep(self.options.work)
         if self.hold:
             self.held += 1
-            self._subscription.last_held_tag = method.delivery_tag
+            self._subscription.last_held_tag = delivery_tag
         elif self.options.ack:
-            self._subscription.tag_to_ack = method.delivery_tag
+            self._subscription.tag_to_ack = delivery_tag
 
     def _check_source(self, method: Any, headers: dict[str, Any], body: bytes) -> None:
         """Tell the ledger about a message of this workload that may have been published to another queue."""

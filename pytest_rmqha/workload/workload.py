@@ -369,8 +369,9 @@ class Workload:
     def consume(self, queue: str, *, role: str | None = None, **options: Any) -> None:
         """Start a consumer.
 
-        ``options`` are ``host``, ``prefetch``, ``ack``, ``hold`` (never acknowledge), ``reconnect``, ``exclusive``,
-        ``owns_queue`` (declare an exclusive queue), ``vhost`` and the subscription's ``arguments``.
+        ``options`` are ``host``, ``prefetch``, ``ack``, ``hold`` (never acknowledge), ``work`` (the seconds for each
+        message), ``reconnect``, ``exclusive``, ``owns_queue`` (declare an exclusive queue), ``vhost`` and the
+        subscription's ``arguments``.
         """
         self.wire.ask("consume", role=role or f"c.{queue}", queue=queue, **options)
 

@@ -618,7 +618,7 @@ def check_cancellations(
 @experiment(seconds=45, faults=[frozen, killed])
 def test_auto_ack_loses_messages_when_the_leader_is_killed(rmq_stage):
     """A mirrored queue's leader gets SIGKILL while a consumer on its node drains a backlog; some of it must be lost.
-    The node is frozen briefly first, so that the mirrors and the consumer process everything that it sent."""
+    The node is frozen briefly first, so that the mirrors process everything that it sent."""
     cluster = rmq_stage.cluster
     victim = cluster.nodes[1]
     queue = rmq_stage.mirrored("ha.auto-acked", home=victim)

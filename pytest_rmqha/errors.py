@@ -36,6 +36,8 @@ class DiagnosedError(Exception):
     """The name of the check or audit that failed, if ``judge`` did not raise the error."""
     blames_machine = False
     """Whether there is no verdict because the machine was starved."""
+    is_failed_recovery = False
+    """Whether a fault was removed, and the wait for the stack to recover from it has run out."""
 
     @property
     def measures(self) -> tuple[str, ...]:

@@ -149,7 +149,16 @@ def _end_aborted(stack: ManagedStack, stage: Stage, vhost: str, error: BaseExcep
             if not _may_follow_from_failure(error):
                 add_further_error(failure, UNCHECKED_REST, error)  # the failure may be known, and must not excuse it
             raise failure from error  # a failure of the stack outweighs an error of the harness
+        _share_diagnosis(error, failure)
         add_further_error(error, "The stack was also unhealthy afterwards", failure)
+
+
+def _share_diagnosis(error: BaseException, audit_failure: Exception) -> None:
+    """Give the lines of a failed recovery to the audit that found it again, so that reports show a single cause."""
+    if not isinstance(error, InvariantNotUpheld) or not isinstance(audit_failure, InvariantNotUpheld):
+        return
+    if error.is_failed_recovery and audit_failure.check == RECOVERS and not audit_failure.locations:
+        audit_failure.locations = error.locations
 
 
 def _may_follow_from_failure(error: Exception) -> bool:

@@ -266,6 +266,7 @@ class Chaos:
         self._forget(fault)
         self.stayed_down = True
         failure = InvariantNotUpheld(f"the stack did not recover after the fault was removed: {error}")
+        failure.is_failed_recovery = True
         if self._background.is_current_thread:
             self.background_failure = failure
         with blaming(fault.measures):

@@ -183,6 +183,8 @@ class Error:
     """For each of ``further_errors``, the check that the stack has failed, or "" if there is no such check."""
     further_locations: tuple[tuple[Location, ...], ...] = ()
     """For each of ``further_errors``, its suspect lines."""
+    is_failed_recovery: bool = False
+    """Whether a fault was removed, and the wait for the stack to recover from it has run out."""
 
     @property
     def summary(self) -> str:

@@ -187,7 +187,7 @@ class Failures:
             case Seen.FAILED:
                 if deviation:
                     item = replace(item, entry=deviation, can_be_listed=False)
-                return entries.judge(item, [*single, *effects])
+                return entries.judge(item, [*single, *effects, *self._find_former_entries(observation)])
             case Seen.STARVED if observation.key.check != FINISHES:  # if covered, either result would have passed
                 entries.mark_used(single)
                 return entries.judge(item, effects)
@@ -214,6 +214,12 @@ class Failures:
         if observation.check and key.check == WAITS:
             effects += self._entries.find_beneath_cause(replace(key, check=observation.check.name))
         return effects
+
+    def _find_former_entries(self, observation: Observation) -> list[KnownFailure]:
+        if not observation.former_check:
+            return []
+        key = replace(observation.key, check=observation.former_check)
+        return [*self._entries.find_single(key), *self._entries.find_beneath_cause(key)]
 
     def _judge_undecided(
         self,

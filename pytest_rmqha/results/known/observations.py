@@ -9,7 +9,7 @@ from enum import Enum, auto
 from itertools import zip_longest
 
 from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, LOSS
-from pytest_rmqha.checkers.verdict import FINISHES, SAFETY_IS_CHECKED
+from pytest_rmqha.checkers.verdict import FINISHES, RECOVERS, SAFETY_IS_CHECKED
 from pytest_rmqha.model.known_failures import NO_EXTENT, WAITS, Extent, FailureKey
 from pytest_rmqha.results.known.subjects import normalise_subject
 from pytest_rmqha.results.model import (
@@ -49,6 +49,8 @@ class Observation:
     key: FailureKey
     message: str
     check: Check | None = None
+    former_check: str = ""
+    """The name under which earlier releases drafted this failure. Such entries still cover it."""
 
 
 def name_test(nodeid: str) -> str:
@@ -170,7 +172,9 @@ def _observe_ending(record: ScenarioRecord, test: FailureKey) -> Iterator[Observ
         yield Observation(Seen.NO_START, key, error.message)
         return
     is_among_checks = (error.repeats_check and record.problems) or error.check in failed_checks
-    if not is_among_checks:
+    if error.is_failed_recovery:  # it is chance whether the heal or the audit afterwards finds that
+        yield Observation(Seen.FAILED, replace(test, check=RECOVERS), error.message, former_check=FINISHES)
+    elif not is_among_checks:
         yield Observation(Seen.FAILED if error.type in FAILURE_TYPES else Seen.UNUSABLE, key, error.message)
     for text, check in zip_longest(error.further_errors, error.further_checks, fillvalue=""):
         yield Observation(Seen.FAILED if check else Seen.UNUSABLE, replace(test, check=check), text)

@@ -158,6 +158,7 @@ def to_error(error: BaseException) -> Error:
         further_errors=further_errors,
         further_checks=tuple(map(_name_further_check, get_further_errors(error).values())),
         further_locations=tuple(map(_get_locations, get_further_errors(error).values())),
+        is_failed_recovery=error.is_failed_recovery,
     )
 
 

@@ -401,6 +401,44 @@ def test_second_attempt_does_not_cancel_a_failed_audit_within_another(adopt):
     assert get_exit_code(merge(attempts, "merged")) == UNSAFE
 
 
+def ended_by(message, *, is_failed_recovery):
+    error = InvariantNotUpheld(message)
+    error.is_failed_recovery = is_failed_recovery
+    return record("P2", check("pauses", "passed"), outcome="failed", exception=to_error(error))
+
+
+STAYED_SPLIT = ended_by("the stack did not recover after the fault was removed", is_failed_recovery=True)
+GAVE_UP = ended_by("no broker answers", is_failed_recovery=False)
+UNHEALTHY_AFTERWARDS = record("P2", outcome="failed", exception=to_error(failed_audit("the_stack_recovers")))
+
+
+@pytest.mark.parametrize(
+    ("adopted", "later", "code"),
+    [
+        (UNHEALTHY_AFTERWARDS, STAYED_SPLIT, SAFE),
+        (STAYED_SPLIT, UNHEALTHY_AFTERWARDS, SAFE),
+        (UNHEALTHY_AFTERWARDS, GAVE_UP, UNSAFE),
+        (STAYED_SPLIT, GAVE_UP, UNSAFE),
+        (GAVE_UP, UNHEALTHY_AFTERWARDS, UNSAFE),
+    ],
+)
+def test_failed_recovery_is_one_failure_whether_the_heal_or_the_audit_finds_it(adopt, adopted, later, code):
+    assert get_exit_code(run(later, entries=adopt(run(adopted)))) == code
+
+
+@pytest.mark.parametrize("is_drafted", [True, False])
+def test_failed_recovery_is_still_covered_under_its_former_name(adopt, is_drafted):
+    entries = adopt(run(GAVE_UP)) if is_drafted else [entry(scenario="P2", check="the_test_finishes")]
+
+    assert get_exit_code(run(STAYED_SPLIT, entries=entries)) == SAFE
+
+
+def test_known_failed_recovery_says_that_the_remaining_checks_are_not_guarded():
+    manifest = run(STAYED_SPLIT, entries=[entry(scenario="P2", check="the_stack_recovers")])
+
+    assert standings(manifest) == {"P2 the_stack_recovers": "known", "P2 (test_a)": "guards_nothing"}
+
+
 def test_further_error_of_the_harness_is_not_drafted(adopt):
     test = ended_with(NotHealed("the engine does not answer"))
 

@@ -27,6 +27,7 @@ from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.expectations.problems import Symptom, blaming
+from pytest_rmqha.session.runtest.recorder import to_error
 from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
 from tests.support.leases import VHOST, open_lease
 
@@ -579,6 +580,26 @@ def test_recovery_that_timed_out_is_not_awaited_again(world: World, stack: FakeS
 
     assert "the stack is not healthy after" in raised.value.__notes__[0]
     assert stack.needs_rebuild
+
+
+def test_audit_that_finds_a_failed_recovery_again_has_its_suspects(world: World, stack: FakeStack) -> None:
+    autoheal = Location("rabbitmq.conf", 2, "cluster_partition_handling = autoheal", "stays apart")
+    stack.files = {Symptom.HEALED: autoheal}
+    fault = Fault(
+        "a cut", world.holders.clear, lambda: None, lambda: not world.holders, lambda: False, undone=lambda: True
+    )
+
+    with (
+        pytest.raises(InvariantNotUpheld, match="did not recover") as raised,
+        open_lease(stack) as stage,
+        blaming([Symptom.HEALED]),
+        stage.chaos.inject(fault),
+    ):
+        pass
+
+    recorded = to_error(raised.value)
+    assert recorded.is_failed_recovery
+    assert recorded.further_locations == ((autoheal,),)
 
 
 @pytest.mark.parametrize(("kind", "is_judged"), [("classic", False), ("quorum", True)])

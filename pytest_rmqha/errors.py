@@ -14,6 +14,8 @@ from pytest_rmqha.base.escaping import Lines, concatenate, escape, join_lines
 from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.masking.known import clean
 
+UNCHECKED_REST = "The later checks were not made"
+
 
 class DiagnosedError(Exception):
     """An error whose ``str()`` masks secrets and shows the diagnosis. ``args[0]`` is the bare message."""
@@ -222,6 +224,19 @@ def add_further_error(error: BaseException, label: str, other: BaseException) ->
 def get_further_errors(error: BaseException) -> dict[str, BaseException]:
     """Return the errors that were attached to this one, by their notes."""
     return dict(vars(error).get("further_errors", {}))
+
+
+def keep_unexplained_error(failure: BaseException, replaced: Exception) -> None:
+    """Note the error on the failure that replaces it. That failure may be known, and must not excuse the error."""
+    if not _may_follow_from_failure(replaced):
+        add_further_error(failure, UNCHECKED_REST, replaced)
+
+
+def _may_follow_from_failure(error: Exception) -> bool:
+    """Return whether a broken stack can explain the error, unlike a defect of the harness or a starved machine."""
+    if isinstance(error, UnsupportedSetting):
+        return False
+    return isinstance(error, NoAnswer | PortRefused | QueueTimeout | NoVerdict) and not error.blames_machine
 
 
 def suggest(word: str, known: Iterable[str], otherwise: str) -> str:

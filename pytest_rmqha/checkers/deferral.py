@@ -6,9 +6,7 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 
 from pytest_rmqha.checkers.verdict import FINISHES, HOOKS, Outcome, Verdict, build_error, install_hook, judge
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, UnsupportedSetting, add_further_error
-
-UNCHECKED_REST = "The later checks were not made"
+from pytest_rmqha.errors import UNCHECKED_REST, InvariantNotUpheld, NoVerdict, UnsupportedSetting, add_further_error
 
 
 @contextlib.contextmanager

@@ -21,19 +21,16 @@ from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import STEADY_STATE, EventKind
 from pytest_rmqha.base.waiting import Budget, seconds
-from pytest_rmqha.checkers.deferral import UNCHECKED_REST, to_unfinished
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog
 from pytest_rmqha.checkers.verdict import LOGS, RECOVERS, Outcome
 from pytest_rmqha.errors import (
     FaultWithheld,
     HarnessError,
     InvariantNotUpheld,
-    NoAnswer,
     NoVerdict,
-    PortRefused,
-    QueueTimeout,
     StackNotUp,
     add_further_error,
+    keep_unexplained_error,
 )
 from pytest_rmqha.execution.abnormal_state import find_single_copies
 from pytest_rmqha.execution.failure_causes import (
@@ -146,8 +143,7 @@ def _end_aborted(stack: ManagedStack, stage: Stage, vhost: str, error: BaseExcep
     except Exception as failure:
         is_stack_failure = isinstance(failure, InvariantNotUpheld)
         if is_stack_failure and isinstance(error, Exception) and not isinstance(error, AssertionError):
-            if not _may_follow_from_failure(error):
-                add_further_error(failure, UNCHECKED_REST, error)  # the failure may be known, and must not excuse it
+            keep_unexplained_error(failure, error)
             raise failure from error  # a failure of the stack outweighs an error of the harness
         _share_diagnosis(error, failure)
         add_further_error(error, "The stack was also unhealthy afterwards", failure)
@@ -159,14 +155,6 @@ def _share_diagnosis(error: BaseException, audit_failure: Exception) -> None:
         return
     if error.is_failed_recovery and audit_failure.check == RECOVERS and not audit_failure.locations:
         audit_failure.locations = error.locations
-
-
-def _may_follow_from_failure(error: Exception) -> bool:
-    """Return whether a broken stack can explain the error, unlike a defect of the harness or a starved machine."""
-    if isinstance(error, NoAnswer | PortRefused | QueueTimeout):
-        return not error.blames_machine
-    verdict = to_unfinished(error)
-    return verdict is not None and not verdict.blames_machine
 
 
 def _is_failure(error: BaseException) -> bool:

@@ -26,6 +26,7 @@ from pytest_rmqha.errors import (
     NotHealed,
     StopPending,
     add_further_error,
+    keep_unexplained_error,
 )
 from pytest_rmqha.faults.background import Background
 from pytest_rmqha.faults.fault import Fault, FaultKind
@@ -218,6 +219,7 @@ class Chaos:
             self.heal(fault)
         except (NotHealed, InvariantNotUpheld) as not_healed:
             if isinstance(not_healed, InvariantNotUpheld) and isinstance(error, HarnessError):
+                keep_unexplained_error(not_healed, error)
                 raise not_healed from error
             add_further_error(error, "The fault was not healed either", not_healed)
 

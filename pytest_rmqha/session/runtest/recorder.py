@@ -14,10 +14,11 @@ from pytest_rmqha.backends.adapters.debug_log import warn_on_error
 from pytest_rmqha.base.location import Location, format_locations
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
-from pytest_rmqha.checkers.deferral import UNCHECKED_REST, defer_failures
+from pytest_rmqha.checkers.deferral import defer_failures
 from pytest_rmqha.checkers.verdict import CLEANS_UP, Outcome, Verdict, recording
 from pytest_rmqha.config.source.shipped import suites_folder
 from pytest_rmqha.errors import (
+    UNCHECKED_REST,
     DiagnosedError,
     HarnessError,
     InvariantNotUpheld,

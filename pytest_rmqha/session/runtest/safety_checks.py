@@ -11,10 +11,17 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.checkers.deferral import UNCHECKED_REST, to_unfinished
+from pytest_rmqha.checkers.deferral import to_unfinished
 from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, AT_RISK
 from pytest_rmqha.checkers.verdict import RECOVERS, SAFETY_IS_CHECKED, Outcome, Verdict, judge
-from pytest_rmqha.errors import DiagnosedError, NoVerdict, RecordedNote, add_further_error, get_further_errors
+from pytest_rmqha.errors import (
+    UNCHECKED_REST,
+    DiagnosedError,
+    NoVerdict,
+    RecordedNote,
+    add_further_error,
+    get_further_errors,
+)
 from pytest_rmqha.execution.divergence import find_divergence
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION
 from pytest_rmqha.execution.overload import CLOCKS

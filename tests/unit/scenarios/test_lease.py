@@ -14,6 +14,7 @@ from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.errors import (
+    FaultNotInjected,
     HarnessError,
     InvariantNotUpheld,
     NoAnswer,
@@ -580,6 +581,30 @@ def test_recovery_that_timed_out_is_not_awaited_again(world: World, stack: FakeS
 
     assert "the stack is not healthy after" in raised.value.__notes__[0]
     assert stack.needs_rebuild
+
+
+@pytest.mark.parametrize(
+    ("error", "takes_effect", "kept"),
+    [
+        (ToolFailed("the engine does not answer"), True, [ToolFailed]),
+        (None, False, [FaultNotInjected]),
+        (NoAnswer("the broker does not answer"), True, []),
+    ],
+)
+def test_failed_recovery_keeps_an_error_that_it_does_not_explain(stack: FakeStack, error, takes_effect, kept) -> None:
+    inject = Mock(return_value=None)
+    fault = Fault(
+        "a cut", inject, lambda: None, lambda: inject.called and takes_effect, lambda: False, undone=lambda: True
+    )
+
+    with (
+        pytest.raises(InvariantNotUpheld, match="did not recover") as raised,
+        open_lease(stack) as stage,
+        stage.chaos.inject(fault),
+    ):
+        raise error
+
+    assert [type(further) for further in get_further_errors(raised.value).values()] == kept
 
 
 def test_audit_that_finds_a_failed_recovery_again_has_its_suspects(world: World, stack: FakeStack) -> None:

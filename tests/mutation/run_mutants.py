@@ -14,7 +14,6 @@ import argparse
 import contextlib
 import fcntl
 import json
-import os
 import shutil
 import subprocess
 import sys
@@ -34,7 +33,7 @@ from tests.mutation.mutants import MUTANTS
 from tests.mutation.provenance import find_commit, is_measured, measure
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.scenarios import build_selection, index_tests
-from tests.mutation.shape_runs import TIMEOUT, run_shape
+from tests.mutation.shape_runs import TIMEOUT, build_environment, run_shape
 from tests.mutation.shapes import SHAPES, Shape
 from tests.mutation.together import share_stacks
 
@@ -75,7 +74,7 @@ def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None
 
 
 def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
-    """Run pytest on the configuration in ``folder``, ignoring RMQ_* variables, and classify the result."""
+    """Run pytest on the configuration in ``folder``, ignoring options in the environment, and classify the result."""
     command = [
         sys.executable, "-m", "pytest", "suites/", "--rmq-topology=3node", f"--rmq-config={folder}",
         f"--rmq-reports={reports}", "-q", "--tb=line", "-p", "no:cacheprovider",
@@ -84,7 +83,7 @@ def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
     counted_gate = StartedGate(Kind.SOUND, change.id, change.series) if isinstance(change, Harmless) else None
     exit_code = None
     try:
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("RMQ_")}
+        environment = build_environment()
         process = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=TIMEOUT, env=environment)
         output = process.stdout + process.stderr
         exit_code = process.returncode

@@ -58,12 +58,17 @@ def _run_in(folder: Path, shape: Shape, budget_scale: str) -> Result:
     return replace(judging.judge_sound(shape.id, manifest, text), seconds=seconds)
 
 
+def build_environment() -> dict[str, str]:
+    """Return this process's variables, without those that could change the options of a measured run."""
+    return {name: value for name, value in os.environ.items() if not name.startswith(("RMQ_", "PYTEST_"))}
+
+
 def execute(command: Sequence[str], folder: Path, output: IO[str]) -> int:
-    """Run a command without RMQ_* variables, and return its exit code.
+    """Run a command with only its own options, and return its exit code.
 
     If it hangs, interrupt it first, so that it removes its containers.
     """
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("RMQ_")}
+    environment = build_environment()
     environment["PYTHONUNBUFFERED"] = "1"
     with subprocess.Popen(command, cwd=folder, env=environment, stdout=output, stderr=subprocess.STDOUT) as process:
         try:

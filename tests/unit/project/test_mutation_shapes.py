@@ -129,3 +129,15 @@ def test_shapes_option_selects_only_the_shapes(capsys):
 
 def test_run_without_a_manifest_has_no_verdict():
     assert judging.judge_sound("five-listed", None, "ERROR: no engine").outcome == judging.NO_VERDICT
+
+
+def test_counted_gate_gets_no_options_from_the_environment(monkeypatch, tmp_path):
+    monkeypatch.setenv("PYTEST_ADDOPTS", "--rmq-budget-scale=3")
+    monkeypatch.setenv("RMQ_BUDGET_SCALE", "3")
+    monkeypatch.setenv("DOCKER_CONTEXT", "benchmark")
+    log = tmp_path / "output.txt"
+
+    with log.open("w") as output:
+        shape_runs.execute(["sh", "-c", "echo $PYTEST_ADDOPTS $RMQ_BUDGET_SCALE $DOCKER_CONTEXT"], tmp_path, output)
+
+    assert log.read_text() == "benchmark\n"

@@ -228,7 +228,7 @@ def get_further_errors(error: BaseException) -> dict[str, BaseException]:
 
 def keep_unexplained_error(failure: BaseException, replaced: Exception) -> None:
     """Note the error on the failure that replaces it. That failure may be known, and must not excuse the error."""
-    if not _may_follow_from_failure(replaced):
+    if get_further_errors(replaced) or not _may_follow_from_failure(replaced):
         add_further_error(failure, UNCHECKED_REST, replaced)
 
 

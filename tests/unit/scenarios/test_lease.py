@@ -22,7 +22,9 @@ from pytest_rmqha.errors import (
     NoVerdict,
     StackNotUp,
     ToolFailed,
+    add_further_error,
     get_further_errors,
+    keep_unexplained_error,
 )
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults import Fault
@@ -605,6 +607,17 @@ def test_failed_recovery_keeps_an_error_that_it_does_not_explain(stack: FakeStac
         raise error
 
     assert [type(further) for further in get_further_errors(raised.value).values()] == kept
+
+
+def test_failure_keeps_the_errors_that_were_attached_to_one_that_it_explains() -> None:
+    failure = InvariantNotUpheld("the stack did not recover")
+    explained = NoAnswer("the broker does not answer")
+    not_healed = NotHealed("the engine does not answer")
+    add_further_error(explained, "The fault was not healed either", not_healed)
+
+    keep_unexplained_error(failure, explained)
+
+    assert not_healed in get_further_errors(failure).values()
 
 
 def test_audit_that_finds_a_failed_recovery_again_has_its_suspects(world: World, stack: FakeStack) -> None:

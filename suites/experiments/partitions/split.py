@@ -6,7 +6,7 @@ If the cluster stays split, the run restarts the minority as an operator would, 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -40,6 +40,16 @@ MESSAGES_PER_SIDE = 100
 CONFIRMED_WITHIN = seconds(10)
 HEALTHY_WITHIN = seconds(15)  # a rebuild takes about twice as long
 REJOINED_WITHIN = seconds(120)  # a start script stops the broker to join it, and boots it again
+
+AUTOHEAL_QUERY = (
+    "try tuple_to_list(sys:get_state(rabbit_node_monitor, 1000)) of "
+    "Fields -> [Field || Field <- Fields, element(1, Field) =:= winner_waiting] =/= [] "
+    "catch exit:_ -> true end."
+)
+"""Erlang that returns whether the broker has won an autoheal, and still waits for a loser to stop.
+
+The node monitor of a winner that has given up does not answer for a minute, and then restarts the losers once more.
+"""
 
 
 def publish_on_each_side(workload: Workload, queue: str, sides: Sequence[Node]) -> None:
@@ -104,14 +114,13 @@ class SplitRepair:
 
     def _repair_if_split(self, cut: Fault) -> None:
         cluster = self.stage.cluster
-        early_end: EarlyEnd[bool] = EarlyEnd(lambda _is_gone: cut.explain_no_recovery())
+        early_end: EarlyEnd[bool] = EarlyEnd(lambda _is_whole: cut.explain_no_recovery())
         what = "the cluster to become whole by itself"
-        with self.stage.timeline.waiting(what):
-            if matches_in_time(cut.is_gone, bool, what=what, within=cut.gone_within, early_end=early_end):
-                return
+        if self._becomes_whole(cut.is_gone, what, within=cut.gone_within, early_end=early_end):
+            return
 
+        state = early_end.reason or _describe_timeout(cut, cluster)
         minority = _find_minority(cluster)
-        state = early_end.reason or f"the brokers were still partitioned after {cut.gone_within}"
         self.reason = f"{state}; the run restarted {format_list(minority) or 'no broker'}"
         self.stage.timeline.add(EventKind.NOTE, self.stage.name, self.reason)
         self.stage.discard_stack()
@@ -119,8 +128,16 @@ class SplitRepair:
         cluster.at_once(Node.stop, minority)
         cluster.at_once(Node.start, minority)
         what = "the restarted brokers to rejoin"
+        self._becomes_whole(lambda: all_nodes_joined(cluster), what, within=REJOINED_WITHIN, every=0.5)
+
+    def _becomes_whole(self, looks_whole: Callable[[], bool], what: str, **options: object) -> bool:
+        """Wait for autoheal to end too. Between two of its rounds, the management API can show a whole cluster."""
+
+        def is_whole() -> bool:
+            return looks_whole() and not _is_autohealing(self.stage.cluster)
+
         with self.stage.timeline.waiting(what):
-            matches_in_time(lambda: all_nodes_joined(cluster), bool, what=what, within=REJOINED_WITHIN, every=0.5)
+            return matches_in_time(is_whole, bool, what=what, ignore=(HarnessError,), **options)
 
     def _keep_stack_if_healthy(self) -> None:
         """Spare the next scenario a rebuild if the repair has restored steady state, which is all that it relies on."""
@@ -136,6 +153,17 @@ def _never_pauses(node: Node, cluster: Cluster) -> bool:
         return strategy in WITHOUT_PAUSE
     listed = NODE_NAME.findall(node.evaluate(STRATEGY))
     return not any(member.name in listed for member in cluster.nodes)
+
+
+def _is_autohealing(cluster: Cluster) -> bool:
+    return any(node.evaluate(AUTOHEAL_QUERY).strip() != "false" for node in cluster.nodes)
+
+
+def _describe_timeout(cut: Fault, cluster: Cluster) -> str:
+    """Return what the stack has failed to do. Raise HarnessError if it looks whole, but its brokers cannot be asked."""
+    if cut.is_gone() and _is_autohealing(cluster):
+        return f"autoheal had not finished after {cut.gone_within}"
+    return f"the brokers were still partitioned after {cut.gone_within}"
 
 
 def _find_minority(cluster: Cluster) -> list[Node]:

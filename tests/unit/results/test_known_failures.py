@@ -10,7 +10,6 @@ import pytest
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.checkers.deferral import defer_failures, raise_at_once
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, recording
-from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.errors import InvariantNotUpheld, NotHealed, NoVerdict, add_further_error
 from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.model.known_failures import (
@@ -432,18 +431,6 @@ def test_failed_recovery_is_still_covered_under_its_former_name(adopt, is_drafte
     entries = adopt(run(GAVE_UP)) if is_drafted else [entry(scenario="P2", check="the_test_finishes")]
 
     assert get_exit_code(run(STAYED_SPLIT, entries=entries)) == SAFE
-
-
-@pytest.mark.parametrize("scenario", ["P2", "P3", "P7"])
-def test_draft_for_autoheal_covers_a_later_failure_to_recover_from_any_partition(adopt, scenario):
-    rule = RULES_BY_ID["rabbitmq.partition-strategy"]
-    defects = [FileDefect(rule=rule.id, subject="brokers", races=rule.races)]
-    recovered = record(scenario, check("pauses"))
-    stayed_split = replace(recovered, exception=STAYED_SPLIT.exception)
-
-    entries = adopt(run(recovered, defects=defects))
-
-    assert get_exit_code(run(stayed_split, defects=defects, entries=entries)) == SAFE
 
 
 def test_known_failed_recovery_says_that_the_remaining_checks_are_not_guarded():

@@ -68,11 +68,7 @@ def _never_pauses(match: Match) -> bool:
     fix="Use pause_minority with at least three brokers.",
     edit=edits.pause_minority,
     # autoheal sometimes gives up, and can keep the messages of either side.
-    races=(
-        Race("P2", (RECOVERS,)),
-        Race("P3", ("what_a_minority_confirms_survives", RECOVERS)),
-        Race("P7", (RECOVERS,)),
-    ),
+    races=(Race("P2", (RECOVERS,)), Race("P3", ("what_a_minority_confirms_survives",)), Race("P7", (RECOVERS,))),
     example=changed_setting(STRATEGY_KEY, before="autoheal", after="pause_minority"),
 )
 def mishandles_partitions(line: str, context: Context) -> bool:

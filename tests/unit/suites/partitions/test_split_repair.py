@@ -6,12 +6,17 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.expectations.problems import Problem
-from pytest_rmqha.stack.node import Node
+from pytest_rmqha.stack.node import STRATEGY, Node
 from pytest_rmqha.stack.steady import SteadyState
-from tests.support.doubles.fakes import Answer, FakeClock, World
+from tests.support.doubles.fakes import FakeClock, World
 from tests.support.stages import make_stage
+
+
+def answer_queries(monkeypatch, strategy, is_healing=lambda _node: "false"):
+    monkeypatch.setattr(Node, "evaluate", lambda node, query: strategy if STRATEGY in query else is_healing(node))
 
 
 @pytest.mark.parametrize(
@@ -30,7 +35,7 @@ def test_only_the_minority_of_a_split_copy_is_restarted(monkeypatch, strategy, s
     split = importlib.import_module("experiments.partitions.split")
     FakeClock(stride=10).install(monkeypatch)
     world = World()
-    world.containers.says = lambda _service, _command: Answer(out=strategy)
+    answer_queries(monkeypatch, strategy)
     minority = frozenset(world.names[:1])
     majority = frozenset(world.names[1:])
     restarted = []
@@ -48,12 +53,61 @@ def test_only_the_minority_of_a_split_copy_is_restarted(monkeypatch, strategy, s
     assert [verdict.outcome for verdict in verdicts] == ([Outcome.BROKEN] if expected else [])
 
 
+@pytest.mark.parametrize(
+    ("healing_polls", "reason"), [(2, ""), (9, "autoheal had not finished after 60 s; the run restarted no broker")]
+)
+def test_heal_lasts_until_autoheal_has_ended_even_if_the_cluster_looks_whole(monkeypatch, healing_polls, reason):
+    split = importlib.import_module("experiments.partitions.split")
+    FakeClock(stride=10).install(monkeypatch)
+    world = World()
+    answers_of_winner = ["true"] * healing_polls
+
+    def is_healing(node):
+        return answers_of_winner.pop() if node is world.nodes[1] and answers_of_winner else "false"
+
+    answer_queries(monkeypatch, "autoheal", is_healing)
+    cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: True)
+    repair = split.SplitRepair(make_stage(world))
+
+    repair.add_to(cut).heal()
+
+    assert not answers_of_winner
+    assert repair.reason == reason
+
+
+def test_broker_that_cannot_be_asked_about_autoheal_does_not_count_as_healed(monkeypatch):
+    split = importlib.import_module("experiments.partitions.split")
+    FakeClock(stride=10).install(monkeypatch)
+    is_healing = MagicMock(side_effect=[ToolFailed("the node is stopping"), "false", "false", "false"])
+    answer_queries(monkeypatch, "autoheal", is_healing)
+    cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: True)
+    repair = split.SplitRepair(make_stage(World()))
+
+    repair.add_to(cut).heal()
+
+    assert is_healing.call_count == 4
+    assert not repair.reason
+
+
+def test_lasting_failure_of_the_query_is_not_blamed_on_the_stack(monkeypatch):
+    split = importlib.import_module("experiments.partitions.split")
+    FakeClock(stride=10).install(monkeypatch)
+    answer_queries(monkeypatch, "autoheal", MagicMock(side_effect=ToolFailed("the engine does not answer")))
+    cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: True)
+    repair = split.SplitRepair(make_stage(World()))
+
+    with pytest.raises(ToolFailed, match="the engine does not answer"):
+        repair.add_to(cut).heal()
+
+    assert not repair.reason
+
+
 @pytest.mark.parametrize("is_healthy", [True, False])
 def test_repaired_stack_is_rebuilt_only_if_it_is_not_healthy(monkeypatch, is_healthy):
     split = importlib.import_module("experiments.partitions.split")
     FakeClock(stride=10).install(monkeypatch)
     world = World()
-    world.containers.says = lambda _service, _command: Answer(out="ignore")
+    answer_queries(monkeypatch, "ignore")
     stage = make_stage(world)
     monkeypatch.setattr(SteadyState, "problems", lambda *_, **__: [] if is_healthy else [Problem("no leader")])
     cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: False)

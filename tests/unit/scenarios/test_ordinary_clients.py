@@ -165,6 +165,7 @@ def test_client_that_no_channel_serves_after_the_recovery_fails(clients, broker,
     start(clients)
     fault = inject(clients, "rmq1")
     broker.nacking.update((f"{PUBLISHER} in v", channel) for channel in range(100))
+    watch_for(0.1, "the last confirm to arrive, which would count as progress")
 
     assert list_results(collect(clients, fault)) == [(SERVED, Outcome.BROKEN)]
 
@@ -194,6 +195,7 @@ def test_hang_of_the_publisher_hides_no_loss(clients, broker, session):
     fault = inject(clients, "rmq1")
     lose_three_messages(broker, session)
     broker.nacking.add((f"{PUBLISHER} in v", 1))
+    watch_for(0.1, "the last confirm to arrive, which would count as progress")
 
     assert list_results(collect(clients, fault)) == [(NO_HANG, Outcome.BROKEN), (NO_LOSS, Outcome.BROKEN)]
 

@@ -3,8 +3,8 @@
 SHELL := /bin/bash
 PATH := $(PATH):/usr/local/go/bin
 export PATH
-TOPOLOGY ?= 3node
-PROFILE ?= gate
+TOPOLOGY ?= $(or $(RMQ_TOPOLOGY),3node)
+PROFILE ?= $(or $(RMQ_PROFILE),gate)
 N ?= 10
 DEADLINE ?= $(or $(RMQ_DEADLINE),120)
 RESULTS := reports/allure-results

@@ -40,9 +40,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         text = f"{option.help} (environment {option.environment}, ini {option.ini}{default})"
         if option.is_flag:
             group.addoption(option.option, dest=option.ini, action="store_const", const="1", default=None, help=text)
-        else:
-            action = "append" if option.is_repeatable else "store"
-            group.addoption(option.option, dest=option.ini, action=action, metavar=option.metavar, help=text)
+        else:  # every value is kept, so that a second one can be refused
+            group.addoption(option.option, dest=option.ini, action="append", metavar=option.metavar, help=text)
         parser.addini(option.ini, option.help, default="")
 
 

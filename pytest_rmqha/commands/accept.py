@@ -21,7 +21,6 @@ SHOWN = (*SERVER_OPTIONS, "agreement", "scenario", "plan", "reports", "lang")
 """The options that the full help lists. Any other is passed on to ``rmqha verify`` as it is."""
 SHOWN_OPTIONS = [option for option in OPTIONS if option.name in SHOWN]
 COMMON_OPTIONS = ("confirm", "allow_clients", "no_reboot", "agreement", "plan")
-REPEATABLE = "also_affect"
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -68,8 +67,6 @@ def _build_parser() -> RunParser:
         text = option.help.removeprefix("with --rmq-servers, ").replace("--rmq-", "--")
         if option.is_flag:
             group.add_argument(*names, action="store_true", default=None, help=text)
-        elif option.name == REPEATABLE:
-            group.add_argument(*names, action="append", metavar=option.metavar, help=f"{text}; may be repeated")
         elif option.is_repeatable:
             group.add_argument(*names, action="append", metavar=option.metavar, help=text)
         else:

@@ -18,17 +18,16 @@ HELP = "Remove what dead runs have left, on the engine and on servers. This need
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser("clean", description=HELP)
-    parser.add_argument("--run", dest="name", metavar="RUN", help="remove this run, even if it is running or was kept")
-    parser.add_argument("--all", action="store_true", help="remove all rmqha runs, including running and kept ones")
-    parser.add_argument("--servers", type=Path, metavar="DIR", help="clean only the servers of this collected folder")
+    scope = parser.add_mutually_exclusive_group()
+    scope.add_argument("--run", dest="name", metavar="RUN", help="remove this run, even if it is running or was kept")
+    scope.add_argument("--all", action="store_true", help="remove all rmqha runs, including running and kept ones")
+    scope.add_argument("--servers", type=Path, metavar="DIR", help="clean only the servers of this collected folder")
     parser.add_argument("--ssh-config", metavar="FILE", help="instead of the ssh_config in servers.yaml")
     parser.set_defaults(run=run)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Clean the servers and then the engine. Return 1 if anything could not be removed."""
-    if arguments.servers and arguments.name is not None:
-        raise UserInputError("--run", arguments.name, "no --run together with --servers", "omit one of the two")
     ssh_config = parse_ssh_config(arguments.ssh_config)
     folders = [arguments.servers.resolve()] if arguments.servers else list(cleaning.list_marked(alive=False))
     successes = []

@@ -129,8 +129,9 @@ def _resolve_request(arguments: argparse.Namespace, registry: str | None) -> _Im
     """Combine the options with the deployment, if any. Except for ``list``, this may pull its official image."""
     given = {role: parse_value(parsers.image, f"--{role}-image", getattr(arguments, f"{role}_image")) for role in ROLES}
     overrides = {role: image for role, image in given.items() if image}
-    if arguments.deployment and arguments.all_lines:
-        raise UserInputError("--deployment", "--all-lines as well", "one of the two", "omit one of them")
+    for option, value in (("--deployment", arguments.deployment), ("--version", arguments.series)):
+        if value and arguments.all_lines:
+            raise UserInputError(option, "--all-lines as well", "one of the two", "omit one of them")
     deployment = arguments.deployment or os.environ.get("RMQ_DEPLOYMENT", "").strip()
     if arguments.all_lines or not deployment:
         return _ImageRequest(series=arguments.series, overrides=overrides)

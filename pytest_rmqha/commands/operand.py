@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import argparse
-import os
 import shlex
 from collections.abc import Callable, Collection
 from pathlib import Path
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings import exported
-from pytest_rmqha.settings.options import OPTIONS
 
 
 def interpret_operand(path: str, typed: Collection[str], say: Callable[[str], None]) -> dict[str, str]:
@@ -22,11 +20,8 @@ def interpret_operand(path: str, typed: Collection[str], say: Callable[[str], No
     if not exported.is_exported(folder) or "config" in typed:  # the settings refuse a deployment beside --config
         return {"deployment": path}
 
-    in_environment = [option.name for option in OPTIONS if os.environ.get(option.environment)]
-    options = {"config": path, **exported.read_defaults(folder, [*typed, *in_environment])}
-    words = " ".join(f"--{name}={shlex.quote(value)}" for name, value in options.items())
-    say(f"this folder has the marker of 'rmqha config export', so it is taken as {words}")
-    return options
+    say(f"this folder has the marker of 'rmqha config export', so it is taken as --config={shlex.quote(path)}")
+    return {"config": path}
 
 
 def apply_operand(arguments: argparse.Namespace, say: Callable[[str], None]) -> None:

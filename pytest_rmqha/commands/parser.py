@@ -1,4 +1,4 @@
-"""The argument parsers of ``rmqha``: how they refuse empty values and unknown options, and how they show help."""
+"""The argument parsers of ``rmqha``: how they refuse bad values and unknown options, and how they show help."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from itertools import takewhile
 from typing import Any, NoReturn
 
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.settings.command_line import refuse_different_values
 
 HELP_ALL = "--help-all"
 HELP_OPTIONS = ("-h", "--help", HELP_ALL)
@@ -30,11 +31,25 @@ class HelpFormatter(argparse.RawDescriptionHelpFormatter):
         return super()._format_action_invocation(shown)
 
 
+class _StoreOnce(argparse.Action):
+    """Stores a value as argparse does by default, except that a different one may not replace it."""
+
+    def __call__(
+        self, _parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, option: str | None = None
+    ) -> None:
+        stored = vars(namespace).setdefault("_stored_options", set())  # a default is in the namespace from the start
+        if option and self.dest in stored:
+            refuse_different_values(option, [getattr(namespace, self.dest), values])
+        stored.add(self.dest)
+        setattr(namespace, self.dest, values)
+
+
 class CommandParser(argparse.ArgumentParser):
-    """A parser that raises UserInputError for an empty value. The parsers of its subcommands do so too."""
+    """A parser that raises UserInputError for an empty or a second value. The parsers of its subcommands do so too."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(formatter_class=HelpFormatter, **options)
+        self.register("action", None, _StoreOnce)
 
     def _get_value(self, action: argparse.Action, arg_string: str) -> Any:
         """Check each word before its conversion, which would turn an empty path into the current folder."""

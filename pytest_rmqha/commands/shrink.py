@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import os
 
 from pytest_rmqha.commands import verify
 from pytest_rmqha.commands.parser import asks_for_help
+from pytest_rmqha.commands.words import expand_short_options
 
 DEFAULT_MINUTES = "15"
 HELP = """\
@@ -33,5 +35,8 @@ def run(arguments: argparse.Namespace) -> int:
     if asks_for_help(arguments.words):
         arguments.parser.print_help()
         raise SystemExit(0)
-    arguments.words = [f"--rmq-replay={arguments.file}", f"--rmq-shrink={DEFAULT_MINUTES}", *arguments.words]
+    typed_names = {word.partition("=")[0] for word in expand_short_options(arguments.words)}
+    has_minutes = "--rmq-shrink" in typed_names or os.environ.get("RMQ_SHRINK")
+    default = [] if has_minutes else [f"--rmq-shrink={DEFAULT_MINUTES}"]
+    arguments.words = [f"--rmq-replay={arguments.file}", *default, *arguments.words]
     return verify.run(arguments)

@@ -40,7 +40,6 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _translate(typed_words: list[str]) -> list[str]:
-    _refuse_repeated_alerts(typed_words)
     parser = _build_parser()
     known, others = parser.parse_known_args(typed_words)
     if known.to is None:
@@ -51,14 +50,6 @@ def _translate(typed_words: list[str]) -> list[str]:
     if known.via:
         words.append(f"--rmq-upgrade-via={','.join(known.via)}")
     return words
-
-
-def _refuse_repeated_alerts(words: list[str]) -> None:
-    """Only the last file would count, and the rules of the others would seem to have passed."""
-    options = [word for word in words if word.partition("=")[0] in ("--alerts", "--rmq-alerts")]
-    if len(options) > 1:
-        remedy = "join the files, with a line of --- between them"
-        raise UserInputError("--alerts", f"{len(options)} files", "one file", remedy)
 
 
 def _build_parser() -> RunParser:

@@ -5,13 +5,11 @@ from __future__ import annotations
 import argparse
 import json
 import os
-import shlex
 import signal
 import sys
 import traceback
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import zip_longest
 from pathlib import Path
 
 from pytest_rmqha.commands.examples import add_examples
@@ -34,6 +32,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
 from pytest_rmqha.results.runs.folder import refuse_unwritable
+from pytest_rmqha.settings.command_line import combine_values, find_values, list_added_words
 from pytest_rmqha.settings.options import OPTIONS, TASKS
 from pytest_rmqha.settings.settings import DEFAULT, Option, Settings, resolve_without_ini
 
@@ -270,19 +269,11 @@ def _become_pytest(arguments: Sequence[str]) -> int:
 
 def parse_settings(words: Sequence[str]) -> Settings:
     """Return the settings as the pytest session will read them. Raise UserInputError for a bad value."""
-    given = [*shlex.split(os.environ.get("PYTEST_ADDOPTS", "")), *words]
-    return resolve_without_ini({option.name: _find_value(given, option) for option in OPTIONS}, os.environ)
-
-
-def _find_value(words: Sequence[str], setting: Option) -> str | None:
-    """Return the value that results from each ``--name=VALUE`` and ``--name VALUE``. That of a flag is "1"."""
-    values = []
-    for word, following in zip_longest(words, words[1:], fillvalue=""):
-        if word.startswith(f"{setting.option}="):
-            values.append(word.partition("=")[2])
-        elif word == setting.option:
-            values.append("1" if setting.is_flag else following)
-    return setting.combine(values) if values else None
+    added_words = list_added_words()
+    given = {}
+    for option in OPTIONS:
+        given[option.name] = combine_values(option, find_values(added_words, option), find_values(words, option))
+    return resolve_without_ini(given, os.environ)
 
 
 def _list_fixed_options() -> list[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import secrets
 import time
 from datetime import UTC, datetime
@@ -29,6 +28,7 @@ from pytest_rmqha.session.stash import (
     is_dry_run,
 )
 from pytest_rmqha.session.usage import get_environment, is_own_session
+from pytest_rmqha.settings.command_line import combine_values, find_values, list_added_words
 from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option, Settings, resolve
 
 IS_LATE: pytest.StashKey[bool] = pytest.StashKey()
@@ -39,10 +39,13 @@ def read_settings(config: pytest.Config) -> Settings:
     """Read and validate the settings from the command line, the environment and the ini file."""
 
     def from_command_line(option: Option) -> str | None:
-        value = config.getoption(option.ini)
-        if isinstance(value, list):
-            return option.combine(value)
-        return None if value is None else str(value)
+        values = config.getoption(option.ini)
+        if not isinstance(values, list):
+            return None if values is None else str(values)
+        in_ini = find_values(config.getini("addopts"), option)
+        in_variable = find_values(list_added_words(), option)
+        typed = values[len(in_ini) + len(in_variable) :]  # pytest has also read those in an @FILE
+        return combine_values(option, in_ini, in_variable, typed)
 
     def from_ini(option: Option) -> str | None:
         return str(config.getini(option.ini)) or None
@@ -122,13 +125,11 @@ def _prepare_main_process(config: pytest.Config, settings: Settings, *, is_late:
 def _check_consent(config: pytest.Config, settings: Settings) -> None:
     """Refuse consent that was not typed: pytest also reads options from addopts, PYTEST_ADDOPTS and ``@FILE``."""
     words = [str(word) for word in config.invocation_params.args]
-    typed = set(words)
-    typed.update(f"{word}={following}" for word, following in itertools.pairwise(words))  # "--option value"
     for option in OPTIONS:
         if option.name not in CONSENT or not getattr(settings, option.name):
             continue
-        expected = option.option if option.is_flag else f"{option.option}={config.getoption(option.ini)}"
-        if expected not in typed:
+        values = ["1"] if option.is_flag else config.getoption(option.ini)
+        if not set(find_values(words, option)).issuperset(values):
             raise UserInputError(
                 option.option, "it from a file or a variable", "consent on the command line", "type it there"
             )

@@ -1,7 +1,7 @@
 """The marker by which the commands recognise a folder that ``rmqha config export`` has written.
 
 Such a folder borrows the files that it lacks from the reference, and a deployment does not, so its kind is never
-guessed. The marker is a hidden file, which no run reads: it is part of no digest and of no patch.
+guessed. The marker is a hidden file, which no host gets: it is part of no digest and of no patch.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def read_defaults(folder: Path, stated: Collection[str]) -> dict[str, str]:
 
 def _read_marker(file: Path) -> dict[str, str]:
     expected = f'a line such as version = "{SERIES[-1]}", and optionally one such as store = "{STORES[-1]}"'
-    remedy = "correct the file, or name the folder with --config"
+    remedy = "correct the file, or state the release series with --rmq-version"
     try:
         options = tomllib.loads(file.read_text(encoding="utf-8"))
     except (OSError, ValueError) as error:

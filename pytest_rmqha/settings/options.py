@@ -5,7 +5,7 @@ pytest loads this module in every project, so it imports only the table of relea
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -29,7 +29,7 @@ class Option:
     metavar: str
     help: str
     is_repeatable: bool = False
-    """Whether the values on a command line add up to one list. Otherwise the last one counts."""
+    """Whether the values on a command line add up to one list. Otherwise two different ones are refused."""
 
     @property
     def option(self) -> str:
@@ -56,10 +56,6 @@ class Option:
     def choices(self) -> tuple[str, ...]:
         """The usual values, for the completion in a shell."""
         return getattr(self.read, "choices", ())
-
-    def combine(self, values: Sequence[str]) -> str:
-        """Return the one value that results from all those on a command line."""
-        return ",".join(values) if self.is_repeatable else values[-1]
 
 
 def _parser(name: str, *choices: str) -> Callable[[str, Path], object]:
@@ -138,6 +134,7 @@ OPTIONS: tuple[Option, ...] = (
         read=_parser("series_or_images", *SERIES),
         metavar="SERIES|IMAGE,...",
         help="versions through which the upgrade goes, in ascending order (default: the shortest supported path)",
+        is_repeatable=True,
     ),
     Option(
         name="upgrade_first",
@@ -281,8 +278,9 @@ OPTIONS: tuple[Option, ...] = (
         metavar="NAMES",
         help=(
             "consent to faults that also reach these things outside the stack, "
-            "named as in the dry run and separated by commas"
+            "named as in the dry run and separated by commas; may be repeated"
         ),
+        is_repeatable=True,
     ),
     Option(
         name="no_reboot",

@@ -1,6 +1,7 @@
 """The settings of a run, each with its source.
 
-Precedence: option ``--rmq-x``, environment variable ``RMQ_X``, ini key ``rmq_x``, default.
+Precedence: option ``--rmq-x``, environment variable ``RMQ_X``, ini key ``rmq_x``, the marker of an exported
+folder, default.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from pytest_rmqha.model.expectations.series import (
 )
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.procedures.upgrade.steps import UpgradeStep
+from pytest_rmqha.settings import exported
 from pytest_rmqha.settings.image_spec import ImageSpec, image_specs
 from pytest_rmqha.settings.options import LANGUAGES as LANGUAGES
 from pytest_rmqha.settings.options import OPTIONS as OPTIONS
@@ -41,6 +43,7 @@ KNOBS = OPTIONS  # public alias
 FROM_OPTION = "option"
 FROM_ENVIRONMENT = "environment"
 FROM_INI = "ini"
+FROM_MARKER = f"{exported.MARKER} of the configuration"
 DEFAULT = "default"
 OF_IMAGE = "detected from "
 """The prefix of the source of a release series that was detected from an image or a deployment."""
@@ -355,6 +358,12 @@ def resolve(
 
     field_names = {field.name for field in fields(Settings)}
     assert values.keys() | FIELDS_WITHOUT_OPTION == field_names, "table and dataclass differ"
+
+    if values["config"] and exported.is_exported(values["config"]):
+        stated = [name for name, source in sources.items() if source != DEFAULT]
+        for name, value in exported.read_defaults(values["config"], stated).items():
+            values[name] = value
+            sources[name] = FROM_MARKER
 
     _check_server_options(values, sources)
     if values["servers"]:  # the folder that was collected from them is the deployment

@@ -87,7 +87,9 @@ class World:
         return file
 
     def pytest(self, *arguments: str, changes: tuple[Change, ...] = ()) -> ProcessResult:
-        return machine.run("pytest", ["--rmq-seed=1", *arguments], self.place, self.environment, *changes)
+        has_seed = any(argument.startswith("--rmq-seed") for argument in arguments)
+        seed = [] if has_seed else ["--rmq-seed=1"]
+        return machine.run("pytest", [*seed, *arguments], self.place, self.environment, *changes)
 
     def rmqha(self, *arguments: str, changes: tuple[Change, ...] = ()) -> ProcessResult:
         return machine.run("rmqha", list(arguments), self.place, self.environment, *changes)

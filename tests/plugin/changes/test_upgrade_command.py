@@ -69,7 +69,7 @@ def test_via_adds_series_and_images_and_each_step_is_a_test(plan):
         ("shop --to 3.12", "downgrades are not supported"),
         ("shop --to 4.3 --via 4.2 --via 4.1", "via: got 4.1, from 4.2"),
         ("shop --to 4.3 --alerts shop/definitions.json", "definitions.json:1: keys: got no 'groups'"),
-        ("shop --to 4.3 --alerts a.yaml --alerts=b.yaml", "--alerts: got 2 files"),
+        ("shop --to 4.3 --alerts a.yaml --alerts=b.yaml", "--alerts: got 'a.yaml' and 'b.yaml'"),
         ("shop --to 4.3 -n 2", "omit -n"),
         ("shop --to 4.3 --shard 1/2", "omit --shard"),
         ("shop --to 4.3 --scenario N1", "got no R9"),

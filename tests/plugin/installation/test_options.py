@@ -33,6 +33,32 @@ def test_an_option_wins_over_environment_and_ini(
     )
 
 
+def test_addopts_holds_defaults_for_the_command_line(
+    session: Session, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pytester.makeini("[pytest]\naddopts = --rmq-seed 1 --rmq-version=4.0 --rmq-profile=nightly")
+    monkeypatch.setenv("PYTEST_ADDOPTS", "--rmq-seed=2 --rmq-version=4.3")
+
+    result = session("", "--rmq-seed=3")
+
+    result.stdout.fnmatch_lines(["rmqha: *version 4.3 (option), profile nightly (option), seed 3 (option)"])
+
+
+@pytest.mark.parametrize(
+    ("addopts", "options"),
+    [("", ["--rmq-seed=1", "--rmq-seed", "2"]), ("--rmq-seed=1 --rmq-seed=2", [])],
+)
+def test_second_value_of_an_option_is_refused(
+    session: Session, pytester: pytest.Pytester, addopts: str, options: list[str]
+) -> None:
+    pytester.makeini(f"[pytest]\naddopts = {addopts}")
+
+    result = session("", *options)
+
+    result.stderr.fnmatch_lines(["ERROR: --rmq-seed: got '1' and '2'; expected one value. *"])
+    assert result.ret == pytest.ExitCode.USAGE_ERROR
+
+
 def test_path_in_the_ini_file_is_relative_to_that_file(session: Session, pytester: pytest.Pytester) -> None:
     pytester.makeini("[pytest]\nrmq_reports = evidence")
     inner = pytester.mkdir("inner")

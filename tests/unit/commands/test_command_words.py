@@ -78,12 +78,6 @@ def test_unclear_subject_is_a_usage_error(started, capsys, words, message):
     assert message in capsys.readouterr().err
 
 
-def test_only_repeated_scenarios_add_up():
-    settings = verify.parse_settings(["--rmq-scenario=G4", "--rmq-seed=1", "--rmq-scenario", "V1", "--rmq-seed=2"])
-
-    assert (settings.scenario, settings.seed) == ("G4,V1", 2)
-
-
 def test_empty_variable_counts_as_unset(started, monkeypatch):
     monkeypatch.setenv("RMQ_DEPLOYMENT", "")
 

@@ -46,7 +46,7 @@ def test_exported_folder_is_taken_as_a_configuration_of_its_series(command, read
 
     assert (settings.config, settings.deployment) == (exported_folder, None)
     assert (settings.version, settings.store) == ("4.1", "khepri")
-    assert "so it is taken as --config=mine --version=4.1 --store=khepri\n" in capsys.readouterr().err
+    assert "so it is taken as --config=mine\n" in capsys.readouterr().err
 
 
 def test_up_takes_an_exported_folder_as_a_configuration(exported_folder, monkeypatch):
@@ -71,9 +71,18 @@ def test_stated_series_and_store_override_the_marker(options, variable, expected
     assert (settings.version, settings.store) == expected
 
 
-def test_marker_has_no_effect_on_an_option(read_settings, exported_folder):
+def test_marker_does_not_overrule_the_kind_that_an_option_states(read_settings, exported_folder):
     assert read_settings("verify --deployment mine --plan").deployment == exported_folder
-    assert read_settings("verify --config mine --plan").sources["version"] == "default"
+
+
+@pytest.mark.parametrize(("options", "variable"), [("--config mine", ""), ("", "mine")])
+def test_named_configuration_has_the_series_of_its_marker(options, variable, read_settings, monkeypatch):
+    monkeypatch.setenv("RMQ_CONFIG", variable)
+
+    settings = read_settings(f"verify --plan {options}")
+
+    assert (settings.version, settings.store) == ("4.1", "khepri")
+    assert "version 4.1 (.rmqha-config of the configuration)" in settings.header()[0]
 
 
 def test_exported_folder_beside_another_configuration_is_refused(exported_folder, capsys):
@@ -93,11 +102,12 @@ def test_marker_is_in_no_digest(exported_folder):
 
 
 @pytest.mark.parametrize("content", [b"version = 4.3", b"version: 4.3", b'profile = "weekly"', b"\xff", b"store = []"])
-def test_damaged_marker_is_refused(content, exported_folder, capsys):
+def test_damaged_marker_is_refused(content, exported_folder, read_settings, capsys):
     (exported_folder / MARKER).write_bytes(content)
 
     assert cli.main(["verify", "mine", "--plan"]) == 4
-    assert "correct the file, or name the folder with --config" in capsys.readouterr().err
+    assert "correct the file, or state the release series with --version" in capsys.readouterr().err
+    assert read_settings("verify mine --plan --version=4.3").version == "4.3"
 
 
 @pytest.mark.slow
@@ -159,7 +169,7 @@ class TestConfigCheck:
         printed = capsys.readouterr().out.rpartition("next: rmqha ")[2]
 
         assert cli.main(shlex.split(printed)) == 0
-        assert "so it is taken as --config='my config' --version=4.3\n" in capsys.readouterr().err
+        assert "so it is taken as --config='my config'\n" in capsys.readouterr().err
 
     @pytest.mark.parametrize(
         "example", ["upgrade/quorum", "five-hosts", "kubernetes/operator", "kubernetes/operator/cluster.yaml"]

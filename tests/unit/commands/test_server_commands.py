@@ -148,11 +148,6 @@ def test_allure_report_is_as_private_as_its_results(monkeypatch, tmp_path, mode)
         assert Path("reports", name).stat().st_mode & 0o777 == mode
 
 
-def test_clean_refuses_a_run_name_for_servers(capsys):
-    assert cli.main(["clean", "--servers", "stack", "--run", "20260101-000000-abcd"]) == 2
-    assert "omit one of the two" in capsys.readouterr().err
-
-
 def test_interrupted_command_names_the_cause(monkeypatch, capsys):
     def interrupt(*_, **__):
         raise KeyboardInterrupt

@@ -18,6 +18,15 @@ BOUND_ROUTES = "bound_routes"
 # These stand for a host in the subject of an effect.
 BROKER = "BROKER"
 BALANCER = "BALANCER"
+MESSAGE_MARGIN = 5
+"""Counts of messages vary by chance, but not by an order of magnitude."""
+MESSAGES_OF_A_RACE = 250
+"""One race can lose a few messages, or all that were in flight. Smaller counts therefore cannot be told apart."""
+
+
+def compute_message_ceiling(messages: int) -> int:
+    """Return the most messages that chance explains, if one run has counted so many."""
+    return max(MESSAGE_MARGIN * messages, MESSAGES_OF_A_RACE)
 
 
 @dataclass(frozen=True)

@@ -331,6 +331,8 @@ class ScenarioRecord:
     """If the test has failed, what was abnormal during its faults, as sentences without a full stop."""
     leads: tuple[Lead, ...] = ()
     """If a promise has failed, the settings that are worth a look where no rule explains it, the likeliest first."""
+    is_combined: bool = False
+    """Whether it also has the losses and failed checks of other attempts. ``displaced`` then has each attempt."""
 
     @property
     def problems(self) -> tuple[Check | Error, ...]:
@@ -751,9 +753,10 @@ class Manifest(StackIdentity):
     merged: list[str] = Field([], description="The runs that a merge consists of")
     merged_before: list[str] = Field([], description="The runs within those that were merges themselves")
     of_shards: bool = Field(False, description="At least one of the merged runs was a shard")
-    displaced: list[ScenarioRecord] = Field([], description="With a baseline, further unsuccessful results of a test")
+    displaced: list[ScenarioRecord] = Field([], description="Further attempts at a test that still count")
     gaps: list[Gap] = Field([], description="Results or evidence that a merge or a parallel run is missing")
     lacking: list[str] = Field([], description="The same gaps as plain sentences, as older formats stored them")
+    altered: list[str] = Field([], description="Files that were changed or removed after their run had ended")
 
     @model_validator(mode="before")
     @classmethod
@@ -766,6 +769,11 @@ class Manifest(StackIdentity):
     def setting(self, name: str) -> Any:
         """Return the value of a setting. If the run did not have it, return the value that it behaved like, or None."""
         return self.settings[name].value if name in self.settings else IMPLIED_SETTINGS.get(name)
+
+    @property
+    def attempts(self) -> list[ScenarioRecord]:
+        """Every attempt at a test that counts, as its own run recorded it."""
+        return [*(record for record in self.scenarios if not record.is_combined), *self.displaced]
 
     @property
     def subject(self) -> str:

@@ -29,6 +29,7 @@ TESTS_FAILED = 1
 NORMAL_EXITS = (None, 0, TESTS_FAILED, 2, 5)
 """pytest's exit status of a run that is unfinished, has passed, has failed, was interrupted or had no tests."""
 MAX_DIFFERENCES = 3
+MAX_ALTERED_FILES = 20
 
 
 class RunState(StrEnum):
@@ -237,6 +238,8 @@ def _find_missing(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterato
 
 
 def _find_session_problems(manifest: Manifest) -> Iterator[OpenItem]:
+    if manifest.altered:
+        yield OpenItem(OpenReason.ALTERED_EVIDENCE, detail=", ".join(manifest.altered[:MAX_ALTERED_FILES]))
     if manifest.uncollected:
         yield OpenItem(OpenReason.COLLECTION_ERROR, detail=" ".join(manifest.uncollected))
     for clause in manifest.narrowed:

@@ -159,6 +159,8 @@ def _check_planned_files(session: pytest.Session) -> None:
 def _prevents_success(result: Manifest, selected_nodeids: list[str]) -> bool:
     """Return whether the copy lacks a part, the final audit has findings, or a fault was withheld (a mere skip)."""
     was_withheld = any(test.code == WITHHELD and test.nodeid in selected_nodeids for test in result.left_out)
+    if any(record.outcome not in SUCCESSFUL for record in result.scenarios):  # an attempt of a resumed run counts
+        return True
     return was_withheld or result.has_audit_findings or bool(result.missing_parts)
 
 

@@ -29,6 +29,8 @@ FINDINGS: pytest.StashKey[list[Finding]] = pytest.StashKey()
 """The findings of the static checks, in a session that only plans."""
 DEFECTS: pytest.StashKey[list[Finding]] = pytest.StashKey()
 """Those findings, together with the plan's predictions."""
+EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
+"""The manifest of the run to resume, or None without ``--rmq-resume``."""
 MANIFEST: pytest.StashKey[Manifest] = pytest.StashKey()
 """The final manifest; not set after a usage error."""
 MEASURED: pytest.StashKey[Measured] = pytest.StashKey()

@@ -30,8 +30,16 @@ from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.fault_groups import is_zero_doubtful
 from pytest_rmqha.results.model import ACCEPTED, FAILED, SKIPPED, SUCCESSFUL, Manifest, RunProblem, ScenarioRecord
-from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
+from pytest_rmqha.results.overall import (
+    OpenItem,
+    OpenReason,
+    OverallResult,
+    RunVerdict,
+    describe_unexplained_exit,
+    overall_result,
+)
 from pytest_rmqha.results.problems import collect_problems, collect_test_problems
+from pytest_rmqha.results.runs.attempts import VERDICTS, lacks_messages
 from pytest_rmqha.results.upgrade import omit_upgrade_findings
 from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
@@ -114,7 +122,8 @@ def _explain_briefly(manifest: Manifest, result: OverallResult) -> list[str]:
     if not failed:
         return _explain_result(manifest, result)
     sentences = _describe_failure(manifest, failed, names_worst_cause=False)
-    is_doubtful = impact.unverified or is_zero_doubtful(impact) or result.open
+    has_earlier_failure = any(test.has_failed for test in manifest.left_out)
+    is_doubtful = impact.unverified or is_zero_doubtful(impact) or result.open or has_earlier_failure
     if impact.lost == 0 and not is_doubtful:
         sentences.append(f"{NONE_LOST}.")
     return [*sentences, *outage]
@@ -286,13 +295,19 @@ def _can_resume_help(manifest: Manifest) -> bool:
         return False
     if any(test.has_failed for test in manifest.left_out):
         return False
+    if manifest.gaps or manifest.altered or describe_unexplained_exit(manifest):
+        return False
+    if any(record.outcome not in VERDICTS and lacks_messages(record) for record in manifest.scenarios):
+        return False
     return not any(record.kind == DEMONSTRATION and record.outcome == FAILED for record in manifest.scenarios)
 
 
 def _describe_gaps(manifest: Manifest, result: OverallResult) -> str:
     clauses = [_describe_gap(item) for item in result.open]
-    if manifest.gaps:
+    if manifest.gaps and manifest.merged:
         clauses.append("the merged runs leave gaps")
+    else:
+        clauses += [gap.text for gap in manifest.gaps]
     return "; ".join(clause for clause in clauses if clause)
 
 

@@ -25,7 +25,7 @@ def compare_run(manifest: Manifest) -> list[ComparedFailure]:
     if manifest.baseline is None:
         return []
     records = []
-    for record in [*manifest.scenarios, *manifest.displaced]:
+    for record in manifest.attempts:
         records.append(mark_starved_checks(record, manifest.outages.get(record.measured.experiment, ())))
     return compare(
         manifest.baseline,

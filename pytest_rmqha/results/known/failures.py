@@ -113,8 +113,9 @@ class Failures:
                     item = self._describe(record, observation, failed_subjects[observation.key.check])
                     yield self._judge(record, observation, item)
             yield from self._report_abort(record)
+        recorded = {record.nodeid for record in self._records}
         for test in self._left_out:
-            if test.has_failed:
+            if test.has_failed and test.nodeid not in recorded:
                 message = f"it failed in {test.run}; merge the two runs to compare it"
                 key = FailureKey(scenario=test.ids[0])
                 yield ComparedFailure(

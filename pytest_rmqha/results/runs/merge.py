@@ -1,12 +1,6 @@
 """Merges the shards of a run, or a run and those that resumed it, into one manifest.
 
-When several runs have a record of the same test:
-
-- The worst verdict stands. A later pass does not cancel a failure.
-- Of equal verdicts, the one that lost most messages stands, and then the one with the longest outage.
-- A verdict replaces an attempt that has none, such as an undecided one.
-- The exception is an attempt that lost messages. A pass without a loss does not replace it, because that pass shows
-  that the test does not lose messages on purpose.
+``attempts`` says what counts if several runs have a record of the same test.
 
 A *gap* is a result that no run has (see ``merge_gaps``). A merge with gaps does not pass.
 """
@@ -24,9 +18,7 @@ from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.results.model import (
-    ACCEPTED,
-    FAILED,
-    PASSED,
+    FORMAT,
     SUCCESSFUL,
     FaultOutage,
     Manifest,
@@ -34,16 +26,14 @@ from pytest_rmqha.results.model import (
     ServerChange,
     ServerDifference,
     ServersReport,
-    worst,
 )
 from pytest_rmqha.results.runs import identity
+from pytest_rmqha.results.runs.attempts import combine_attempts, omit_replaced
 from pytest_rmqha.results.runs.merge_gaps import MergedRuns, StackKey, get_record_stack, list_merged_runs
 
 ASKED_BY = "rmqha report merge"
-VERDICTS = (FAILED, ACCEPTED, PASSED)
-"""The outcomes that decide a test, the worst first."""
-PER_RUN_FIELDS = ("unfinished", "shard", "uncollected", "baseline", "displaced")
-"""A merge does not have these fields."""
+PER_RUN_FIELDS = ("unfinished", "shard", "baseline", "displaced", "scenarios", "left_out")
+"""A merge does not take these fields from its runs as they are."""
 SHARED_FIELDS = ("code_sha256", "images_asked", *identity.STACK_FIELDS, "settled_on")
 """A merge keeps the entries of these fields on which the runs agree."""
 
@@ -54,14 +44,13 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
     Raise UserInputError if the runs differ in settings, configuration, seed, code, version, images or programs.
     """
     _check_compatible(manifests)
-    records_of_stacks = _choose_attempts(manifests)
-    records = select_worst_per_test(records_of_stacks)
+    records, displaced = combine_attempts(_list_attempts(manifests))
     deselected, gaps = MergedRuns(manifests).find_missing()
 
     all_passed = bool(records) and all(record.outcome in SUCCESSFUL for record in records)
     needs_cleaning = any(manifest.needs_cleaning for manifest in manifests)
-    missing_parts = [part for manifest in manifests for part in manifest.missing_parts]
-    is_successful = all_passed and not gaps and not needs_cleaning and not missing_parts
+    lacks_parts = any(manifest.missing_parts for manifest in manifests)
+    is_successful = all_passed and not gaps and not needs_cleaning and not lacks_parts
 
     fields = {
         **_collect_common_fields(manifests),
@@ -80,13 +69,12 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
         "lacking": [gap.text for gap in gaps],
         "narrowed": _merge_narrowed(manifests),
         "outages": merge_outages(manifests),
+        "displaced": displaced,
+        "altered": list_altered(manifests),
     }
     baselines = [manifest.baseline for manifest in manifests if manifest.baseline]
     if len(baselines) == len(manifests):
         fields["baseline"] = _merge_baselines(baselines)
-        fields["displaced"] = list_displaced(manifests, records_of_stacks, records)
-    if missing_parts:
-        fields["missing_parts"] = list(dict.fromkeys(missing_parts))
     server_reports = [manifest.servers for manifest in manifests if manifest.servers]
     if server_reports:
         fields["servers"] = _merge_servers(server_reports, needs_cleaning=needs_cleaning)
@@ -94,81 +82,69 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
 
 
 def _merge_baselines(baselines: Sequence[Baseline]) -> Baseline:
-    """Return the latest one. A run that had no deployed files must not hide the assumptions that another has found."""
-    assumptions: dict[object, Assumption] = {}
-    for baseline in baselines:
-        for assumption in baseline.new_assumptions:
-            # Each runner may have its checkout in another folder.
-            assumptions.setdefault(replace(assumption, file=""), assumption)
+    """Return the latest one. A run that had no deployed files must not hide what another has found with them."""
     latest = max(baselines, key=lambda baseline: baseline.day)
-    return replace(latest, new_assumptions=tuple(assumptions.values()))
+    assumptions: dict[object, Assumption] = {}
+    defects = list(latest.defects)
+    for baseline in baselines:
+        # Each runner may have its checkout in another folder.
+        for assumption in baseline.new_assumptions:
+            assumptions.setdefault(replace(assumption, file=""), assumption)
+        known = {(defect.rule, defect.subject, defect.is_proven) for defect in defects}
+        defects += [new for new in baseline.defects if (new.rule, new.subject, new.is_proven) not in known]
+    return replace(latest, new_assumptions=tuple(assumptions.values()), defects=tuple(defects))
 
 
-def _choose_attempts(manifests: Sequence[Manifest]) -> list[ScenarioRecord]:
-    """Return one record for each test on each stack."""
-    records_by_stack: dict[StackKey, list[ScenarioRecord]] = defaultdict(list)
+def _list_attempts(manifests: Sequence[Manifest]) -> list[ScenarioRecord]:
+    """Return the attempts that count. A pass on one stack does not make up for a missing verdict on another."""
+    runs_by_stack: dict[StackKey, dict[str, list[ScenarioRecord]]] = defaultdict(dict)
+    for manifest in sorted(manifests, key=lambda manifest: manifest.started):
+        for attempt in manifest.attempts:
+            runs_by_stack[get_record_stack(manifest, attempt)].setdefault(manifest.run, []).append(attempt)
+
+    attempts = []
+    for runs in runs_by_stack.values():
+        attempts += omit_replaced(list(runs.values()))
+
+    positions: dict[str, int] = {}
     for manifest in manifests:
-        for record in manifest.scenarios:
-            records_by_stack[get_record_stack(manifest, record)].append(record)
-
-    chosen = []
-    for records in records_by_stack.values():
-        chosen += [_choose_attempt(attempts) for attempts in _group_by_test(records)]
-    return chosen
+        for record in (*manifest.scenarios, *manifest.displaced):
+            positions.setdefault(record.nodeid, len(positions))
+    return sorted(attempts, key=lambda attempt: positions[attempt.nodeid])
 
 
-def list_displaced(
-    manifests: Sequence[Manifest], records_of_stacks: Sequence[ScenarioRecord], kept: Sequence[ScenarioRecord]
-) -> list[ScenarioRecord]:
-    """Return the unsuccessful results that a merge does not keep. A known failure must not hide them."""
-    records = [record for record in records_of_stacks if record.outcome not in (FAILED, *SUCCESSFUL)]
-    for manifest in manifests:
-        records += [record for record in manifest.scenarios if record.outcome == FAILED]
-        records += manifest.displaced
-    return [record for record in records if record not in kept]
-
-
-def _group_by_test(records: Iterable[ScenarioRecord]) -> Iterable[list[ScenarioRecord]]:
-    groups: dict[str, list[ScenarioRecord]] = defaultdict(list)
-    for record in records:
-        groups[record.nodeid].append(record)
-    return groups.values()
-
-
-def select_worst_per_test(records: Iterable[ScenarioRecord]) -> list[ScenarioRecord]:
-    """Return the worst record of each test. A pass on one stack does not make up for a missing verdict on another."""
-    return [_find_worst(group) for group in _group_by_test(records)]
-
-
-def _find_worst(records: Sequence[ScenarioRecord]) -> ScenarioRecord:
-    outcome = worst(record.outcome for record in records)
-    candidates = [record for record in records if record.outcome == outcome]
-    return max(candidates, key=lambda record: (record.measured.lost or 0, record.measured.outage or 0.0))
-
-
-def _choose_attempt(attempts: Sequence[ScenarioRecord]) -> ScenarioRecord:
-    """Return the worst verdict or, if there is none, the last attempt."""
-    decided = [record for record in attempts if record.outcome in VERDICTS]
-    chosen = _find_worst(decided) if decided else attempts[-1]
-    if chosen.outcome == FAILED or chosen.measured.lost:
-        return chosen
-
-    # The chosen attempt shows neither a failure nor a loss, so it must not hide the loss of an undecided one.
-    for record in attempts:
-        if record.measured.lost and record.outcome not in VERDICTS:
-            return record
-    return chosen
+def list_altered(manifests: Iterable[Manifest]) -> list[str]:
+    """Return the altered files of these runs, each with the name of its run."""
+    return [f"{manifest.run}/{name}" for manifest in manifests for name in manifest.altered]
 
 
 def _collect_common_fields(manifests: Sequence[Manifest]) -> dict[str, Any]:
-    """Return the fields of the first run, with those in ``SHARED_FIELDS`` reduced to what all runs agree on."""
-    runs = [manifest.as_dict() for manifest in manifests]
-    fields = {key: value for key, value in runs[0].items() if key not in PER_RUN_FIELDS and key not in SHARED_FIELDS}
+    """Return the fields of all runs, with those in ``SHARED_FIELDS`` reduced to what the runs agree on."""
+    runs = [manifest.model_dump(exclude_unset=True, exclude=set(PER_RUN_FIELDS)) for manifest in manifests]
+    fields = {key: value for key, value in join_fields(runs).items() if key not in SHARED_FIELDS}
     for key in SHARED_FIELDS:
         agreed = _find_agreed_entries(run[key] for run in runs if run.get(key))
         if agreed:
             fields[key] = agreed
+    return {**fields, "format": FORMAT}
+
+
+def join_fields(runs: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
+    """Return the fields of several runs as one, so that what only a later run has found is not dropped."""
+    fields: dict[str, Any] = {}
+    for run in runs:
+        for key, value in run.items():
+            fields[key] = _join_values(fields[key], value) if key in fields else value
     return fields
+
+
+def _join_values(earlier: object, later: object) -> object:
+    """Join two lists or two mappings. In any conflict, the earlier value wins."""
+    if isinstance(earlier, dict) and isinstance(later, dict):
+        return later | earlier
+    if isinstance(earlier, list) and isinstance(later, list):
+        return earlier + [entry for entry in later if entry not in earlier]
+    return later if earlier in (None, "") else earlier
 
 
 def _find_agreed_entries(mappings: Iterable[Mapping[str, object]]) -> dict[str, object]:
@@ -197,7 +173,8 @@ def merge_outages(manifests: Sequence[Manifest]) -> dict[str, list[FaultOutage]]
     outages: dict[str, list[FaultOutage]] = {}
     for manifest in manifests:
         for experiment, faults in manifest.outages.items():
-            outages.setdefault(experiment, []).extend(faults)
+            known = outages.get(experiment, [])  # a resumed run repeats some of the earlier one
+            outages[experiment] = known + [fault for fault in faults if fault not in known]
     return outages
 
 

@@ -8,6 +8,8 @@ A gap is one of these:
   ``--deselect`` excluded is no gap if all runs collected and excluded the same tests.
 - A test that ``--rmq-resume`` deselected because of an earlier verdict, if that verdict is not among the runs.
 - An exit status that the results of its run do not explain.
+- The end of a run that was killed after its last test, unless another run of the same shard has finished.
+- A gap that a parallel or a resumed run has recorded.
 
 When a merge is merged again, its gaps remain unless another run closes them. A merge does not record its shards, so a
 missing shard remains missing: merge the original runs instead. A test that no run collected cannot be noticed.
@@ -84,6 +86,7 @@ class MergedRuns:
         for manifest in self._manifests:
             if unexplained_exit := describe_unexplained_exit(manifest):
                 gaps.append(Gap(unexplained_exit))
+        gaps += self._find_unfinished()
         return deselected, list(dict.fromkeys(gaps))
 
     def _find_deselected(self) -> tuple[list[Deselected], list[Gap]]:
@@ -135,10 +138,17 @@ class MergedRuns:
                 if not any(test.code == "not_applicable" for test in self._list_deselections(nodeid)):
                     yield _build_not_reached_gap(manifest, nodeid)
 
+    def _find_unfinished(self) -> Iterator[Gap]:
+        finished_stacks = {_get_run_stack(manifest) for manifest in self._manifests if not manifest.unfinished}
+        for manifest in self._manifests:
+            if not manifest.not_reached and _get_run_stack(manifest) not in finished_stacks:
+                yield Gap(f"{manifest.run} has not finished")
+
     def _find_inherited(self) -> Iterator[Gap]:
-        """Yield the gaps of earlier merges that the other runs do not close."""
+        """Yield the runs' own gaps, without those of an earlier merge that the other runs close."""
         for manifest in self._manifests:
             if not manifest.merged:
+                yield from manifest.gaps
                 continue
             closed = {_strip_wording(gap) for gap in self._find_closed(manifest)}
             for gap in manifest.gaps:

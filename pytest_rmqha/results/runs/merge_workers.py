@@ -15,8 +15,9 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
 )
 from pytest_rmqha.results.runs import identity
+from pytest_rmqha.results.runs.attempts import combine_attempts
 from pytest_rmqha.results.runs.folder import MANIFEST
-from pytest_rmqha.results.runs.merge import describe_differences, list_displaced, merge_outages, select_worst_per_test
+from pytest_rmqha.results.runs.merge import describe_differences, join_fields, merge_outages
 
 CONTROLLER_FIELDS = frozenset(
     {
@@ -60,39 +61,17 @@ def merge_workers(manifests: Sequence[Manifest]) -> MergedWorkers:
         all_records += manifest.scenarios
         not_reached.update(manifest.not_reached)
 
-    records = []
-    for record in select_worst_per_test(all_records):
-        # A test that runs on every stack has not passed until it has passed on all.
-        is_partial_pass = record.outcome in SUCCESSFUL and record.nodeid in not_reached
-        if not is_partial_pass:
-            records.append(record)
+    # A test that runs on every stack has not passed until it has passed on all.
+    without_pass = {record.nodeid for record in all_records if record.outcome not in SUCCESSFUL}
+    partial_passes = not_reached - without_pass
+    records, displaced = combine_attempts(record for record in all_records if record.nodeid not in partial_passes)
 
     differences = []
     for first, other in combinations(manifests, 2):
         differences += describe_differences(identity.compare_stacks(first, other), first.run, other.run)
-    facts = _merge_facts(manifests)
-    if any(manifest.baseline for manifest in manifests):
-        facts["displaced"] = list_displaced(manifests, all_records, records)
+    facts = join_fields(worker.model_dump(exclude_unset=True, exclude=set(CONTROLLER_FIELDS)) for worker in manifests)
+    facts |= {"outages": merge_outages(manifests), "displaced": displaced}
     return MergedWorkers(records, facts, differences)
-
-
-def _merge_facts(workers: Sequence[Manifest]) -> dict[str, Any]:
-    """Return the manifest fields that the controller takes from its workers."""
-    facts: dict[str, Any] = {}
-    for manifest in workers:
-        for key, value in manifest.model_dump(exclude_unset=True, exclude=set(CONTROLLER_FIELDS)).items():
-            facts[key] = _merge_fact(facts[key], value) if key in facts else value
-    facts["outages"] = merge_outages(workers)
-    return facts
-
-
-def _merge_fact(earlier: object, later: object) -> object:
-    """Join two lists or two mappings. In any conflict, the earlier value wins."""
-    if isinstance(earlier, dict) and isinstance(later, dict):
-        return later | earlier
-    if isinstance(earlier, list) and isinstance(later, list):
-        return earlier + [entry for entry in later if entry not in earlier]
-    return earlier
 
 
 def compare_with_worker(own: Manifest, worker: Manifest) -> list[str]:

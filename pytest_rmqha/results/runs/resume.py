@@ -1,7 +1,8 @@
 """Implements ``--rmq-resume=RUN``: tests that have a verdict in an identical earlier run are deselected.
 
 A failure is final: a verdict is never retried, so the session fails whatever else it finds. Tests that were undecided,
-hit a harness error, were not reached or were accepted as a deviation run again.
+hit a harness error, were not reached or were accepted as a deviation run again. The new run takes over what a merge of
+the two would keep of them, so it cannot pass where that merge would not.
 """
 
 from __future__ import annotations
@@ -12,11 +13,24 @@ from dataclasses import dataclass, field, replace
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.results.experiments import list_ids
-from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, Reason, StackIdentity
+from pytest_rmqha.results.model import (
+    FAILED,
+    PASSED,
+    SUCCESSFUL,
+    Deselected,
+    Gap,
+    Manifest,
+    Reason,
+    ScenarioRecord,
+    StackIdentity,
+)
+from pytest_rmqha.results.overall import describe_unexplained_exit
 from pytest_rmqha.results.runs import identity
+from pytest_rmqha.results.runs.attempts import VERDICTS, combine_attempts, lacks_messages, omit_replaced
 from pytest_rmqha.results.runs.folder import find_run_folder
 from pytest_rmqha.results.runs.identity import Aspect, our_version
 from pytest_rmqha.results.runs.manifest import read_unaltered
+from pytest_rmqha.results.runs.merge import list_altered, merge_outages
 from pytest_rmqha.settings.settings import DEFAULT, Settings
 
 OPTION = "--rmq-resume"
@@ -36,7 +50,7 @@ class Resumed:
     failures: tuple[Deselected, ...] = ()
     """The manifest's entries for the failed tests."""
     losing: tuple[str, ...] = ()
-    """The scenario ids of the pending tests that lost messages."""
+    """The scenario ids of the pending tests whose messages are lost or unverified."""
 
     def lines(self) -> list[str]:
         """Return a line for each kind of earlier result that this run cannot make up for."""
@@ -45,7 +59,7 @@ class Resumed:
         if failed_ids:
             lines.append(f"failed already in {self.run} (a verdict is never retried): {' '.join(failed_ids)}")
         if self.losing:
-            warning = f"lost messages without a verdict in {self.run} (a pass without that loss stays undecided)"
+            warning = f"messages are missing without a verdict in {self.run} (a pass does not account for them)"
             lines.append(f"{warning}: {' '.join(self.losing)}")
         return lines
 
@@ -83,7 +97,7 @@ def resume(
     pending = recorded.union(manifest.not_reached) - settled.keys()
 
     unsuccessful = [record for record in manifest.scenarios if record.outcome not in SUCCESSFUL]
-    losing = [record for record in unsuccessful if record.measured.lost and record.nodeid in pending]
+    losing = [record for record in unsuccessful if lacks_messages(record) and record.nodeid in pending]
     failures = _list_failures(manifest, settled)
     return Resumed(
         run=manifest.run,
@@ -93,6 +107,37 @@ def resume(
         failures=failures,
         losing=tuple(list_ids(losing)),
     )
+
+
+def take_over(manifest: Manifest, earlier: Manifest) -> Manifest:
+    """Return the resuming run with all of the earlier run that no further attempt can make up for."""
+    carried = [attempt for attempt in earlier.attempts if _still_counts(attempt, earlier)]
+    attempts = omit_replaced([carried, manifest.scenarios])
+    repeated = dict.fromkeys(record.nodeid for record in manifest.scenarios)
+    records, displaced = combine_attempts(attempt for attempt in attempts if attempt.nodeid in repeated)
+    records_by_test = {record.nodeid: record for record in records}
+    displaced += [attempt for attempt in attempts if attempt.nodeid not in repeated]
+
+    experiments = {attempt.measured.experiment for attempt in carried}
+    outages = {name: faults for name, faults in earlier.outages.items() if name in experiments}
+    gaps = [gap for gap in earlier.gaps if gap.code == "other"]
+    if unexplained_exit := describe_unexplained_exit(earlier):
+        gaps.append(Gap(unexplained_exit))
+    fields = {
+        "scenarios": [records_by_test[nodeid] for nodeid in repeated],
+        "displaced": displaced,
+        "outages": merge_outages([earlier.model_copy(update={"outages": outages}), manifest]),
+        "gaps": gaps,
+        "lacking": [gap.text for gap in gaps],
+        "altered": list_altered([earlier]),
+    }
+    return manifest.model_copy(update=fields)
+
+
+def _still_counts(attempt: ScenarioRecord, earlier: Manifest) -> bool:
+    if attempt.outcome == FAILED:  # without a baseline, the test may have ended at its first failed check
+        return earlier.baseline is not None
+    return attempt.outcome != PASSED and (attempt.outcome in VERDICTS or lacks_messages(attempt))
 
 
 def _find_settled(manifest: Manifest) -> dict[str, Reason]:

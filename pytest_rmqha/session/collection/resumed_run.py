@@ -12,17 +12,15 @@ from pytest_rmqha.backends.common.upgrade_files import load_files_for
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
-from pytest_rmqha.results.model import Manifest, StackIdentity
+from pytest_rmqha.results.model import StackIdentity
 from pytest_rmqha.results.runs import identity, resume
 from pytest_rmqha.results.runs.digests import compute_code_digests, compute_config_digest
 from pytest_rmqha.results.runs.resume import Resumed
 from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.inputs import SessionInputs
-from pytest_rmqha.session.stash import RUN, is_dry_run
+from pytest_rmqha.session.stash import EARLIER, RUN, is_dry_run
 from pytest_rmqha.settings.settings import Settings
 
-EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
-"""The manifest of the run to resume, or None without ``--rmq-resume``."""
 RESUMED: pytest.StashKey[Resumed] = pytest.StashKey()
 MAX_NAMED_TESTS = 5
 ALL_PENDING = "a session that selects every test without a verdict in that run"

@@ -46,7 +46,7 @@ from pytest_rmqha.results.model import (
     worst,
 )
 from pytest_rmqha.results.repairs import mark_faults, mark_test
-from pytest_rmqha.results.runs import manifest
+from pytest_rmqha.results.runs import manifest, resume
 from pytest_rmqha.scenarios.catalogue import PROFILES, PROMISE
 from pytest_rmqha.session.agreement import accept_deviations, compares_failures, runs_profile_on_copy
 from pytest_rmqha.session.markers import MARKS
@@ -54,7 +54,7 @@ from pytest_rmqha.session.runtest import inapplicable
 from pytest_rmqha.session.runtest.leads import collect_leads
 from pytest_rmqha.session.runtest.notes import CAMPAIGN, RUNBOOK, UPGRADE_STEP, collect_notes
 from pytest_rmqha.session.runtest.observations import OBSERVED
-from pytest_rmqha.session.stash import CHOSEN, DESELECTED, MEASURED, RECORDS, RUN, SETTINGS
+from pytest_rmqha.session.stash import CHOSEN, DESELECTED, EARLIER, MEASURED, RECORDS, RUN, SETTINGS
 
 MAX_MESSAGE = 2000
 """Characters of an error message that are stored. The first line of an arbitrary exception can be of any length."""
@@ -369,9 +369,11 @@ def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: 
     deselected_tests = config.stash[DESELECTED]
     deselected = {test.nodeid for test in deselected_tests}
     selected = [nodeid for nodeid in selected if nodeid not in deselected]
-    return manifest.build(
+    own_results = manifest.build(
         config.stash[RUN], config.stash[SETTINGS], records, deselected_tests, selected, exit_status=exit_status
     )
+    earlier = config.stash.get(EARLIER, None)
+    return own_results if earlier is None else resume.take_over(own_results, earlier)
 
 
 def write_progress(config: pytest.Config, selected: Sequence[str], exit_status: int | None = None) -> None:

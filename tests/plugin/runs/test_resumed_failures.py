@@ -29,14 +29,23 @@ def test_resumed_run_keeps_the_failure_of_a_test_that_it_omits(session, pytester
 
 
 @pytest.mark.slow
-def test_a_resumed_run_names_a_loss_that_has_no_verdict(session, pytester):
+def test_pass_in_a_resumed_run_does_not_account_for_the_messages_of_the_earlier_attempt(session, pytester, monkeypatch):
     body = """
+import os
+
 @pytest.mark.rmq_scenario("N13", kind="promise")
 def test_loses(request):
-    request.node.stash[MEASURED] = Measured(lost=10)
-    raise NotHealed("the cut is still there")
+    if os.environ.get("LOSES"):
+        request.node.stash[MEASURED] = Measured(lost=10)
+        raise NotHealed("the cut is still there")
+    holds()
 """
-    session(body)
+    monkeypatch.setenv("LOSES", "1")
+    assert "--rmq-resume=" not in session(body).stdout.str()
     first = read_newest_manifest(pytester)["run"]
 
-    session(body, f"--rmq-resume={first}").stdout.fnmatch_lines([f"lost messages without a verdict in {first} *: N13"])
+    monkeypatch.delenv("LOSES")
+    second = session(body, *VERIFY, f"--rmq-resume={first}")
+
+    second.stdout.fnmatch_lines([f"messages are missing without a verdict in {first} *: N13", "UNDECIDED: *"])
+    assert second.ret == 3

@@ -198,7 +198,8 @@ def test_resumed_run_is_complete_only_with_the_earlier_run() -> None:
         ({"promises": ["N1", "N2", "G1"]}, "2 promises were not collected (G1 N2)"),
         ({"uncollected": ["a.py"]}, "a.py could not be collected"),
         ({"narrowed": ["only a.py was asked"]}, "only a.py was asked"),
-        ({"lacking": ["x", "y"]}, "the merged runs leave gaps"),
+        ({"lacking": ["x", "y"], "merged": ["a", "b"]}, "the merged runs leave gaps"),
+        ({"lacking": ["x", "y"]}, "x; y"),
         ({"exit_status": 3}, "run-1 ended with exit status 3"),
     ],
 )

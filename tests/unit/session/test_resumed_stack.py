@@ -17,8 +17,8 @@ from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs import identity
 from pytest_rmqha.results.runs.records import Facts, Run
 from pytest_rmqha.session.collection import resumed_run
-from pytest_rmqha.session.collection.resumed_run import EARLIER, refuse_another_stack
-from pytest_rmqha.session.stash import RUN
+from pytest_rmqha.session.collection.resumed_run import refuse_another_stack
+from pytest_rmqha.session.stash import EARLIER, RUN
 from pytest_rmqha.settings.settings import resolve
 from tests.support import manifests
 

@@ -36,6 +36,8 @@ class DiagnosedError(Exception):
     """Whether the stack was unhealthy before any fault."""
     check = ""
     """The name of the check or audit that failed, if ``judge`` did not raise the error."""
+    subject = ""
+    """The kind of failure, if known failures must tell it from the others of its ``check``."""
     blames_machine = False
     """Whether there is no verdict because the machine was starved."""
     is_failed_recovery = False

@@ -283,6 +283,7 @@ def _require_own_recovery(stack: ManagedStack, stage: Stage) -> None:
         stack.upkeep.require_own_recovery(stage.started)
     except InvariantNotUpheld as error:
         error.check = RECOVERS
+        error.subject = "only keepalived"
         error.locations = tuple(stack.suspects(error.symptoms))
         raise
 
@@ -303,6 +304,7 @@ def _audit_logs(stack: ManagedStack, stage: Stage) -> None:
     error = InvariantNotUpheld(f"unexpected log messages: {'; '.join(messages)}")
     error.check = LOGS
     if any(ENDED.search(message) for message in messages):
+        error.subject = "a broker that has crashed"
         try:
             raise_if_out_of_memory(stack.cluster.nodes, error)
         except NoVerdict:

@@ -35,8 +35,6 @@ class Race:
 
     scenario: str
     checks: tuple[str, ...]
-    seconds: float | None = None
-    """If the checks measure a time, the longest that chance explains."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -49,12 +47,20 @@ class Extent:
     at_least: float | None = None
     hosts: int | None = None
     """The number of hosts that have it, unless all of their role do."""
+    messages: int | None = None
+    """The number of messages that were lost, unread or otherwise harmed."""
+    cut_short: bool = False
+    """Whether the run ended the outage before it could have ended by itself, so that its length is not known."""
     until_repaired: bool = False
-    """Whether the outage does not end by itself."""
+    """Whether the outage does not end by itself, which is worse."""
 
     def covers(self, other: Extent) -> bool:
         """Return whether the other is no worse in any respect."""
         if other.value != self.value or (other.until_repaired and not self.until_repaired):
+            return False
+        if other.cut_short and not (self.cut_short or self.until_repaired):
+            return False
+        if self.messages is not None and (other.messages is None or other.messages > self.messages):
             return False
         if self.at_most is not None and (other.at_most is None or other.at_most > self.at_most):
             return False
@@ -95,7 +101,7 @@ class KnownFailure:
     reason: str
     expires: str
     cause: str = ""
-    """The cause beneath which it is listed, or "" for a single entry, which accepts any extent."""
+    """The cause beneath which it is listed, or "" for a single entry, which states no extent."""
     extent: Extent = NO_EXTENT
     ceiling: float | None = None
     """For a slow timer, the longest wait that it explains, in seconds, if the list states that."""

@@ -110,6 +110,10 @@ def _describe_extent(extent: Extent, *, upper_bound: str) -> dict[str, object]:
             fields[name] = int(number) if number == int(number) else number
     if extent.hosts:
         fields["hosts"] = extent.hosts
+    if extent.messages is not None:
+        fields["messages"] = extent.messages
+    if extent.cut_short and not extent.until_repaired:
+        fields["cut_short"] = True
     if extent.until_repaired:
         fields["until_repaired"] = True
     return fields

@@ -9,7 +9,7 @@ from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.text_layout import wrap
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.model.assumptions import Assumption
-from pytest_rmqha.model.known_failures import MADE_FOR, Baseline, Extent, KnownFailure
+from pytest_rmqha.model.known_failures import MADE_FOR, NO_EXTENT, Baseline, Extent, KnownFailure
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
 from pytest_rmqha.results.known.comparison import compare_run
@@ -108,11 +108,7 @@ def explain_item(words: Words, item: ComparedFailure) -> str:
 
     parts = []
     if entry and item.standing is Standing.NEW and item.can_be_listed:
-        if item.key.rule and item.message:
-            parts.append(item.message)
-        seen = _describe_extent(words, item.extent, unit="" if item.key.rule else " s")
-        accepted = _describe_extent(words, entry.extent, unit="" if item.key.rule else " s")
-        parts.append(words("known_worse", seen=seen, accepted=accepted))
+        parts += _explain_excess(words, item, entry)
     elif item.message:
         parts.append(item.message)
     if item.key.blocked_by:
@@ -120,6 +116,16 @@ def explain_item(words: Words, item: ComparedFailure) -> str:
     if item.standing is Standing.NEW and not item.can_be_listed:
         parts.append(words("known_deviation" if entry else "known_no_start"))
     return "; ".join(parts)
+
+
+def _explain_excess(words: Words, item: ComparedFailure, entry: KnownFailure) -> list[str]:
+    if not item.key.rule and entry.extent == NO_EXTENT:  # it has no figure to compare with
+        return [*filter(None, [item.message]), words("known_milder")]
+    unit = "" if item.key.rule else " s"
+    seen = _describe_extent(words, item.extent, unit)
+    accepted = _describe_extent(words, entry.extent, unit)
+    comparison = words("known_worse", seen=seen, accepted=accepted)
+    return [item.message, comparison] if item.key.rule and item.message else [comparison]
 
 
 def locate_item(item: ComparedFailure) -> str:
@@ -138,6 +144,10 @@ def _describe_extent(words: Words, extent: Extent, unit: str) -> str:
     parts = [f"{number:g}{unit}" for number in (extent.at_most, extent.at_least) if number is not None]
     if extent.value:
         parts.append(extent.value)
+    if extent.messages is not None:
+        parts.append(words.count("known_messages", extent.messages))
+    if extent.cut_short:
+        parts.append(words("known_cut_short"))
     if extent.until_repaired:
         parts.append(words("known_until_repaired"))
     if extent.hosts:

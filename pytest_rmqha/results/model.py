@@ -185,6 +185,10 @@ class Error:
     """For each of ``further_errors``, its suspect lines."""
     is_failed_recovery: bool = False
     """Whether a fault was removed, and the wait for the stack to recover from it has run out."""
+    subject: str = ""
+    """The kind of failure, if known failures must tell it from the others of its ``check``."""
+    further_subjects: tuple[str, ...] = ()
+    """The same for each of ``further_errors``."""
 
     @property
     def summary(self) -> str:

@@ -10,7 +10,7 @@ from typing import Any
 
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match, format_error, format_value
-from pytest_rmqha.errors import BudgetSpent, HarnessError, StackNotUp
+from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, StackNotUp
 from pytest_rmqha.model.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.protocols import ServiceState
@@ -35,6 +35,8 @@ VHOST_PREFIX = "rmqha."
 """Every scenario's vhost has this prefix. Problems with its queues are not caused by the user's files."""
 ORDINARY_SUFFIX = ".ordinary"
 """Ends the vhost of a scenario's ordinary clients. A scenario that replaces brokers does not repair their queue."""
+ONLY_QUEUES = "only queues"
+"""The subject of a failure to become healthy, if all brokers and balancers are."""
 NO_SYMPTOM = ""
 """The symptom of a problem for which no line of the user's files is suspected."""
 
@@ -149,8 +151,11 @@ class SteadyState:
                 details += f"; {early_end.describe()}"
             summary = f"the stack {state} {when}".rstrip()
             symptoms = [problem.symptom for problem in problems]
+            failure = error(f"{summary}: {details}")
+            if isinstance(failure, InvariantNotUpheld) and all(problem.queue for problem in problems):
+                failure.subject = ONLY_QUEUES
             with blaming(symptoms, self.find_hosts(problems)):
-                raise error(f"{summary}: {details}") from None
+                raise failure from None
         if self.vip is not None:
             self.vip.readiness.wait(self.balancers)
             for vip in (self.vip, *self.other_vips):

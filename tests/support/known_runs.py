@@ -1,5 +1,6 @@
 """Builds the manifests of runs that are compared with known failures."""
 
+from pytest_rmqha.checkers.delivery import LOSS
 from pytest_rmqha.model.known_failures import (
     Baseline,
     FailureKey,
@@ -28,6 +29,12 @@ def check(name, outcome="failed", **subjects):
 def wait(seconds, name="publishing_stalls_for_at_most"):
     outcome = "failed" if seconds > 10 else "passed"
     return Check(f"{name}(10 s)", outcome, "a wait", value=seconds, unit="s", limit=10, metric=name.partition("_")[0])
+
+
+def loss(messages):
+    subjects = Subjects(failed=("queue q",)) if messages else Subjects(passed=("queue q",))
+    outcome = "failed" if messages else "passed"
+    return Check(LOSS, outcome, "a count", value=messages, unit="messages", limit=0, total=50_000, subjects=subjects)
 
 
 def record(scenario, *checks, test="test_a", **fields):

@@ -83,7 +83,9 @@ EFFECT_FIELDS = {
     "hosts": HOSTS,
     "seconds": "the longest time that is accepted",
     "at_least": "the fewest connections that are accepted",
-    "until_repaired": "true if the outage does not end until the fault is repaired",
+    "messages": "the most messages that may be lost, unread or otherwise harmed; without this field, any number",
+    "cut_short": "true if the run stops waiting for the outage to end, so that its length is not known",
+    "until_repaired": "true if the outage does not end until the fault is repaired, or the stack stays unhealthy",
 }
 
 
@@ -129,6 +131,8 @@ SHAPES: Mapping[str, Mapping[str, Any]] = {
     "at_least": {"type": "number", "minimum": 0},
     "ceiling": {"type": ["number", "string"], "exclusiveMinimum": 0, "pattern": WITH_UNIT},
     "hosts": {"type": "integer", "minimum": 1},
+    "messages": {"type": "integer", "minimum": 0},
+    "cut_short": {"type": "boolean"},
     "until_repaired": {"type": "boolean"},
     MADE_FOR: {"type": "object", "minProperties": 1, "additionalProperties": {"type": "integer", "minimum": 0}},
 }

@@ -162,6 +162,10 @@ class KnownFailuresReader(FieldReader):
                     extent = replace(extent, at_least=self._read_number(node, name))
                 case "hosts":
                     extent = replace(extent, hosts=self._read_count(node, name))
+                case "messages":
+                    extent = replace(extent, messages=self._read_count(node, name))
+                case "cut_short":
+                    extent = replace(extent, cut_short=TRUTH_VALUES[self._read_choice(node, TRUTH_VALUES, name)])
                 case "until_repaired":
                     extent = replace(extent, until_repaired=TRUTH_VALUES[self._read_choice(node, TRUTH_VALUES, name)])
         return extent

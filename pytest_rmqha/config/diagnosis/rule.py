@@ -240,7 +240,7 @@ class Rule:
     predicts: Prediction | None = None  # the promise that will fail, which usually implies a defect
     values: Callable[[Match], Iterable[Extent]] | None = None  # for known failures; ``values.py`` has the default
     hides_settings: bool = False  # other rules may misread the file, so their silence shows no repair
-    races: tuple[Race, ...] = ()  # if their test fails, a draft of known failures lists these checks too
+    races: tuple[Race, ...] = ()  # a pass of these checks does not show that their known failure is repaired
     source: str = ""  # the manual or source file that the warning cites
 
     # Where to search.

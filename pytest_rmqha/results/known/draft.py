@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.model.known_failures import Baseline, Extent, FailureKey, KnownFailure
-from pytest_rmqha.results.known.entries import ComparedFailure, Entries, Standing
-from pytest_rmqha.results.known.failures import list_races
+from pytest_rmqha.model.known_failures import Baseline, Extent, FailureKey, KnownFailure, compute_message_ceiling
+from pytest_rmqha.results.known.entries import ComparedFailure, Standing
 from pytest_rmqha.results.known.timers import KnownTimers, compute_ceiling, imply_ceiling
 
 
@@ -25,7 +24,6 @@ def draft_causes(baseline: Baseline, items: Sequence[ComparedFailure]) -> dict[s
         if item.standing is Standing.NEW and item.can_be_listed and item.listed_as:
             extent = item.extent if item.key.rule else _add_margin(item, baseline, timers)
             accepted += [(cause, item.listed_as, extent) for cause in item.causes]
-    accepted += list(_draft_races(baseline, [key for _, key, _ in accepted]))
 
     widest: dict[FailureKey, Extent] = {}
     for _, key, extent in accepted:
@@ -51,23 +49,14 @@ def _accept_defect(defect: ComparedFailure, baseline: Baseline) -> ComparedFailu
 
 def _add_margin(failure: ComparedFailure, baseline: Baseline, timers: KnownTimers) -> Extent:
     """Return the extent with a ceiling. That replaces those which the timers imply, so it must not be lower."""
-    if failure.extent.at_most is None:
-        return failure.extent
+    extent = failure.extent
+    if extent.messages is not None:
+        extent = replace(extent, messages=compute_message_ceiling(extent.messages))
+    if extent.at_most is None:
+        return extent
     implied = [entry.extent.at_most or 0.0 for entry in timers.find_entries(failure.key)]
-    ceiling = compute_ceiling(failure.extent.at_most, baseline.longest_timer)
-    return replace(failure.extent, at_most=max([ceiling, *implied]))
-
-
-def _draft_races(baseline: Baseline, failed: Sequence[FailureKey]) -> Iterator[tuple[str, FailureKey, Extent]]:
-    """Yield the checks that a defect fails only in some runs, for the tests that have failed anyway."""
-    entries = Entries(baseline)
-    tests = dict.fromkeys(FailureKey(scenario=key.scenario, test=key.test) for key in failed)
-    for test in tests:
-        for cause, race in list_races(baseline, test.scenario):
-            for check in race.checks:
-                key = replace(test, check=check)
-                if not entries.find_beneath_cause(key) and not entries.find_single(key):
-                    yield cause, key, Extent(at_most=race.seconds)
+    ceiling = compute_ceiling(extent.at_most, baseline.longest_timer)
+    return replace(extent, at_most=max([ceiling, *implied]))
 
 
 def _combine(first: Extent, second: Extent) -> Extent:
@@ -76,5 +65,7 @@ def _combine(first: Extent, second: Extent) -> Extent:
         at_most=None if first.at_most is None or second.at_most is None else max(first.at_most, second.at_most),
         at_least=None if first.at_least is None or second.at_least is None else min(first.at_least, second.at_least),
         hosts=None if first.hosts is None or second.hosts is None else max(first.hosts, second.hosts),
+        messages=None if first.messages is None or second.messages is None else max(first.messages, second.messages),
+        cut_short=first.cut_short or second.cut_short,
         until_repaired=first.until_repaired or second.until_repaired,
     )

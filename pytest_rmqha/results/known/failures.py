@@ -5,17 +5,16 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import chain, product
+from itertools import product
 
 from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR
 from pytest_rmqha.checkers.verdict import CLEANS_UP, FINISHES, LOGS, RECOVERS, SAFETY_IS_CHECKED
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
-from pytest_rmqha.model.known_failures import NO_EXTENT, WAITS, Baseline, FailureKey, KnownFailure, Race
+from pytest_rmqha.model.known_failures import WAITS, Baseline, FailureKey, KnownFailure, Race
 from pytest_rmqha.results.known.entries import NO_START, ComparedFailure, Entries, Standing, find_cause, normalise_key
 from pytest_rmqha.results.known.observations import (
     Observation,
     Seen,
-    measure,
     name_check,
     name_metric,
     name_test,
@@ -27,24 +26,18 @@ from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, UNDECIDED, De
 from pytest_rmqha.results.overall import OPEN_BY_REASON
 from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids
 
-IMPLICIT_CHECKS = frozenset({"", FINISHES, CLEANS_UP, RECOVERS, LOGS})
+IMPLICIT_CHECKS = frozenset({"", FINISHES, CLEANS_UP, RECOVERS, LOGS, SAFETY_IS_CHECKED})
 """These are recorded only if they fail, so the evidence for them is a test that has passed."""
 QUEUE = "queue "
 """The start of a subject that is one of the user's queues."""
 WITHOUT_EVIDENCE = (Seen.STARVED, Seen.UNUSABLE)
 
 
-def list_races(baseline: Baseline, scenario: str) -> Iterator[tuple[str, Race]]:
+def _list_races(baseline: Baseline, scenario: str) -> Iterator[tuple[str, Race]]:
     """Yield the races of the files' defects in a scenario, each with its cause."""
     for rule_id in dict.fromkeys(defect.rule for defect in baseline.defects if defect.is_proven):
         if rule := RULES_BY_ID.get(rule_id):
             yield from ((rule.cause, race) for race in rule.races if race.scenario == scenario)
-
-
-def _ends_by_chance(key: FailureKey) -> bool:
-    """Return whether the run cuts this wait short only because it would end at a random time, without a repair."""
-    races = chain.from_iterable(rule.races for rule in RULES_BY_ID.values())
-    return any(race.seconds and race.scenario == key.scenario and key.check in race.checks for race in races)
 
 
 class Failures:
@@ -102,16 +95,7 @@ class Failures:
 
     def compare(self) -> Iterator[ComparedFailure]:
         for record, observations in self._observations:
-            failed_subjects: dict[str, list[str]] = defaultdict(list)
-            for observation in observations:
-                if observation.seen in (Seen.FAILED, Seen.STARVED):
-                    failed_subjects[observation.key.check].append(observation.key.subject)
-            has_usable_attempt = self._has_usable_attempt(record)
-            for observation in observations:
-                is_superseded = has_usable_attempt and observation.key.check and observation.seen in WITHOUT_EVIDENCE
-                if observation.seen is not Seen.HELD and not is_superseded:
-                    item = self._describe(record, observation, failed_subjects[observation.key.check])
-                    yield self._judge(record, observation, item)
+            yield from self._compare_test(record, observations)
             yield from self._report_abort(record)
         recorded = {record.nodeid for record in self._records}
         for test in self._left_out:
@@ -121,6 +105,26 @@ class Failures:
                 yield ComparedFailure(
                     standing=Standing.UNDECIDED, key=key, message=message, can_be_listed=False, causes=(key.scenario,)
                 )
+
+    def _compare_test(self, record: ScenarioRecord, observations: Sequence[Observation]) -> Iterator[ComparedFailure]:
+        failed_subjects: dict[str, list[str]] = defaultdict(list)
+        for observation in observations:
+            if observation.seen in (Seen.FAILED, Seen.STARVED):
+                failed_subjects[observation.key.check].append(observation.key.subject)
+        has_usable_attempt = self._has_usable_attempt(record)
+
+        is_undecided = False
+        for observation in observations:
+            is_superseded = has_usable_attempt and observation.key.check and observation.seen in WITHOUT_EVIDENCE
+            if observation.seen is Seen.HELD or is_superseded:
+                continue
+            item = self._describe(record, observation, failed_subjects[observation.key.check])
+            # This comes last. Unless failures explain all the rest, they may not be why the messages are unread.
+            if observation.seen is Seen.UNREAD and is_undecided:
+                item = replace(item, standing=Standing.UNDECIDED, can_be_listed=False)
+            item = self._judge(record, observation, item)
+            is_undecided = is_undecided or item.standing is Standing.UNDECIDED
+            yield item
 
     def _has_usable_attempt(self, record: ScenarioRecord) -> bool:
         """Return whether a usable attempt at the test has made all the same checks."""
@@ -139,18 +143,16 @@ class Failures:
         """Return the item as it stands without any entry. ``failed`` has the subjects that have failed its check."""
         key = self._shorten(observation.key)
         check = observation.check
-        extent = measure(check) if check else NO_EXTENT
-        if check and check.is_lower_limit and _ends_by_chance(key):
-            extent = measure(replace(check, is_lower_limit=False))
+        extent = observation.extent
         listed_as = self._generalise(key)
         if check and extent.at_most is None:  # a wait without a ceiling must not stand for the other waits
             listed_as = replace(listed_as, check=check.name)
-        has_failed = observation.seen in (Seen.FAILED, Seen.NO_START)
+        has_failed = observation.seen in (Seen.FAILED, Seen.UNREAD, Seen.NO_START)
         return ComparedFailure(
             standing=Standing.NEW if has_failed else Standing.UNDECIDED,
             key=key,
             message=observation.message,
-            can_be_listed=observation.seen is Seen.FAILED,
+            can_be_listed=observation.seen in (Seen.FAILED, Seen.UNREAD),
             causes=self._find_causes(record, observation) if has_failed else (key.scenario,),
             listed_as=listed_as,
             extent=replace(extent, hosts=self._names.count_hosts(key.subject, failed)),
@@ -169,7 +171,7 @@ class Failures:
         if not causes:
             causes = self._causes_by_subject.get(key.subject, [])
         if not causes:
-            causes = [cause for cause, race in list_races(self._baseline, key.scenario) if key.check in race.checks]
+            causes = [cause for cause, race in _list_races(self._baseline, key.scenario) if key.check in race.checks]
         return tuple(dict.fromkeys(causes)) or (key.scenario,)
 
     def _is_of_other_queues(self, cause: str, subject: str) -> bool:
@@ -179,7 +181,7 @@ class Failures:
 
     def _judge(self, record: ScenarioRecord, observation: Observation, item: ComparedFailure) -> ComparedFailure:
         entries = self._entries
-        single = entries.find_single(observation.key)
+        single = self._find_single(observation)
         deviation = self._find_deviation(record, observation)
         effects = [] if deviation else self._find_effects(observation)
         if observation.check and not (deviation or single or effects):  # what the list states comes first
@@ -188,13 +190,13 @@ class Failures:
             case Seen.FAILED:
                 if deviation:
                     item = replace(item, entry=deviation, can_be_listed=False)
-                return entries.judge(item, [*single, *effects, *self._find_former_entries(observation)])
+                return entries.judge(item, [*single, *effects])
             case Seen.STARVED if observation.key.check != FINISHES:  # if covered, either result would have passed
                 entries.mark_used(single)
                 return entries.judge(item, effects)
             case Seen.UNDECIDED:
                 return self._judge_undecided(record, observation, item, [*single, *effects])
-            case Seen.UNACCOUNTED:  # a blocker does not explain it
+            case Seen.UNACCOUNTED | Seen.UNREAD:  # a blocker does not explain it
                 return entries.judge(item, [*single, *effects], Standing.UNGUARDED)
             case Seen.UNTRIED:
                 item = replace(item, standing=Standing.UNGUARDED)
@@ -209,18 +211,25 @@ class Failures:
                     return deviation
         return None
 
+    def _find_single(self, observation: Observation) -> list[KnownFailure]:
+        """Return the single entries. They state no extent, so none accepts an outage that does not end."""
+        key = observation.key
+        single = self._entries.find_single(key)
+        if observation.is_milder:
+            single += self._entries.find_single(replace(key, subject=""))
+        if observation.extent.until_repaired and key.check in (WAITS, RECOVERS):
+            self._entries.mark_used(single)
+            return []
+        return single
+
     def _find_effects(self, observation: Observation) -> list[KnownFailure]:
         key = self._generalise(observation.key)
         effects = self._entries.find_beneath_cause(key)
         if observation.check and key.check == WAITS:
             effects += self._entries.find_beneath_cause(replace(key, check=observation.check.name))
+        if observation.is_milder:
+            effects += self._entries.find_beneath_cause(replace(key, subject=""))
         return effects
-
-    def _find_former_entries(self, observation: Observation) -> list[KnownFailure]:
-        if not observation.former_check:
-            return []
-        key = replace(observation.key, check=observation.former_check)
-        return [*self._entries.find_single(key), *self._entries.find_beneath_cause(key)]
 
     def _judge_undecided(
         self,

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from itertools import zip_longest
 
 from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, LOSS
-from pytest_rmqha.checkers.verdict import FINISHES, RECOVERS, SAFETY_IS_CHECKED
+from pytest_rmqha.checkers.verdict import FINISHES, LOGS, RECOVERS, SAFETY_IS_CHECKED
 from pytest_rmqha.model.known_failures import NO_EXTENT, WAITS, Extent, FailureKey
+from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.results.known.subjects import normalise_subject
 from pytest_rmqha.results.model import (
     FAILED,
@@ -37,7 +38,8 @@ class Seen(Enum):
     NO_START = auto()
     HELD = auto()
     STARVED = auto()  # undecided because of the machine
-    UNTRIED = auto()  # a failure has ended the experiment before this subject's turn, or kept a queue from being read
+    UNTRIED = auto()  # a failure has ended the experiment before this subject's turn
+    UNREAD = auto()  # a failure has left confirmed messages unverified, and its own entry does not accept that
     UNDECIDED = auto()  # a failure may be the cause
     UNACCOUNTED = auto()  # messages are missing from a queue that could be read, which only a known loss covers
     UNUSABLE = auto()  # undecided for a reason that no entry can excuse, such as the harness or a setting
@@ -49,8 +51,9 @@ class Observation:
     key: FailureKey
     message: str
     check: Check | None = None
-    former_check: str = ""
-    """The name under which earlier releases drafted this failure. Such entries still cover it."""
+    extent: Extent = NO_EXTENT
+    is_milder: bool = False
+    """Whether the subject names a milder kind of failure, which an entry without a subject covers too."""
 
 
 def name_test(nodeid: str) -> str:
@@ -67,41 +70,70 @@ def name_metric(check: Check) -> str:
     return check.metric or METRICS_OF_WAITS.get(check.name, "")
 
 
-def measure(check: Check) -> Extent:
-    """Return how bad a failure is. Counts of messages and clients depend on chance, so they have no bound."""
+def _measure(check: Check, record: ScenarioRecord) -> Extent:
+    """Return how bad a failure is. How many clients are interrupted depends on chance, so that has no bound."""
     value = check.excused_value if check.blames_machine else check.value
     if check.is_minimum:
         return Extent(at_least=value) if check.unit == "connections" else NO_EXTENT
+    if check.unit == "messages" and value is not None and math.isfinite(value):
+        return Extent(messages=math.ceil(value))
     if check.unit != "s":
         return NO_EXTENT
+
     if value is None or not math.isfinite(value):
-        return Extent(until_repaired=True)
+        # What never happened is not known to need a repair, if the run did not wait for the stack's timers.
+        has_stopped_waiting = check.is_lower_limit or record.measured.is_lower_limit
+        is_cut_short = has_stopped_waiting and not (check.needed_repair or record.measured.needed_repair)
+        return Extent(cut_short=is_cut_short, until_repaired=not is_cut_short)
     is_unfinished = check.name in WAIT_CHECKS and not check.metric
-    # A lower limit does not show that the outage stays below any ceiling.
-    return Extent(at_most=value, until_repaired=check.needed_repair or check.is_lower_limit or is_unfinished)
+    is_endless = check.needed_repair or is_unfinished
+    return Extent(at_most=value, cut_short=check.is_lower_limit and not is_endless, until_repaired=is_endless)
+
+
+def _measure_unverified(record: ScenarioRecord) -> Extent:
+    """Return the loss that the unverified messages would be. If they were not counted, no ceiling covers them."""
+    return Extent(messages=record.measured.undecided or None)
 
 
 def observe(record: ScenarioRecord) -> Iterator[Observation]:
     """Yield what a test shows. One that is undecided as a whole has an observation that names no check."""
     test = FailureKey(scenario=record.ids[0], test=name_test(record.nodeid))
+    observations = list(_observe_results(record, test))
+    yield from observations
+    if record.outcome not in SUCCESSFUL:
+        yield from _observe_unread(record, test, observations)
+
+
+def _observe_results(record: ScenarioRecord, test: FailureKey) -> Iterator[Observation]:
     has_verdict = record.outcome in (FAILED, *SUCCESSFUL)
     if not (has_verdict or _is_undecided_only_by_times(record)):
         seen = Seen.UNDECIDED if _may_be_blocked(record) else Seen.UNUSABLE
         yield Observation(seen, test, record.problems[0].message if record.problems else "")
         for check in record.checks:
             if check.name == ACCOUNTED_FOR:  # what has blocked the test does not explain this
-                yield from _observe_unaccounted(check, test)
+                yield from _observe_unaccounted(check, record, test)
         return
 
     for check in record.checks:
-        key = replace(test, check=name_check(check.name))
         if check.name == ACCOUNTED_FOR:
-            yield from _observe_unaccounted(check, test)
-        elif check.name == SAFETY_IS_CHECKED:
-            yield Observation(Seen.UNTRIED, key, check.message)
-        else:
-            yield from _observe_check(check, key)
+            yield from _observe_unaccounted(check, record, test)
+        elif check.name != SAFETY_IS_CHECKED:
+            yield from _observe_check(check, record, replace(test, check=name_check(check.name)))
     yield from _observe_ending(record, test)
+
+
+def _observe_unread(record: ScenarioRecord, test: FailureKey, others: Sequence[Observation]) -> Iterator[Observation]:
+    """Yield the messages whose fate no other observation speaks of, as when a failure has ended the test early."""
+    key = replace(test, check=SAFETY_IS_CHECKED)
+    reasons = [check.message for check in record.checks if check.name == SAFETY_IS_CHECKED]
+    is_in_doubt = any(other.key.check == LOSS and other.seen in (Seen.UNDECIDED, Seen.UNACCOUNTED) for other in others)
+    unread = record.measured.undecided if reasons or not is_in_doubt else 0
+    if not any(check.counts_lost and check.value is not None for check in record.checks):
+        unread += record.measured.lost
+
+    if unread or reasons:
+        message = reasons[0] if reasons else f"{format_count(unread, 'confirmed message')} could not be verified"
+        yield Observation(Seen.UNREAD, key, message, extent=Extent(messages=unread))
 
 
 def _is_undecided_only_by_times(record: ScenarioRecord) -> bool:
@@ -128,26 +160,29 @@ def _may_be_blocked(record: ScenarioRecord) -> bool:
     return not any(problem.blames_machine for problem in record.problems)
 
 
-def _observe_unaccounted(check: Check, test: FailureKey) -> Iterator[Observation]:
+def _observe_unaccounted(check: Check, record: ScenarioRecord, test: FailureKey) -> Iterator[Observation]:
     """Yield each queue that lacks messages, under the key that a loss in it would have."""
     for subject in check.subjects.undecided or ("",):
         key = replace(test, check=LOSS, subject=normalise_subject(subject))
-        yield Observation(Seen.UNACCOUNTED, key, check.message, check)
+        yield Observation(Seen.UNACCOUNTED, key, check.message, check, _measure_unverified(record))
 
 
-def _observe_check(check: Check, key: FailureKey) -> Iterator[Observation]:
+def _observe_check(check: Check, record: ScenarioRecord, key: FailureKey) -> Iterator[Observation]:
     def about(subject: str) -> FailureKey:
         return replace(key, subject=normalise_subject(subject))
 
+    extent = _measure(check, record)
+    extent_in_doubt = _measure_unverified(record) if key.check == LOSS else extent
     if check.outcome == UNDECIDED and not check.blames_machine:
-        yield Observation(Seen.UNDECIDED, key, check.message, check)
+        yield Observation(Seen.UNDECIDED, key, check.message, check, extent_in_doubt)
         return
     if check.outcome != PASSED and not check.accepted:
         seen = Seen.FAILED if check.outcome == FAILED else Seen.STARVED
         for subject in check.subjects.failed or ("",):
-            yield Observation(seen, about(subject), check.message, check)
+            yield Observation(seen, about(subject), check.message, check, extent)
         for subject in check.subjects.undecided:
-            yield Observation(Seen.UNDECIDED, about(subject), "the check has no evidence for this subject", check)
+            message = "the check has no evidence for this subject"
+            yield Observation(Seen.UNDECIDED, about(subject), message, check, extent_in_doubt)
     for subject in check.subjects.untried:
         yield Observation(Seen.UNTRIED, about(subject), "not tried, because a failure had ended the experiment")
 
@@ -172,9 +207,24 @@ def _observe_ending(record: ScenarioRecord, test: FailureKey) -> Iterator[Observ
         yield Observation(Seen.NO_START, key, error.message)
         return
     is_among_checks = (error.repeats_check and record.problems) or error.check in failed_checks
+    # The lease's failure to recover is not the one that a check of the same name has seen.
+    is_among_checks = is_among_checks and (error.repeats_check or error.check != RECOVERS)
     if error.is_failed_recovery:  # it is chance whether the heal or the audit afterwards finds that
-        yield Observation(Seen.FAILED, replace(test, check=RECOVERS), error.message, former_check=FINISHES)
+        yield _observe_error(replace(test, check=RECOVERS), error.message)
+    elif not is_among_checks and error.type in FAILURE_TYPES:
+        yield _observe_error(replace(key, subject=error.subject), error.message)
     elif not is_among_checks:
-        yield Observation(Seen.FAILED if error.type in FAILURE_TYPES else Seen.UNUSABLE, key, error.message)
-    for text, check in zip_longest(error.further_errors, error.further_checks, fillvalue=""):
-        yield Observation(Seen.FAILED if check else Seen.UNUSABLE, replace(test, check=check), text)
+        yield Observation(Seen.UNUSABLE, key, error.message)
+
+    further = zip_longest(error.further_errors, error.further_checks, error.further_subjects, fillvalue="")
+    for text, check, subject in further:
+        if check:
+            yield _observe_error(replace(test, check=check, subject=subject), text)
+        else:
+            yield Observation(Seen.UNUSABLE, test, text)
+
+
+def _observe_error(key: FailureKey, message: str) -> Observation:
+    """Return a failure that was raised. A stack that stays unhealthy is worse than one that has needed a restart."""
+    extent = Extent(until_repaired=key.check == RECOVERS)
+    return Observation(Seen.FAILED, key, message, extent=extent, is_milder=bool(key.subject) and key.check != LOGS)

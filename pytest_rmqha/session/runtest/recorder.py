@@ -160,7 +160,13 @@ def to_error(error: BaseException) -> Error:
         further_checks=tuple(map(_name_further_check, get_further_errors(error).values())),
         further_locations=tuple(map(_get_locations, get_further_errors(error).values())),
         is_failed_recovery=error.is_failed_recovery,
+        subject=error.subject,
+        further_subjects=tuple(map(_get_subject, get_further_errors(error).values())),
     )
+
+
+def _get_subject(error: BaseException) -> str:
+    return error.subject if isinstance(error, DiagnosedError) else ""
 
 
 def _get_locations(error: BaseException) -> tuple[Location, ...]:

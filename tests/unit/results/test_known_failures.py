@@ -157,30 +157,20 @@ def test_undecided_check_is_not_hidden_by_a_known_failure_of_its_test():
     assert get_exit_code(run(both, entries=[G7_ENTRY])) == NO_VERDICT
 
 
-def test_race_is_drafted_only_within_a_failed_test_and_with_a_ceiling(adopt):
-    lucky = record("V6", check("clients_know_the_holder", "passed"), wait(20))
-    unlucky = record("V6", check("clients_know_the_holder"), wait(80, "delivery_stalls_for_at_most"))
-    entries = adopt(run(lucky, defects=[DEFECT]))
+@pytest.mark.parametrize(
+    ("rule", "scenario"), [("keepalived.no-garp-refresh", "V6"), ("rabbitmq.partition-strategy", "P2")]
+)
+def test_check_that_has_not_failed_is_not_drafted_even_if_chance_decides_it(adopt, rule, scenario):
+    first = run(record(scenario, check("other")), defects=[FileDefect(rule=rule, subject="gw1")])
 
-    assert get_exit_code(run(unlucky, defects=[DEFECT], entries=entries)) == SAFE
-    assert get_exit_code(run(record("V6", wait(300)), defects=[DEFECT], entries=entries)) == UNSAFE
-    assert "V6" not in draft_run(run(record("V6", wait(1)), defects=[DEFECT]))
-
-
-@pytest.mark.parametrize(("scenario", "expected"), [("V6", SAFE), ("V12", UNSAFE)])
-def test_ceiling_accepts_a_wait_that_was_cut_short_only_if_chance_would_have_ended_it(adopt, scenario, expected):
-    entries = adopt(run(record(scenario, wait(60))))
-    cut_short = record(scenario, replace(wait(22), is_lower_limit=True))
-
-    assert get_exit_code(run(cut_short, entries=entries)) == expected
+    assert [entry.key.check for entry in adopt(first) if entry.key.scenario] == ["other"]
 
 
-def test_raced_stall_must_end_too(adopt):
+def test_pass_of_a_check_that_chance_decides_is_no_repair(adopt):
     defects = [replace(DEFECT, races=(Race("V6", (WAITS,)),))]
     entries = adopt(run(record("V6", wait(20)), defects=defects))
 
-    assert get_exit_code(run(record("V6", wait(80)), defects=defects, entries=entries)) == SAFE
-    assert get_exit_code(run(record("V6", replace(wait(80), metric="")), defects=defects, entries=entries)) == UNSAFE
+    assert standings(run(record("V6", wait(1)), defects=defects, entries=entries))[f"V6 {WAITS}"] == "intermittent"
 
 
 def test_wait_that_has_passed_keeps_its_limit(adopt):
@@ -426,15 +416,8 @@ def test_failed_recovery_is_one_failure_whether_the_heal_or_the_audit_finds_it(a
     assert get_exit_code(run(later, entries=adopt(run(adopted)))) == code
 
 
-@pytest.mark.parametrize("is_drafted", [True, False])
-def test_failed_recovery_is_still_covered_under_its_former_name(adopt, is_drafted):
-    entries = adopt(run(GAVE_UP)) if is_drafted else [entry(scenario="P2", check="the_test_finishes")]
-
-    assert get_exit_code(run(STAYED_SPLIT, entries=entries)) == SAFE
-
-
-def test_known_failed_recovery_says_that_the_remaining_checks_are_not_guarded():
-    manifest = run(STAYED_SPLIT, entries=[entry(scenario="P2", check="the_stack_recovers")])
+def test_known_failed_recovery_says_that_the_remaining_checks_are_not_guarded(adopt):
+    manifest = run(STAYED_SPLIT, entries=adopt(run(STAYED_SPLIT)))
 
     assert standings(manifest) == {"P2 the_stack_recovers": "known", "P2 (test_a)": "guards_nothing"}
 

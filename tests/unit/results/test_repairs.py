@@ -23,7 +23,7 @@ from pytest_rmqha.report.terminal.comparison import format_comparison, format_ma
 from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import matrix
-from pytest_rmqha.results.known.observations import measure
+from pytest_rmqha.results.known.observations import observe
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.model import Check, Error, FaultOutage, Manifest, Phase, ScenarioRecord
 from pytest_rmqha.results.problems import collect_test_problems
@@ -258,11 +258,13 @@ def test_no_ceiling_alone_accepts_a_wait_that_was_cut_short() -> None:
     stall = replace(STALL, metric="publishing")
     record = make_failed_record("G7", stall, replace(stall, value=4.0), play="freeze", outage=11.9)
 
-    cut_short, measured = make_run(record, replace(FREEZE, is_lower_limit=True)).scenarios[1].checks
+    marked = make_run(record, replace(FREEZE, is_lower_limit=True)).scenarios[1]
+    cut_short, measured = (observation.extent for observation in observe(marked))
 
-    assert not Extent(at_most=60).covers(measure(cut_short))
-    assert Extent(at_most=60, until_repaired=True).covers(measure(cut_short))
-    assert Extent(at_most=60).covers(measure(measured))
+    assert not Extent(at_most=60).covers(cut_short)
+    assert Extent(at_most=60, cut_short=True).covers(cut_short)
+    assert Extent(at_most=60, until_repaired=True).covers(cut_short)
+    assert Extent(at_most=60).covers(measured)
 
 
 @pytest.mark.parametrize("is_ended_by_run", [True, False])

@@ -1,4 +1,4 @@
-"""A known failure excuses the queues that it keeps from being read, and no message that is missing from another."""
+"""A known failure excuses no unread message by itself, and no entry for those excuses one that is missing."""
 
 from dataclasses import replace
 
@@ -7,7 +7,8 @@ import pytest
 from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, LOSS
 from pytest_rmqha.checkers.verdict import FINISHES, RECOVERS, SAFETY_IS_CHECKED, Outcome, Verdict
 from pytest_rmqha.execution.overload import CLOCKS
-from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, get_exit_code
+from pytest_rmqha.model.known_failures import Extent
+from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.problems import is_covered
 from pytest_rmqha.results.problems import collect_problems
@@ -15,7 +16,10 @@ from tests.support.known_runs import check, entry, record, run, standings
 from tests.support.stored_gates import GONE, Ending, Missing, StoredTest, replay
 
 HOLDS = Verdict(Outcome.HELD, "disconnected_pair_pauses", "both have paused")
-KNOWN = [entry(scenario="P7", check=RECOVERS), entry(scenario="P7", check=FINISHES)]
+STAYS_DOWN = replace(entry(scenario="P7", check=RECOVERS), cause="P7", extent=Extent(until_repaired=True))
+ENDS = [STAYS_DOWN, entry(scenario="P7", check=FINISHES)]
+UNREAD = entry(scenario="P7", check=SAFETY_IS_CHECKED)
+KNOWN = [*ENDS, UNREAD]
 STALLS = StoredTest("P7", "test_a", [HOLDS], ending=Ending.STALLS_BEFORE_ITS_CHECKS, recovers=False)
 FAILS = replace(STALLS, ending=Ending.FAILS_IN_WORKLOAD)
 ENDINGS = pytest.mark.parametrize("test", [STALLS, FAILS], ids=["the lease raises", "the test raises"])
@@ -39,9 +43,11 @@ def test_messages_that_are_missing_from_a_readable_queue_leave_the_run_undecided
 
 
 @pytest.mark.parametrize("ending", Ending)
-def test_queue_that_could_not_be_read_is_not_guarded(ending):
-    manifest = run(replay(replace(STALLS, ending=ending, missing=Missing.IN_UNREADABLE_QUEUE)), entries=KNOWN)
+def test_queue_that_could_not_be_read_needs_an_entry_of_its_own(ending):
+    result = replay(replace(STALLS, ending=ending, missing=Missing.IN_UNREADABLE_QUEUE))
+    manifest = run(result, entries=KNOWN)
 
+    assert get_exit_code(run(result, entries=ENDS)) == UNSAFE
     assert get_exit_code(manifest) == SAFE
     assert standings(manifest)[f"P7 {SAFETY_IS_CHECKED}"] == "guards_nothing"
 

@@ -63,7 +63,7 @@ _ENDS_DIVISION = (
     "every client. If you need that division, keep preemption and list this cause under known_failures."
 )
 _EFFECT = "so both balancers will hold the VIP"
-_ARP_RACES = (Race("V6", ("clients_know_the_holder",)), Race("V6", ("clients_are_served_again", WAITS), seconds=120))
+_ARP_RACES = (Race("V6", ("clients_know_the_holder", "clients_are_served_again", WAITS)),)
 """The client's kernel replaces a stale ARP entry at a random time."""
 
 

@@ -40,6 +40,8 @@ _KIND_BY_NAME = {
     "haproxy.cfg": _Kind.PROXY_FILE,
     "keepalived.conf": _Kind.PROXY_FILE,
 }
+_PACKED_EXPORT = re.compile(r"(?:definitions|export)\.json\.(?:gz|xz|zip|gpg|age|enc)")
+"""Matches ``export.json.gz``, which no importer unpacks."""
 _CONFIG_NAME = re.compile(r".*\.(?:cfg|conf|config)(?:[-_.].*)?|.*(?:rabbit|haproxy|keepalived).*\.(?:j2|erb|te?mpl)")
 """Matches ``edge.cfg``, ``lb.conf.standby`` or ``haproxy.j2``: the files whose content is worth a look."""
 _BROKER_SETTING = re.compile(
@@ -123,6 +125,8 @@ def _list_files(folder: Path) -> list[Path]:
 def _recognise(path: Path) -> _Kind | None:
     if path.name in _KIND_BY_NAME:
         return _KIND_BY_NAME[path.name]
+    if _PACKED_EXPORT.fullmatch(path.name):
+        return _Kind.DEFINITIONS
     if path.suffix == ".json":
         return _Kind.DEFINITIONS if _is_broker_export(path) else None
     if not _CONFIG_NAME.fullmatch(path.name):

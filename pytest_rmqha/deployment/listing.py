@@ -46,6 +46,8 @@ class Listing:
     """The real file for each relative path."""
     broken: list[str] = field(default_factory=list)
     """The links that lead nowhere or out of the folder."""
+    closed: list[str] = field(default_factory=list)
+    """The sub-folders that this user may not read."""
 
     def select_below(self, root: str) -> dict[str, Path]:
         """Return the files below a sub-folder, by their paths relative to it."""
@@ -112,6 +114,8 @@ def list_folder(folder: Path) -> Listing:
             with contextlib.suppress(OSError):  # a folder may be listable but not searchable
                 if path.is_symlink():
                     links.append(path)
+                elif path.is_dir() and not os.access(path, os.R_OK | os.X_OK):
+                    listing.closed.append(path.relative_to(folder).as_posix())
                 elif path.is_file():
                     listing.files[path.relative_to(folder).as_posix()] = path
         if entry_count > MAX_ENTRIES:
@@ -150,7 +154,7 @@ def list_near_top(folder: Path) -> Iterator[Path]:
     for parent, subfolders, names in os.walk(folder):
         depth = len(Path(parent).relative_to(folder).parts)
         if depth < NEAR_TOP_DEPTH:
-            subfolders[:] = [name for name in _sort_visible(subfolders) if _is_searched(Path(parent, name))]
+            subfolders[:] = [name for name in _sort_visible(subfolders) if is_searched(Path(parent, name))]
         else:
             subfolders.clear()
 
@@ -176,7 +180,7 @@ def search_folder(folder: Path) -> tuple[list[Path], bool]:
     return files, is_complete
 
 
-def _is_searched(folder: Path) -> bool:
+def is_searched(folder: Path) -> bool:
     return folder.name not in (*SKIPPED_FOLDERS, *TOOL_FOLDERS) and not is_report(folder)
 
 
@@ -186,7 +190,7 @@ def _is_nested_repository(path: Path) -> bool:
 
 def _walk(folder: Path) -> Iterator[Path]:
     for parent, subfolders, names in os.walk(folder):
-        subfolders[:] = sorted(name for name in subfolders if _is_searched(Path(parent, name)))
+        subfolders[:] = sorted(name for name in subfolders if is_searched(Path(parent, name)))
         for name in sorted(names):
             yield Path(parent, name)
 
@@ -196,13 +200,13 @@ def _walk_repository(folder: Path, git_files: Sequence[Path]) -> Iterator[Path]:
     subfolders: set[Path] = set()
     for path in git_files:
         subfolders.update(parent for parent in path.parents if folder in parent.parents)
-    skipped_folders = {subfolder for subfolder in subfolders if not _is_searched(subfolder)}
+    skipped_folders = {subfolder for subfolder in subfolders if not is_searched(subfolder)}
 
     yield from sorted(folder.iterdir())
     for path in git_files:
         if skipped_folders.intersection(path.parents):
             continue
-        if _is_nested_repository(path) and _is_searched(path):
+        if _is_nested_repository(path) and is_searched(path):
             yield from _walk(path)
         else:
             yield path

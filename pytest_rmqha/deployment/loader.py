@@ -25,6 +25,7 @@ from pytest_rmqha.deployment.balancer_versions import add_balancer_versions
 from pytest_rmqha.deployment.cluster_state import apply_stated_state
 from pytest_rmqha.deployment.completion import complete_advice
 from pytest_rmqha.deployment.compose.project import import_compose_project
+from pytest_rmqha.deployment.damaged_files import import_undamaged
 from pytest_rmqha.deployment.declared import import_config_folder, import_reference
 from pytest_rmqha.deployment.importer import Importer, ImportRefused, Source
 from pytest_rmqha.deployment.kubernetes.search import import_manifest_file, import_manifests, names_resource
@@ -77,8 +78,7 @@ IMPORTERS: tuple[Importer, ...] = (
 
 def import_source(source: Source) -> Deployment:
     """Return the deployment, with what was collected or stated about it. Raise UserInputError if it is unusable."""
-    attempts = (importer(source) for importer in IMPORTERS)
-    deployment = next(attempt for attempt in attempts if attempt is not None)
+    deployment = _run_importers(source) if source.is_reference else import_undamaged(source, _run_importers)
     record = None
     if source.file is None:
         if record := collected.read_collected(source.folder):
@@ -94,6 +94,11 @@ def import_source(source: Source) -> Deployment:
         )
     deployment = add_balancer_versions(deployment, source.overrides.haproxy_version, record)
     return apply_stated_state(deployment, source.overrides)
+
+
+def _run_importers(source: Source) -> Deployment:
+    attempts = (importer(source) for importer in IMPORTERS)
+    return next(attempt for attempt in attempts if attempt is not None)
 
 
 def _change_balancers(deployment: Deployment, change: Callable[[BalancerSpec], BalancerSpec]) -> Deployment:

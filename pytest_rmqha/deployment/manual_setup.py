@@ -51,6 +51,15 @@ _EXPORT_KEY = re.compile(
     r'"(?:rabbit(?:mq)?_version"\s*:\s*"\d|(?:vhosts|queues|exchanges|policies|permissions)"\s*:\s*\[)'
 )
 """Matches ``"rabbit_version": "3`` or ``"queues": [``. An export may have any name, so its content decides."""
+_DEFINITIONS_NAME = re.compile(
+    r"(?:.*[-_.])?(?:definitions|defs)(?:[-_.].*)?\.json"  # prod-definitions.json
+    r"|(?:(?:rabbit|rmq|mq).*[-_.])?export\.json"  # rabbit_mq1_export.json
+    r"|rabbit_.+_\d{4}-\d+-\d+\.json"  # a download from the management UI
+    r"|topology\.json",
+    re.IGNORECASE,
+)
+_MINOR_KEY = re.compile(r'"(?:users|bindings|(?:global_)?parameters)"\s*:\s*\[|"vhost"\s*:')
+"""Matches ``"users": [`` or ``"vhost":``. Other programs have such keys too."""
 _CLUSTER_COMMAND = re.compile(r"join_cluster|import_definitions|ha-mode|queue[-_]type")
 """Matches in a command that joins brokers or may replicate queues, such as ``--default-queue-type quorum``."""
 _RECIPE_NAME = re.compile(r"(?i).*dockerfile.*|.*\.(?:ya?ml|tf)")
@@ -145,10 +154,19 @@ def has_import_command(text: str) -> bool:
     return _IMPORT_COMMAND.search(text) is not None
 
 
+def has_definitions_name(path: Path) -> bool:
+    return _DEFINITIONS_NAME.fullmatch(path.name) is not None
+
+
 def is_export(path: Path) -> bool:
-    """Return whether the file starts like an export of definitions."""
+    """Return whether the file is meant as definitions. Other text, such as a comment, may precede the JSON."""
     head = read_head(path)
-    return head.lstrip().startswith("{") and _EXPORT_KEY.search(head) is not None
+    if path.name == "definitions.json" and _MINOR_KEY.search(head):
+        return True
+    if _EXPORT_KEY.search(head) is None:
+        return False
+    is_about_vhosts = path.suffix.lower() == ".json" and '"vhost' in head
+    return head.lstrip().startswith("{") or is_about_vhosts or has_definitions_name(path)
 
 
 def find_setup_files(unused: Mapping[str, Path], *, has_definitions: bool) -> list[str]:

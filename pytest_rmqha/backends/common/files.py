@@ -22,6 +22,7 @@ from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.cluster_state import refuse_impossible_store
 from pytest_rmqha.deployment.compose.broker_image import read_version
+from pytest_rmqha.deployment.damaged_files import reject_damaged_members
 from pytest_rmqha.deployment.importer import ImportRefused
 from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
 from pytest_rmqha.deployment.overrides import read_overrides
@@ -57,6 +58,7 @@ def read_deployment_topology(
 def load_configuration(settings: Settings, topology: Topology, *, checks_layout: bool = True) -> Configuration:
     """Load the files, and register their secrets. Raise UserInputError if they do not fit the topology, or a run."""
     configuration = Configuration.of_deployment(import_for_series(settings, topology, checks_layout=checks_layout))
+    reject_damaged_members(configuration)
     if not settings.plan:
         refuse_too_many_queues(configuration.queue_count)
     files = list(chain.from_iterable(configuration.members.values()))

@@ -7,6 +7,7 @@ they also reveal the servers' version of RabbitMQ.
 from __future__ import annotations
 
 import contextlib
+import json
 import re
 from collections.abc import Sequence
 from pathlib import Path
@@ -59,8 +60,10 @@ def find_export(
     export = Export.copy_of(file)
     try:
         exported_version = _read_version(file)
-    except (ValueError, RecursionError):
-        raise UserInputError(str(file.origin), "invalid JSON", "a definitions export", "export it again") from None
+    except json.JSONDecodeError as error:
+        got = f"invalid JSON at column {error.colno} ({error.msg})"
+        remedy = "export it again, or remove whatever is not JSON, such as a comment"
+        raise UserInputError(file.where(error.lineno), got, "a definitions export", remedy) from None
     loaded_version = _find_first_version(loaded_files)
     return ExportSearch(export, exported_version or loaded_version)
 

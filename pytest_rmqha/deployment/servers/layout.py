@@ -19,6 +19,7 @@ from pytest_rmqha.base.advice import (
     verify_command,
 )
 from pytest_rmqha.deployment.listing import Listing, read_head
+from pytest_rmqha.deployment.manual_setup import has_definitions_name
 from pytest_rmqha.deployment.overrides import Overrides, StatedRole
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.deployment.servers.main_files import (
@@ -154,6 +155,7 @@ def read_layout(listing: Listing, overrides: Overrides, problems: Problems) -> L
             root = replace(root, is_shared=True)
         _add_root(layout, root, overrides.list_names(StatedRole.IGNORE), problems)
     _report_broken_links(listing, problems)
+    _report_closed_folders(layout, overrides.list_names(StatedRole.IGNORE), problems)
     return layout
 
 
@@ -181,10 +183,20 @@ def _group_main_files(layout: Layout) -> dict[str, list[MainFile]]:
 
 def _report_broken_links(listing: Listing, problems: Problems) -> None:
     for name in listing.broken:
-        if NEEDED_PATH.search(name):
+        if NEEDED_PATH.search(name) or has_definitions_name(Path(name)):
             remedy = "copy the file itself, for example with cp -L or rsync -L"
             got = "a link that is broken or leads out of the folder"
             problems.add(UserInputError(str(listing.folder / name), got, "a file in the folder", remedy), decisive=True)
+
+
+def _report_closed_folders(layout: Layout, ignored: Collection[str], problems: Problems) -> None:
+    """Report those that may hold a host's files. A copy of ``/etc`` has others, such as ``sudoers.d``."""
+    for name in layout.listing.closed:
+        is_unneeded = name.startswith(layout.etc_copies) and not NEEDED_PATH.search(name)
+        if not is_unneeded and name.partition("/")[0] not in ignored:
+            got = "a folder that this user may not read"
+            remedy = "make it readable; if it is no part of the stack, move it out of the folder"
+            problems.add(UserInputError(str(layout.listing.folder / name), got, "a readable folder", remedy))
 
 
 def _add_root(layout: Layout, root: _Root, ignored: Collection[str], problems: Problems) -> None:

@@ -110,7 +110,7 @@ def recognise_main_file(name: str, path: Path) -> MainFile | None:
     else:
         identity = _identify_tagged_file(file_name, path)
 
-    if identity is None or _has_unused_folder(folders) or _PACKAGE_FOLDER.search(name):
+    if identity is None or has_unused_folder(folders) or _PACKAGE_FOLDER.search(name):
         return None
     return MainFile(name=name, path=path, root=_find_root(folders), kind=identity.kind, tag=identity.tag)
 
@@ -160,7 +160,7 @@ def _find_root(folders: Sequence[str]) -> str:
 def is_backup(name: str) -> bool:
     """Return whether a part of a path marks it as an old copy or an example."""
     parts = name.split("/")
-    return "backup" in name or _has_unused_folder(parts) or any(_UNUSED_NAME.fullmatch(part) for part in parts)
+    return "backup" in name or has_unused_folder(parts) or any(_UNUSED_NAME.fullmatch(part) for part in parts)
 
 
 def is_main_name(name: str) -> bool:
@@ -170,8 +170,8 @@ def is_main_name(name: str) -> bool:
         return False
     if folders and folders[-1] == DROP_IN:
         return True
-    return not _has_unused_folder(folders) and not _UNUSED_NAME.fullmatch(file_name)
+    return not has_unused_folder(folders) and not _UNUSED_NAME.fullmatch(file_name)
 
 
-def _has_unused_folder(folders: Sequence[str]) -> bool:
+def has_unused_folder(folders: Sequence[str]) -> bool:
     return any(_UNUSED_FOLDER.fullmatch(folder) for folder in folders)

@@ -323,7 +323,7 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
         ({**BALANCER_PAIR, "rabbitmq.conf": Path("/nowhere/rabbitmq.conf")}, "broken or leads out of the folder"),
         ({**BALANCER_PAIR, "mq1/etc/rabbitmq": Path("/nowhere")}, "etc/rabbitmq: got a link that is broken"),
         ({**BALANCER_PAIR, "a.json": EXPORT, "b.json": EXPORT + " "}, "a.json, b.json.*definitions: a.json"),
-        ({**BALANCER_PAIR, "a.json": EXPORT[:-5]}, "a.json: got invalid JSON"),
+        ({**BALANCER_PAIR, "a.json": EXPORT[:-5]}, "a.json:1: got invalid JSON"),
         ({**BALANCER_PAIR, "rabbitmq-env.conf": "CONFIG_FILE=/opt/bus"}, "CONFIG_FILE in .*got /opt/bus"),
         (
             {**BALANCER_PAIR, "rmqha.yaml": f"vip: {NET}.7\nhosts: {{mq11: {{}}}}"},

@@ -11,11 +11,13 @@ from experiments.workloads.queue_loss import IF_INTENDED, SHOWN, QueueLoss, desc
 
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
 from pytest_rmqha.config.diagnosis.replication import find_replication_rule
+from pytest_rmqha.config.rabbitmq.dead_letter_routes import EXCHANGE
+from pytest_rmqha.model import releases
+from pytest_rmqha.model.notes import LOSS_BY_DESIGN
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
 from pytest_rmqha.model.queues.plan import ABSENCE, Target, list_represented
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import (
-    KNOWN_RISK,
     Diagnosis,
     History,
     LeasedStack,
@@ -35,10 +37,10 @@ from pytest_rmqha.testing import (
 from pytest_rmqha.workload.load import Load
 
 
-def list_overflow_risks(targets: Sequence[Target], load: Load | None) -> list[Note]:
+def list_dropping_queues(targets: Sequence[Target], load: Load | None) -> list[Note]:
     """Return how long the limit lasts for each queue that is defined to drop messages."""
     dropping = (target.queue for target in targets if drops_by_definition(target))
-    return [Note(KNOWN_RISK, describe_headroom(queue, load or Load()), (str(queue),)) for queue in dropping]
+    return [Note(LOSS_BY_DESIGN, describe_headroom(queue, load or Load()), (str(queue),)) for queue in dropping]
 
 
 def describe_headroom(queue: Queue, load: Load) -> str:
@@ -63,8 +65,18 @@ def _describe_expiry(target: Target, absence: float) -> str:
 
 def _cannot_reject(queue: Queue) -> bool:
     """Return whether its overflow setting is one that its type lacks. The console log may not have the warning."""
-    stated = {queue.arguments.get("x-overflow"), queue.effective_policy.get("overflow")} - {None}
-    return queue.type == "quorum" and stated == {"reject-publish-dlx"}
+    return queue.type == "quorum" and queue.stated_overflows == {"reject-publish-dlx"}
+
+
+def _is_downgraded(queue: Queue, has_warning: bool) -> bool:
+    """Return whether it dead-letters at most once against its definition. A warning may be older than its policy."""
+    if queue.stated_overflows == {"reject-publish"}:
+        return False
+    return has_warning or "reject-publish" not in queue.stated_overflows
+
+
+def _has_warning(queue: Queue, warnings: Iterable[IgnoredSetting]) -> bool:
+    return any((warning.vhost, warning.queue) == (queue.vhost, queue.name) for warning in warnings)
 
 
 def _add_kinds(kill: Round, queues: Iterable[Queue]) -> list[Queue]:
@@ -207,24 +219,56 @@ class QueueChecks:
             return None
         return self._check_loss(History(tuple(stream for _, stream in judged)), judged, "at the length limit")
 
-    def check_overflow_settings(self, targets: Sequence[Target], warnings: Sequence[IgnoredSetting]) -> Verdict:
-        """Check that no broker has replaced rejection by dropping. This covers limits that are too high to reach."""
-        replaced = {(warning.vhost, warning.queue) for warning in warnings if warning.replaces_overflow}
-        queues = [target.queue for target in targets if not target.dead_letter_queues]
-        dropping = [queue for queue in queues if (queue.vhost, queue.name) in replaced or _cannot_reject(queue)]
+    def check_overflow_settings(
+        self, bounded: Sequence[Target], warnings: Sequence[IgnoredSetting], queues: Sequence[Queue] = ()
+    ) -> Verdict | None:
+        """Check that no broker has replaced a setting that keeps messages. Return None if no queue has such a setting.
+
+        This covers the ``bounded`` queues whose limits are too high to reach, and the dead-lettering of all ``queues``.
+        """
+        replaced = [warning for warning in warnings if warning.replaces_overflow]
+        downgrades = [warning for warning in warnings if warning.downgrades_dead_lettering]
+        disabled = [warning for warning in warnings if warning.disables_dead_letter_route]
+
+        without_copies = [target.queue for target in bounded if not target.dead_letter_queues]
+        dropping = [queue for queue in without_copies if _has_warning(queue, replaced) or _cannot_reject(queue)]
+        has_strategies = releases.SAFE_DEAD_LETTERING.is_in(self.stack.series.name)
+        asking = [queue for queue in queues if has_strategies and queue.asks_for_safe_dead_lettering]
+        downgraded = [queue for queue in asking if _is_downgraded(queue, _has_warning(queue, downgrades))]
+        unrouted = [queue for queue in queues if _has_warning(queue, disabled) and queue.setting(EXCHANGE) is None]
+        judged = {*(target.queue for target in bounded), *asking}
+
+        problems = []
         if dropping:
             names = format_list(dropping)
-            reason = f"a broker ignores the overflow setting of {names}, and drops messages at the length limit"
-        else:
-            reason = "no broker warns that it drops messages instead of rejecting them"
+            problems.append(f"a broker ignores the overflow setting of {names}, and drops messages at the length limit")
+        if downgraded:
+            names = format_list(downgraded)
+            problems.append(
+                f"a broker falls back to at-most-once dead-lettering for {names}, and can lose dead letters"
+            )
+        if unrouted:
+            names = format_list(unrouted)
+            problems.append(f"a broker drops the dead letters of {names}, for lack of a dead-letter exchange")
+        if not problems and not judged:
+            return None
+
+        subjects = format_count(len(judged), "queue")
+        no_problem = f"no broker drops messages by replacing an overflow or dead-letter setting ({subjects} checked)"
+        reason = "; ".join(problems) or no_problem
+        locations = (
+            *self._loss.locate_overflow(dropping),
+            *self._loss.locate_downgrades(downgraded),
+            *self._loss.locate_keys_without_exchange(unrouted),
+        )
         return check(
             "overflow_settings_apply",
-            not dropping,
+            not problems,
             reason,
-            Diagnosis(self._loss.locate_overflow(dropping)),
+            Diagnosis(locations),
             severity=Severity.RISK,
             risks_loss=True,
-        ).about(dropping, [target.queue for target in targets])
+        ).about([*dropping, *downgraded, *unrouted], sorted(judged, key=str))
 
     def check_headroom(self, targets: Sequence[Target], load: Load | None, failover: float) -> Verdict | None:
         """Check that the agreement's load does not fill a queue that drops messages while its consumers fail over.

@@ -58,7 +58,7 @@ from experiments.probes.port_gaps import require_no_gap, require_no_omitted_rule
 from experiments.probes.port_survey import list_limits
 from experiments.probes.queue_warnings import read_warnings
 from experiments.workloads.user_queues import read_inventory, user_queues
-from queue_checks import QueueChecks, list_overflow_risks
+from queue_checks import QueueChecks, list_dropping_queues
 
 from pytest_rmqha.testing import (
     ASSUMPTION,
@@ -82,6 +82,7 @@ from pytest_rmqha.testing import (
     LeasedStack,
     Note,
     NoVerdict,
+    Outcome,
     PortState,
     Severity,
     Stage,
@@ -116,6 +117,7 @@ pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes
 
 
 REFUSAL_NOTE = "it did not serve the test client, and may select its clients by address, server name or certificate"
+NOTHING_TO_FILL = "requires a queue that has a length limit of 3,000 to 20,000 messages, and can be loaded"
 
 SERVED_BY_OTHER_PROXY_WITHIN = seconds(15)
 WATCH_WITHOUT_PROXY = seconds(5)
@@ -282,9 +284,8 @@ def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diag
 
 def check_endpoints(baseline: HealthyStack, diagnose: Diagnoser) -> Iterator[Verdict]:
     """Yield a failure for each kind of open endpoint, because each has lines of its own, or else one pass."""
-    probed = format_count(baseline.endpoints_answered, "endpoint")
     if not baseline.open_endpoints:
-        reason = f"{probed} probed; all require a valid login"
+        reason = baseline.access.describe()
         yield check("no_open_doors", True, reason, count=Count(0, "endpoints"), severity=Severity.EXPOSURE)
 
     findings_by_symptom: dict[Symptom, dict[str, str]] = {}
@@ -292,7 +293,7 @@ def check_endpoints(baseline: HealthyStack, diagnose: Diagnoser) -> Iterator[Ver
         symptom = Symptom.DEFAULT_LOGIN if is_probed_as_guest(address) else Symptom.OPEN_PAGE
         findings_by_symptom.setdefault(symptom, {})[address] = finding
     for symptom, findings in findings_by_symptom.items():
-        reason = f"{'; '.join(findings.values())} ({probed} probed; all must require a valid login)"
+        reason = "; ".join(findings.values())
         count = Count(len(findings), "endpoints")
         verdict = check("no_open_doors", False, reason, diagnose(symptom), count, severity=Severity.EXPOSURE)
         yield verdict.about(findings)
@@ -310,11 +311,10 @@ def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
         shovels = follow_shovels(rmq_stage, inventory)
         results, notes = publish_on_routes(rmq_stage, inventory)
     missing_types = find_missing_types(rmq_stage.cluster.nodes, inventory)
-    log = read_warnings(rmq_stage.cluster.nodes, declared.queues)
 
-    rmq_note(*notes, *shovels.notes, *log.list_notes())
+    rmq_note(*notes, *shovels.notes)
     routes = check_routes(results, count_routes(inventory))
-    judge(check_exchange_types(missing_types, rmq_stage.stack), routes, *shovels.verdicts)
+    judge(check_exchange_types(missing_types, rmq_stage.stack), routes, *shovels.verdicts, *shovels.defects)
 
 
 @pytest.mark.rmq_scenario(
@@ -339,27 +339,37 @@ def test_certificates_are_within_their_validity_period(request, rmq_observe, rmq
 @pytest.mark.rmq_scenario(
     "G18",
     title="a full queue behaves as defined, and its length limit outlasts a failover",
-    situation="queues filled to their length limit",
+    situation="length limits and dead-lettering checked",
 )
 @experiment(seconds=2, faults=[])
 def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, rmq_note):
-    """The user's bounded queues are filled beyond their length limit. Only those defined to drop messages may do so."""
+    """The user's bounded queues are filled beyond their length limit. Only those defined to drop messages may do so.
+    No broker may replace a setting that keeps messages, such as reject-publish or at-least-once dead-lettering."""
     failover = rmq_budget.objectives(BROKER_KILL, "delivery")
 
     full = fill_bounded_queues(request.node, rmq_stage)
-    log = read_warnings(rmq_stage.cluster.nodes, full.declared)
+    log = read_warnings(rmq_stage.cluster.nodes, full.judged)
 
-    rmq_note(*list_fill_coverage(full.bounded, full.filled, full.consumed))
-    rmq_note(*log.list_notes(), *list_overflow_risks(full.bounded, full.stated_load))
-    verdicts = [
-        queues.check_full_queues([(fill.target, stream) for fill, stream in full.filled]),
-        queues.check_overflow_settings(full.bounded, log.warnings),
-        queues.check_headroom(full.bounded, full.stated_load, failover),
+    settings = queues.check_overflow_settings(full.bounded, log.warnings, full.judged)
+    losses = queues.check_full_queues([(fill.target, stream) for fill, stream in full.filled])
+    headroom = queues.check_headroom(full.bounded, full.stated_load, failover)
+    verdicts = [verdict for verdict in (losses, settings, headroom) if verdict is not None]
+    notes = [
+        *list_fill_coverage(full.bounded, full.filled, full.consumed),
+        *log.list_notes(failed_queues=settings.subjects.failed if settings else ()),
+        *list_dropping_queues(full.bounded, full.stated_load),
     ]
-    judge(*(verdict for verdict in verdicts if verdict is not None))
-    if any(target.queue.type == "quorum" for target in full.bounded):  # no other type replaces its overflow setting
-        reason = f"the log of {format_list(log.silent_brokers)} omits warnings. Set its level to warning or info"
-        require_testable(not log.silent_brokers, reason)
+    # No other type of queue replaces its overflow setting.
+    needs_warnings = any(target.queue.type == "quorum" for target in full.bounded)
+    may_hide_defect = needs_warnings and bool(log.silent_brokers)
+    has_defect = any(verdict.outcome is not Outcome.HELD for verdict in verdicts)
+    if not full.filled and not has_defect and not may_hide_defect:
+        deselect_with_notes(request.node, NOTHING_TO_FILL, notes)
+
+    rmq_note(*notes)
+    judge(*verdicts)
+    reason = f"the log of {format_list(log.silent_brokers)} omits warnings. Set its level to warning or info"
+    require_testable(not may_hide_defect, reason)
 
 
 @pytest.mark.rmq_scenario(

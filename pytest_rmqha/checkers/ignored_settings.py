@@ -31,6 +31,15 @@ class IgnoredSetting:
     def replaces_overflow(self) -> bool:
         return self.text.startswith("Invalid overflow strategy")
 
+    @property
+    def downgrades_dead_lettering(self) -> bool:
+        return self.text.startswith("Falling back to dead-letter-strategy at-most-once")
+
+    @property
+    def disables_dead_letter_route(self) -> bool:
+        """Whether the queue has a dead-letter routing key, but no exchange."""
+        return self.text.startswith("Disabling dead-lettering") and "dead-letter-routing-key" in self.text
+
 
 def find_ignored_settings(log: str) -> list[IgnoredSetting]:
     """Return each such warning in a text or JSON log once (see ``overflow`` and ``dlh`` in rabbit_quorum_queue.erl)."""

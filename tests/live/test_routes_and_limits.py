@@ -81,7 +81,7 @@ def test_each_mistake_fails_its_promise_and_is_named(tmp_path):
     assert f"expired on {NOW - timedelta(days=10):%Y-%m-%d}" in records["G17"]["error"]
     assert "nothing_confirmed_is_lost" in list_failed_checks(records["G18"])
     assert '"x-overflow": "reject-publish-dlx"' in list_suspects(records["G18"])
-    assert "Invalid overflow strategy" in list_notes(records["G18"], "known_risk")
+    assert "overflow_settings_apply" in list_failed_checks(records["G18"])
 
 
 def test_sound_stack_passes_with_its_known_risks(tmp_path):
@@ -92,5 +92,6 @@ def test_sound_stack_passes_with_its_known_risks(tmp_path):
     assert "port 5671 with TLS of the standby" in list_notes(records["G16"], "tested")
     assert "lb2/certs/bus.pem" in list_notes(records["G17"], "known_risk")
     assert list_notes(records["G17"], "not_tested") == ""
-    assert "queue shard in vhost shop: drops its oldest messages after 27 s" in list_notes(records["G18"], "known_risk")
+    dropping_queues = list_notes(records["G18"], "loss_by_design")
+    assert "queue shard in vhost shop: drops its oldest messages after 27 s" in dropping_queues
     assert "queue jobs" in list_notes(records["G18"], "tested")

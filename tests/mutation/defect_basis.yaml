@@ -24,10 +24,18 @@ definitions.declared-before-clustering:
   source: RabbitMQ 4.0.5 and 4.3.0, rabbit_definitions.erl
   note: Only target_cluster_size_hint delays the import of queues.
 
+definitions.downgraded-dead-lettering:
+  source: rabbitmq.com/docs/quorum-queues, and dlh in rabbit_quorum_queue.erl
+  note: From 3.10 on, at-least-once needs reject-publish, even without a length limit. The broker warns of the fallback.
+
 definitions.drops-messages:
   mutants: [P26, P26a]
   source: rabbitmq.com/docs/maxlength and /ttl
   note: TTLs of 3 s and 60 s were run. A full queue drops its head, and an unused one expires.
+
+definitions.hidden-dead-lettering:
+  source: rabbitmq.com/docs/parameters and rabbitmq.com/docs/maxlength
+  note: Only one policy applies to a queue, and a full one drops its head by default. Without a length limit, it is a risk.
 
 definitions.invalid-json:
   source: RabbitMQ 3.10.8 and 4.3.5, rabbit_json.erl

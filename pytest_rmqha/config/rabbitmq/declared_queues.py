@@ -44,6 +44,8 @@ class DeclaredQueue:
     """Empty if none applies."""
     candidates: tuple[Entry, ...]
     """All policies with the highest priority."""
+    outranked: tuple[Entry, ...]
+    """The other policies that match the queue and suit its type."""
     operator_policy: str
     is_settled: bool
     may_lack_mirror: bool
@@ -134,6 +136,7 @@ def _resolve_queue(
         entry=entry,
         policy=policy,
         candidates=tuple(candidates),
+        outranked=tuple(other for other in policies if _suits_type(other, queue_type) and other not in candidates),
         operator_policy=str(operator_policy.get("name", "")),
         is_settled=_is_settled(candidates) and _is_settled(operator_candidates),
         may_lack_mirror=not all(map(_gives_mirror, outcomes)),

@@ -15,7 +15,7 @@ from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note
 from pytest_rmqha.model.queues.plan import Inventory, Plan, Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import LossyQueues, Queue, UnjudgedQueues, describe, find_exemption
 from pytest_rmqha.model.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Route
-from pytest_rmqha.model.queues.shovel import Shovel
+from pytest_rmqha.model.queues.shovel import LossySetting, Shovel
 from pytest_rmqha.model.queues.trails import ShovelNetwork, Trail
 
 MAX_SHOVELS = 20
@@ -38,6 +38,10 @@ class Passage:
     def failover_obstacle(self) -> str:
         """Return why a failover may lose or delay its messages by design, or an empty string."""
         for shovel in self.trail.shovels:
+            if shovel.lossy_setting:
+                return (
+                    "it can lose messages" if shovel == self.shovel else f"it feeds {shovel}, which can lose messages"
+                )
             if shovel.risk:
                 return "it has a known risk" if shovel == self.shovel else f"it feeds {shovel}, which has a known risk"
         for queue in sorted(self.affected_queues, key=str):
@@ -58,6 +62,7 @@ class ShovelPlan:
 
     passages: list[Passage] = field(default_factory=list)
     notes: list[Note] = field(default_factory=list)
+    lossy_settings: list[tuple[Shovel, LossySetting]] = field(default_factory=list)
 
 
 class ShovelRouter:
@@ -79,7 +84,7 @@ class ShovelRouter:
                 plan.notes.append(Note(NOT_TESTED, str(obstacle), (str(shovel),)))
             else:
                 plan.passages.append(chosen)
-                plan.notes.extend(self._note_risks(chosen, passages))
+                self._add_findings(plan, chosen, passages)
         return plan
 
     def list_needed_queues(self) -> set[Queue]:
@@ -151,11 +156,14 @@ class ShovelRouter:
                 return candidate
         raise _UntestableShovel(self._find_obstacle(candidates[0], lossy))
 
-    def _note_risks(self, chosen: Passage, passages: Sequence[Passage]) -> Iterator[Note]:
-        """Yield the shovel's own risk, and a note for each routing key that its destination drops."""
-        names = (str(chosen.shovel),)
-        if chosen.shovel.risk:
-            yield Note(KNOWN_RISK, chosen.shovel.risk, names)
+    def _add_findings(self, plan: ShovelPlan, chosen: Passage, passages: Sequence[Passage]) -> None:
+        """Add what the shovel's own settings show, and each routing key that its destination drops."""
+        shovel = chosen.shovel
+        names = (str(shovel),)
+        if shovel.lossy_setting:
+            plan.lossy_settings.append((shovel, shovel.lossy_setting))
+        if shovel.risk:
+            plan.notes.append(Note(KNOWN_RISK, shovel.risk, names))
         if not chosen.trail.end:
             return
 
@@ -164,13 +172,13 @@ class ShovelRouter:
             if passage.route in routed:
                 continue
             if self._is_key_declared(passage):
-                text = (
-                    f'drops messages with the routing key "{passage.route.key}", which its destination does not route'
-                )
-                yield Note(KNOWN_RISK, text, names)
+                key = passage.route.key
+                harm = f'drops messages with the routing key "{key}", which its destination does not route'
+                fix = f'Bind a queue to its destination with the key "{key}".'
+                plan.lossy_settings.append((shovel, LossySetting("dest-exchange", harm, fix)))
             else:
                 text = f'publishers use keys that its destination routes, such as "{chosen.route.key}"; it drops others'
-                yield Note(ASSUMPTION, text, names)
+                plan.notes.append(Note(ASSUMPTION, text, names))
 
     def _find_obstacle(self, passage: Passage, lossy: Sequence[LossyQueues]) -> str:
         """Return why a test of this passage would prove nothing, or an empty string if it can be tested."""

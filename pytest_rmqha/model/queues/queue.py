@@ -12,6 +12,7 @@ from typing import Any
 from pytest_rmqha.model.replicas import Replicas
 
 EFFECTIVE_POLICY = "effective_policy_definition"
+DEAD_LETTER_STRATEGY = "dead-letter-strategy"
 
 
 @dataclass(frozen=True)
@@ -60,6 +61,18 @@ class Queue:
     @property
     def rejects_publishes(self) -> bool:
         return str(self.setting("overflow")).startswith("reject-publish")
+
+    @property
+    def stated_overflows(self) -> set[str]:
+        """The overflow settings of its argument and its policy. Which one applies depends on its type and release."""
+        values = (self.arguments.get("x-overflow"), self.effective_policy.get("overflow"))
+        return {str(value) for value in values if value is not None}
+
+    @property
+    def asks_for_safe_dead_lettering(self) -> bool:
+        """Whether it is defined to dead-letter at least once, which the broker grants only with reject-publish."""
+        has_exchange = self.setting("dead-letter-exchange") is not None
+        return self.type == "quorum" and has_exchange and self.setting(DEAD_LETTER_STRATEGY) == "at-least-once"
 
     def replicas_required(self, brokers: int) -> int:
         """Return how many replicas it needs to survive the loss of its leader."""

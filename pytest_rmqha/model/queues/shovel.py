@@ -27,6 +27,15 @@ ESCAPES = re.compile(r"(?:%[0-9a-fA-F]{2})+")  # %2F
 
 
 @dataclass(frozen=True)
+class LossySetting:
+    """A setting with which a shovel loses confirmed messages. ``harm`` continues a sentence about the shovel."""
+
+    key: str
+    harm: str
+    fix: str
+
+
+@dataclass(frozen=True)
 class Shovel:
     """Where a shovel takes messages from, and where it republishes them.
 
@@ -47,7 +56,8 @@ class Shovel:
     obstacle: str
     """Why no message can be followed through the shovel, or empty."""
     risk: str
-    """Why it is not expected to carry all messages through a failover, or empty."""
+    """Why it stops for a long time after a failure, or empty."""
+    lossy_setting: LossySetting | None
 
     @property
     def is_internal(self) -> bool:
@@ -99,6 +109,7 @@ def _read_shovel(entry: Entry, hosts: Collection[str]) -> Shovel:
         key=key,
         obstacle=obstacle,
         risk=_find_risk(settings),
+        lossy_setting=_find_lossy_setting(settings),
     )
 
 
@@ -137,13 +148,19 @@ def _find_obstacle(settings: Entry) -> str:
     return ""
 
 
-def _find_risk(settings: Entry) -> str:
+def _find_lossy_setting(settings: Entry) -> LossySetting | None:
     ack_mode = settings.get("ack-mode", "on-confirm")
-    delay = settings.get("reconnect-delay", 1)
     if ack_mode != "on-confirm":
-        return f"ack-mode {ack_mode} can lose messages when a broker fails; use on-confirm"
+        harm = f"can lose messages when a broker fails, because its ack-mode is {ack_mode}"
+        return LossySetting("ack-mode", harm, "Set ack-mode to on-confirm.")
     if "src-queue" not in settings:
-        return "src-exchange uses a temporary queue, which is lost when the shovel restarts; use a durable src-queue"
+        harm = "reads its src-exchange through a temporary queue, which is lost when the shovel restarts"
+        return LossySetting("src-exchange", harm, "Bind a quorum queue to the exchange, and name it in src-queue.")
+    return None
+
+
+def _find_risk(settings: Entry) -> str:
+    delay = settings.get("reconnect-delay", 1)
     if delay == 0:
         return "reconnect-delay 0 stops the shovel at its first failure; set a delay of a few seconds"
     if delay > MAX_RECONNECT_DELAY:

@@ -9,11 +9,10 @@ from dataclasses import dataclass
 import pytest
 
 from experiments.workloads.queue_load import QueueLoad
-from experiments.workloads.user_queues import load_access, plan_load, restore_deleted, user_queues
+from experiments.workloads.user_queues import is_judged, load_access, plan_load, restore_deleted, user_queues
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
 from pytest_rmqha.model.queues.plan import Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.session.runtest.inapplicable import deselect
 from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.testing import NOT_TESTED, TESTED, Note, Stage, Stream, ToolFailed
 from pytest_rmqha.workload.load import Load
@@ -23,7 +22,7 @@ from pytest_rmqha.workload.load import Load
 class FullQueues:
     """The queues that have a length limit, and what became of the messages that were published beyond it."""
 
-    declared: Sequence[Queue]
+    judged: Sequence[Queue]  # all that must keep their messages, with or without a limit
     bounded: Sequence[Target]
     filled: Sequence[tuple[Fill, Stream]]
     consumed: Collection[Queue]
@@ -31,17 +30,14 @@ class FullQueues:
 
 
 def fill_bounded_queues(item: pytest.Item, stage: Stage) -> FullQueues:
-    """Fill one bounded queue of each kind. Deselect the test if there is none."""
+    """Fill one bounded queue of each kind."""
     with user_queues(stage) as declared:
         plan = plan_load(stage, declared.queues)
         # One at a time, because a queue may dead-letter to another bounded one.
         filled = [(fill, overfill(stage, fill)) for fill in plan_fills(plan)]
-    bounded = list_bounded(plan, stage.lossy_queues)
-    if not bounded:
-        deselect(item, "requires a queue that has a length limit and can be loaded")
     return FullQueues(
-        declared=declared.queues,
-        bounded=bounded,
+        judged=[queue for queue in declared.queues if is_judged(stage, queue)],
+        bounded=list_bounded(plan, stage.lossy_queues),
         filled=filled,
         consumed=plan.inventory.consumed,
         stated_load=item.config.stash[AGREEMENT].load,

@@ -33,6 +33,7 @@ from pytest_rmqha.testing import (
     ToolFailed,
     Workload,
     experiment,
+    format_list,
     poll_until,
     seconds,
 )
@@ -42,7 +43,7 @@ BUSIEST_SHARE = 67  # per cent of the connections that one broker may receive
 MAX_BATCHES = 6
 """A balancer that draws at random misses one of three brokers in 2 % of batches; in six, one of seven in 0.01 %."""
 SERVED_WITHIN = seconds(10)
-STATS_PATHS = ("/haproxy?stats", "/haproxy-stats", "/stats", "/")
+STATS_PATHS = ("/haproxy?stats", "/haproxy-stats", "/stats", "/", "/metrics")
 
 GUEST_PATH = "/api/whoami"
 
@@ -105,6 +106,26 @@ class ProbeAnswer(NamedTuple):
     is_statistics: bool
 
 
+@dataclass(frozen=True)
+class Access:
+    """The addresses that gave a clear answer to a probe. Any other answer, such as 404, shows nothing about logins."""
+
+    refusing_guest: tuple[str, ...] = ()
+    requiring_login: tuple[str, ...] = ()
+    public: tuple[str, ...] = ()  # such as metrics, or the form of the management UI
+
+    def describe(self) -> str:
+        """Describe an entry point on which the probes have found nothing that must be closed."""
+        clauses = []
+        if self.refusing_guest:
+            clauses.append(f"guest's default password is refused at {', '.join(self.refusing_guest)}")
+        if self.requiring_login:
+            clauses.append(f"a login is required at {format_list(self.requiring_login)}")
+        if self.public:
+            clauses.append(f"no login is required at {format_list(self.public)}, which this check allows")
+        return "; ".join(clauses)
+
+
 class EndpointFindings(NamedTuple):
     """The result of all attempts to get in without a valid login."""
 
@@ -112,6 +133,7 @@ class EndpointFindings(NamedTuple):
     answered: int
     guest_by_amqp: GuestLogin
     omitted_rules: tuple[Location, ...]
+    access: Access
 
 
 @dataclass(frozen=True)
@@ -127,6 +149,7 @@ class HealthyStack:
     endpoints_answered: int  # endpoints that answered
     guest_by_amqp: GuestLogin
     unread: tuple[str, ...]  # haproxy.cfg lines whose port could not be determined
+    access: Access = Access()
     not_ready: tuple[str, ...] = ()  # one message per broker without clients that a balancer does not have UP
     notes: tuple[Note, ...] = ()
     holders: tuple[str, ...] = ()  # the balancers that clients reach
@@ -168,16 +191,17 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
     unread = _read_listeners(stage).unparsed
     with user_queues(stage, only_to_read=True) as reported:
         queues = tuple(queue for queue in reported.queues if is_judged(stage, queue))
-    open_endpoints, endpoints_answered, guest_by_amqp, omitted_rules = _probe_endpoints(stage)
+    endpoints = _probe_endpoints(stage)
     return HealthyStack(
         queues=queues,
         nodes=tuple(node.name for node in stage.cluster.nodes),
         served=served,
         direct=is_reachable,
         by_broker=by_broker,
-        open_endpoints=open_endpoints,
-        endpoints_answered=endpoints_answered,
-        guest_by_amqp=guest_by_amqp,
+        open_endpoints=endpoints.open_endpoints,
+        endpoints_answered=endpoints.answered,
+        guest_by_amqp=endpoints.guest_by_amqp,
+        access=endpoints.access,
         unread=unread,
         not_ready=describe_unready(stage, [node for node in stage.cluster.nodes if not by_broker[node.name]]),
         notes=reported.notes,
@@ -186,7 +210,7 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
         untried_standbys=tuple(list_untried_standbys(stage, "the spread of clients")),
         tls_ports=read_tls_ports(stage.stack),
         endpoint_gaps=_find_endpoint_gaps(stage),
-        omitted_rules=omitted_rules,
+        omitted_rules=endpoints.omitted_rules,
     )
 
 
@@ -288,15 +312,35 @@ def _probe_endpoints(stage: Stage) -> EndpointFindings:
     answered = len([answer for answer in answers if answer.code > 0])
 
     logins = set()
+    refusing_ports = []
     for host in stage.stack.front.split(","):
+        address = f"{host}:{stage.services.front.port}"
         login = _log_in_as_guest(stage, host)
         logins.add(login)
         if login is not GuestLogin.UNKNOWN:
             answered += 1
         if login is GuestLogin.ACCEPTED:
-            address = f"{host}:{stage.services.front.port}"
             findings[address] = f"guest can log in with the default password at {address}"
-    return EndpointFindings(findings, answered, _choose_worst(logins), tuple(rule_by_port.values()))
+        elif login is GuestLogin.REFUSED:
+            refusing_ports.append(address)
+    return EndpointFindings(
+        open_endpoints=findings,
+        answered=answered,
+        guest_by_amqp=_choose_worst(logins),
+        omitted_rules=tuple(rule_by_port.values()),
+        access=summarise_access(answers, refusing_ports),
+    )
+
+
+def summarise_access(answers: Sequence[ProbeAnswer], refusing_ports: Sequence[str]) -> Access:
+    """Sort the HTTP answers. ``refusing_ports`` are the AMQP addresses that have refused guest."""
+    refusals = [answer for answer in answers if answer.code == HTTPStatus.UNAUTHORIZED]
+    served = [answer for answer in answers if answer.code == HTTPStatus.OK and not answer.is_statistics]
+    return Access(
+        refusing_guest=(*refusing_ports, *(answer.url for answer in refusals if answer.user)),
+        requiring_login=tuple(answer.url for answer in refusals if not answer.user),
+        public=tuple(answer.url for answer in served if not answer.user),
+    )
 
 
 def _log_in_as_guest(stage: Stage, host: str) -> GuestLogin:

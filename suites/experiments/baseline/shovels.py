@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from experiments.baseline.routes import is_unroutable
-from experiments.workloads.shovel_load import ShovelLoad
+from experiments.workloads.shovel_load import ShovelLoad, check_lossy_setting
 from experiments.workloads.user_queues import (
     TIMEOUT,
     collect_affected_queues,
@@ -73,6 +73,7 @@ class ShovelResults:
 
     working: list[Passage] = field(default_factory=list)
     verdicts: list[Verdict] = field(default_factory=list)
+    defects: list[Verdict] = field(default_factory=list)  # what the shovels' definitions show
     notes: list[Note] = field(default_factory=list)
 
     def note(self, kind: str, text: str, *subjects: Shovel | Queue) -> None:
@@ -182,6 +183,8 @@ def _choose_passages(stage: Stage, inventory: Inventory, results: ShovelResults)
             shovels[number] = replace(shovel, obstacle=NOT_RUNNING)
     plan = ShovelRouter(inventory, shovels).plan(stage.lossy_queues)
     results.notes += plan.notes
+    for shovel, setting in plan.lossy_settings:
+        results.defects.append(check_lossy_setting(shovel, setting, stage.stack.configuration.definitions))
     passages = []
     for passage in plan.passages:
         trail = passage.trail

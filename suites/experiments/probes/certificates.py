@@ -232,7 +232,8 @@ def check_certificates(ports: Sequence[TlsPort], now: datetime) -> Verdict:
     if problems:
         reason = format_list(problems, separator="; ")
     else:
-        reason = f"none is out of date on {format_count(len(readable), 'TLS port')}"
+        checked = [port for port in readable if _list_user_certificates(port)]
+        reason = f"none of your certificates is out of date on {format_count(len(checked), 'TLS port')}"
     diagnosis = Diagnosis(tuple(dict.fromkeys(locations)))
     return check(
         "certificates_are_valid",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings, shows_warnings
@@ -17,10 +17,12 @@ class QueueWarnings:
     warnings: tuple[IgnoredSetting, ...]
     silent_brokers: tuple[str, ...]
 
-    def list_notes(self) -> Iterator[Note]:
+    def list_notes(self, failed_queues: Collection[str]) -> Iterator[Note]:
+        """Yield the warnings that cost no message. Those about the ``failed_queues`` belong to a check."""
         for warning in self.warnings:
             queue = describe("queue", warning.vhost, warning.queue)
-            yield Note(KNOWN_RISK, f"a broker warns: {warning.text}", (queue,))
+            if queue not in failed_queues and not warning.downgrades_dead_lettering:
+                yield Note(KNOWN_RISK, f"a broker warns: {warning.text}", (queue,))
         if self.silent_brokers:
             yield Note(NOT_TESTED, "warnings about queue settings, which the log level hides", self.silent_brokers)
 

@@ -20,6 +20,7 @@ from pytest_rmqha.config.diagnosis.replication import (
     advise_replication,
     find_replication_rule,
 )
+from pytest_rmqha.config.diagnosis.rules.definitions_dead_lettering import DOWNGRADED, FALLS_BACK, REJECT_PUBLISH
 from pytest_rmqha.config.diagnosis.rules.definitions_dropping import (
     BREAK_CYCLE,
     CYCLE_IS_DROPPED,
@@ -34,7 +35,7 @@ from pytest_rmqha.config.rabbitmq.dead_letter_routes import EXCHANGE, ROUTING_KE
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, MESSAGE_SIZES
 from pytest_rmqha.model.queues.plan import LONG_TIMER, Target, limits_in_reach, list_represented
-from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.model.queues.queue import DEAD_LETTER_STRATEGY, Queue
 from pytest_rmqha.testing import (
     History,
     LeasedStack,
@@ -166,6 +167,22 @@ class QueueLoss:
         locations = []
         for queue in queues[:SHOWN]:
             locations += self.locate(queue, ["overflow"], why, fix=USE_REJECT_PUBLISH)
+        return tuple(dict.fromkeys(locations))
+
+    def locate_downgrades(self, queues: Sequence[Queue]) -> tuple[Location, ...]:
+        """Return the lines that ask in vain for at-least-once dead-lettering."""
+        locations = []
+        for queue in queues[:MAX_LOCATED]:
+            lines = self.locate(queue, [DEAD_LETTER_STRATEGY], FALLS_BACK, fix=REJECT_PUBLISH)
+            locations += [replace(line, rule=DOWNGRADED, subject=str(queue)) for line in lines]
+        return tuple(locations)
+
+    def locate_keys_without_exchange(self, queues: Sequence[Queue]) -> tuple[Location, ...]:
+        why = "a dead-letter routing key has no effect without a dead-letter exchange"
+        fix = f'Set dead-letter-exchange too; "" names the default exchange. {SET_POLICY_OR_REDECLARE}'
+        locations = []
+        for queue in queues[:SHOWN]:
+            locations += self.locate(queue, [ROUTING_KEY], why, fix=fix)
         return tuple(dict.fromkeys(locations))
 
     def explain(self, queues: Sequence[Queue], suspects: Sequence[Location] = ()) -> tuple[Location, ...]:

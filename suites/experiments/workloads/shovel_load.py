@@ -20,23 +20,29 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.queues.passages import Passage
 from pytest_rmqha.model.queues.plan import MESSAGE_BYTES
 from pytest_rmqha.model.queues.queue import Queue, describe
+from pytest_rmqha.model.queues.shovel import LossySetting, Shovel
 from pytest_rmqha.stack.node import count_unacknowledged
 from pytest_rmqha.testing import (
     Budget,
+    Diagnosis,
     HarnessError,
     History,
     Location,
     NoVerdict,
     Outcome,
+    Severity,
     Stage,
     Verdict,
     await_match,
+    check,
     format_list,
     matches_in_time,
     nothing_confirmed_is_lost,
     poll_until,
     seconds,
 )
+
+DESTINATION_KEYS = ("dest-exchange-key", "dest-exchange", "dest-queue")  # the most specific first
 
 
 class ShovelLoad:
@@ -188,7 +194,7 @@ def _describe_loss(passage: Passage) -> str:
 
 
 def _locate_shovel(files: Sequence[ConfigFile], passage: Passage) -> Iterator[Location]:
-    """Yield the line with the destination of the last shovel. Only that setting is quoted, never a URI."""
+    """Return the line with the destination of the last shovel. Only that setting is quoted, never a URI."""
     shovel = passage.trail.shovels[-1]
     if passage.trail.end:
         why = f"{shovel} must deliver every message that it takes"
@@ -198,18 +204,34 @@ def _locate_shovel(files: Sequence[ConfigFile], passage: Passage) -> Iterator[Lo
         route = passage.trail.route
         fix = f'Set dest-exchange-key to a key that {route.exchange} routes, or bind a queue to it with "{route.key}".'
         fix += " If an application declares that binding, add it to the definitions."
+    return _locate_setting(files, shovel, DESTINATION_KEYS, why, fix)
+
+
+def check_lossy_setting(shovel: Shovel, setting: LossySetting, files: Sequence[ConfigFile]) -> Verdict:
+    """Return the failure of a shovel whose definition shows that it loses messages."""
+    fix = f"{setting.fix} On a running cluster, also set the whole shovel with 'rabbitmqctl set_parameter'."
+    reason = f"{shovel} {setting.harm}"
+    locations = tuple(_locate_setting(files, shovel, [setting.key], reason, fix))
+    intended = "If that is intended, list its destination queue under lossy_queues in the --rmq-agreement file"
+    verdict = check(
+        "shovels_keep_messages",
+        False,
+        f"{reason}. {intended}",
+        Diagnosis(locations),
+        severity=Severity.RISK,
+        risks_loss=True,
+    )
+    return verdict.about_one(shovel)
+
+
+def _locate_setting(
+    files: Sequence[ConfigFile], shovel: Shovel, keys: Sequence[str], why: str, fix: str
+) -> Iterator[Location]:
+    """Yield the line with the first of these keys that the shovel has, or else with its name."""
     for file in files:
         for entry in read_definitions(file).get("parameters", []):
             if (entry.get("component"), entry.get("vhost"), entry.get("name")) == ("shovel", shovel.vhost, shovel.name):
                 settings = {**entry["value"], "name": shovel.name}
-                key = _choose_quoted_key(set(settings))
+                key = next((key for key in keys if key in settings), "name")
                 text = f'"{key}": {json.dumps(settings[key], ensure_ascii=False)}'
                 yield locate(file, find_entry_line(file, "parameters", entry, key), text, why, fix)
-
-
-def _choose_quoted_key(keys: set[str]) -> str:
-    """Return the most specific of a shovel's keys that describe its destination, or else ``name``."""
-    for key in ("dest-exchange-key", "dest-exchange", "dest-queue"):
-        if key in keys:
-            return key
-    return "name"

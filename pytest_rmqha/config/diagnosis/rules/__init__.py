@@ -6,6 +6,7 @@ from pytest_rmqha.config.diagnosis.rule import DECLARED, MAIN_FILES, Certainty, 
 from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
     characters,
     definitions,
+    definitions_dead_lettering,
     definitions_dropping,
     definitions_import,
     definitions_policies,

@@ -50,9 +50,9 @@ def test_uri_gives_the_vhost_and_is_not_kept(uri, vhost):
         ([TO_EXCHANGE, bind("in", "a", "good")], "good", "b", []),
         ([TO_EXCHANGE, bind("in", "a", "bad")], "bad", None, []),
         ([TO_EXCHANGE, bind("in", "a", "#")], "good", "b", ["assumption"]),
-        ([TO_EXCHANGE, bind("in", "a", "bad"), bind("in", "a", "good")], "good", "b", ["known_risk"]),
+        ([TO_EXCHANGE, bind("in", "a", "bad"), bind("in", "a", "good")], "good", "b", []),
         ([shovel("s", src_queue="a", dest_exchange="out", dest_exchange_key="bad")], "a", None, []),
-        ([shovel("s", src_exchange="in", src_exchange_key="k", dest_queue="b")], "k", "b", ["known_risk"]),
+        ([shovel("s", src_exchange="in", src_exchange_key="k", dest_queue="b")], "k", "b", []),
     ],
 )
 def test_passage_has_a_routing_key_and_a_destination(entries, key, end, notes):
@@ -84,6 +84,23 @@ def test_shovel_that_cannot_be_judged_is_listed_with_its_reason(entries, reason)
 
     assert plan.passages == []
     assert reason in plan.notes[0].text
+
+
+@pytest.mark.parametrize(
+    ("entries", "keys"),
+    [
+        ([TO_QUEUE], []),
+        ([shovel("s", src_queue="a", dest_queue="b", reconnect_delay=0)], []),
+        ([shovel("s", src_queue="a", dest_queue="b", ack_mode="on-publish")], ["ack-mode"]),
+        ([shovel("s", src_exchange="in", src_exchange_key="k", dest_queue="b")], ["src-exchange"]),
+        ([TO_EXCHANGE, bind("in", "a", "bad"), bind("in", "a", "good")], ["dest-exchange"]),
+    ],
+)
+def test_setting_that_loses_messages_is_found_unless_the_destination_is_lossy(entries, keys):
+    router = build_router(*entries)
+
+    assert [setting.key for _, setting in router.plan().lossy_settings] == keys
+    assert router.plan([LossyQueues("^b$", "samples")]).lossy_settings == []
 
 
 @pytest.mark.parametrize("setting", [{}, {"ack_mode": "no-ack"}, {"reconnect_delay": 0}, {"reconnect_delay": 300}])

@@ -132,7 +132,7 @@ def probe_brokers(suite: Any, logins: tuple[str, ...], open_api: str = "") -> An
 
 
 def test_guest_is_tried_on_every_broker_of_a_list(suite: Any) -> None:
-    open_endpoints, answered, guest, _ = probe_brokers(
+    open_endpoints, answered, guest, *_ = probe_brokers(
         suite, ("out", "unknown", "in"), "http://198.18.2.2:8080/api/whoami"
     )
 
@@ -145,9 +145,24 @@ def test_guest_is_tried_on_every_broker_of_a_list(suite: Any) -> None:
 
 @pytest.mark.parametrize("last", ["out", "unknown"])
 def test_guest_is_locked_out_only_if_every_broker_refuses_it(suite: Any, last: str) -> None:
-    open_endpoints, _, guest, _ = probe_brokers(suite, ("out", "out", last))
+    open_endpoints, _, guest, *_ = probe_brokers(suite, ("out", "out", last))
 
     assert (open_endpoints, guest) == ({}, last)
+
+
+def test_pass_claims_a_login_only_where_one_was_demanded(suite: Any) -> None:
+    experiment = suite("experiments.baseline.healthy_stack")
+    codes = {"/stats": 401, "/haproxy-stats": 503, "/metrics": 200}
+    answers = [experiment.ProbeAnswer(f"http://198.18.2.9:8404{path}", "", codes[path], False) for path in codes]
+
+    sentence = experiment.summarise_access(answers, ["198.18.2.9:5672"]).describe()
+
+    assert set(codes) <= set(experiment.STATS_PATHS)
+    assert sentence == (
+        "guest's default password is refused at 198.18.2.9:5672; "
+        "a login is required at http://198.18.2.9:8404/stats; "
+        "no login is required at http://198.18.2.9:8404/metrics, which this check allows"
+    )
 
 
 def test_down_state_is_not_awaited_without_haproxy(suite: Any) -> None:

@@ -56,6 +56,7 @@ def test_port_with_a_gap_is_not_probed_for_open_pages(tmp_path, monkeypatch):
 def test_logins_are_undecided_unless_another_endpoint_is_open(exposed, expected, gaps):
     baseline = SimpleNamespace(
         endpoints_answered=1,
+        access=suite("experiments.baseline.healthy_stack").Access(),
         guest_by_amqp="out",
         open_endpoints=exposed,
         unread=(),
@@ -87,9 +88,10 @@ def test_open_page_is_undecided_if_the_copy_lacks_its_access_rule(
     monkeypatch.setattr(experiment, "_log_in_as_guest", lambda *_: experiment.GuestLogin.REFUSED)
     stage = stage_with(tmp_path, page, is_disposable=is_disposable)
     stage.stack.front = VIP
-    findings, answered, guest, rules = experiment._probe_endpoints(stage)
+    findings, answered, guest, rules, access = experiment._probe_endpoints(stage)
     baseline = SimpleNamespace(
         endpoints_answered=answered,
+        access=access,
         guest_by_amqp=guest,
         open_endpoints=findings,
         endpoint_gaps=(),

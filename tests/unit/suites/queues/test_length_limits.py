@@ -7,14 +7,15 @@ import json
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings
+from pytest_rmqha.checkers.verdict import Outcome, recording
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.queues.overflow import EXCESS, list_bounded, plan_fills
 from pytest_rmqha.model.queues.plan import make_plan
@@ -25,6 +26,15 @@ from tests.support.inputs.definitions import export, inventory, policy, queue
 from tests.support.stages import make_stage, stub
 
 DEAD_LETTERS = {"dead_letter_exchange": "", "dead_letter_routing_key": "z"}
+AT_LEAST_ONCE = {**DEAD_LETTERS, "dead_letter_strategy": "at-least-once"}
+FALLBACK = (
+    "[warning] <0.9.0> Falling back to dead-letter-strategy at-most-once for queue 'q' in vhost 'shop' because "
+    "configured dead-letter-strategy at-least-once is incompatible with effective overflow strategy drop-head."
+)
+NO_EXCHANGE = (
+    "[warning] <0.9.0> Disabling dead-lettering for queue 'q' in vhost 'shop' despite configured "
+    "dead-letter-routing-key 'z' because dead-letter-exchange is not configured."
+)
 OVERFLOW_LINE = '"x-overflow": "reject-publish-dlx"'
 
 
@@ -140,12 +150,12 @@ def test_limit_must_outlast_a_failover_under_the_stated_load(settings, load, lin
 
 
 @pytest.mark.parametrize(("limit", "lasts"), [(4500, "30 s"), (90_000, "10 min"), (2_000_000, "3.7 h")])
-def test_known_risk_says_how_long_the_limit_lasts(limit, lasts):
+def test_note_says_how_long_the_limit_lasts(limit, lasts):
     _, target = prepare(queue("q", max_length=limit))
 
-    (note,) = importlib.import_module("queue_checks").list_overflow_risks([target], Load())
+    (note,) = importlib.import_module("queue_checks").list_dropping_queues([target], Load())
 
-    assert (note.kind, note.names) == ("known_risk", ("queue q in vhost shop",))
+    assert (note.kind, note.names) == ("loss_by_design", ("queue q in vhost shop",))
     assert f"after {lasts} without consumers" in note.text
 
 
@@ -227,3 +237,63 @@ def test_low_limit_of_a_shovel_source_is_listed_as_not_tested():
 
     assert list(list_coverage([target], [], consumed=())) == []
     assert [note.kind for note in list_coverage([target], [], consumed={target.queue})] == ["not_tested"]
+
+
+@pytest.mark.parametrize(
+    ("entries", "log", "lines"),
+    [
+        ([queue("q", **AT_LEAST_ONCE)], FALLBACK, ['"x-dead-letter-strategy": "at-least-once"']),
+        ([queue("q", **AT_LEAST_ONCE)], "", ['"x-dead-letter-strategy": "at-least-once"']),
+        ([queue("q", **AT_LEAST_ONCE), policy("p", "q", overflow="reject-publish")], FALLBACK, []),
+        (
+            [queue("q", overflow="reject-publish", **AT_LEAST_ONCE), policy("p", "q", overflow="drop-head")],
+            FALLBACK,
+            ['"x-dead-letter-strategy": "at-least-once"'],
+        ),
+        ([queue("q", dead_letter_routing_key="z")], NO_EXCHANGE, ['"x-dead-letter-routing-key": "z"']),
+    ],
+)
+def test_weakened_dead_lettering_fails_without_a_length_limit(entries, log, lines):
+    checks, target = prepare(*entries, queue("z"))
+
+    verdict = checks.check_overflow_settings([], find_ignored_settings(log), [target.queue])
+
+    assert (verdict.outcome is Outcome.BROKEN, quoted(verdict)) == (bool(lines), lines)
+
+
+def run_promise(monkeypatch, *entries, log="[info] started"):
+    """Run G18 on brokers with this log, where each planned fill is rejected at the limit."""
+    promises = importlib.import_module("test_0_promises")
+    checks, _ = prepare(*entries)
+    plan = make_plan(inventory(*entries))
+    full = SimpleNamespace(
+        judged=plan.inventory.queues,
+        bounded=list_bounded(plan, ()),
+        filled=[(fill, stream(fill.count - EXCESS, nacked=EXCESS)) for fill in plan_fills(plan)],
+        consumed=(),
+        stated_load=None,
+    )
+    monkeypatch.setattr(promises, "fill_bounded_queues", lambda *_: full)
+    monkeypatch.setattr(promises, "deselect_with_notes", lambda _item, reason, _notes: pytest.skip(reason))
+    stage = Mock(**{"cluster.nodes": [Mock(**{"read_whole_log.return_value": log})]})
+    promises.test_full_queue_behaves_as_defined(Mock(), stage, Mock(), checks, Mock())
+
+
+@pytest.mark.parametrize("settings", [{}, {"max_length": 500_000, "overflow": "reject-publish"}])
+def test_promise_does_not_apply_if_nothing_was_filled(monkeypatch, settings):
+    with recording() as verdicts, pytest.raises(pytest.skip.Exception, match="requires a queue"):
+        run_promise(monkeypatch, queue("q", **settings))
+
+    assert verdicts == []
+
+
+def test_promise_passes_for_a_filled_queue(monkeypatch):
+    with recording() as verdicts:
+        run_promise(monkeypatch, queue("q", max_length=5000, overflow="reject-publish"))
+
+    assert [verdict.checker for verdict in verdicts] == ["nothing_confirmed_is_lost", "overflow_settings_apply"]
+
+
+def test_promise_fails_for_a_warning_even_if_nothing_was_filled(monkeypatch):
+    with pytest.raises(InvariantNotUpheld, match="at-most-once dead-lettering for queue q in vhost shop"):
+        run_promise(monkeypatch, queue("q", **AT_LEAST_ONCE), queue("z"), log=FALLBACK)

@@ -78,6 +78,22 @@ def test_shovel_that_is_not_running_is_listed(shovels, monkeypatch):
     assert results.verdicts == []
 
 
+def test_shovel_that_acknowledges_early_fails_at_its_line(shovels, monkeypatch):
+    entries = (queue("a"), queue("b"), shovel("s", src_queue="a", dest_queue="b", ack_mode="no-ack"))
+    file = ConfigFile("definitions.json", Path("x/d.json"), "", json.dumps(export(*entries), indent=1).encode(), 0)
+    stage = make_stage()
+    stage.stack.configuration = MagicMock(definitions=[file])
+    monkeypatch.setattr(shovels, "await_running", lambda _stage, running, _within: running)
+    results = shovels.ShovelResults()
+
+    shovels._choose_passages(stage, inventory(*entries), results)
+
+    (verdict,) = results.defects
+    assert (verdict.outcome, verdict.subjects.failed) == (Outcome.BROKEN, ("shovel s in vhost shop",))
+    assert file.lines[verdict.locations[0].line - 1].strip() == '"ack-mode": "no-ack"'
+    assert results.notes == []
+
+
 def test_broker_of_each_shovel_is_killed(shovels, monkeypatch):
     kill = MagicMock()
     monkeypatch.setattr(shovels, "await_running", lambda *_: {PASSAGES[0].shovel: "rmq3", PASSAGES[1].shovel: "rmq1"})

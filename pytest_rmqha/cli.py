@@ -11,7 +11,7 @@ import shlex
 import sys
 from collections.abc import Sequence
 
-from pytest_rmqha.base.masking.known import learn_environment
+from pytest_rmqha.base.masking.known import clean, learn_environment
 from pytest_rmqha.commands.examples import add_examples
 from pytest_rmqha.commands.index import SUMMARIES, add_command, get_module_name
 from pytest_rmqha.commands.output.spelling import print_remark
@@ -33,6 +33,8 @@ DESCRIPTION = "Test a highly available RabbitMQ stack under real faults."
 EPILOGUE = "'rmqha COMMAND --help' shows the options of a command."
 EXIT_ERROR = 2
 EXIT_INTERRUPTED = 130
+EXIT_CLOSED_PIPE = 141
+"""What a shell reports for a program that SIGPIPE has ended."""
 ALLOCATIONS_PER_COLLECTION = 200_000
 """Python's default is 700."""
 
@@ -45,14 +47,30 @@ def main(arguments: Sequence[str] | None = None) -> int:
     learn_environment(os.environ, argv)
     try:
         parsed = _parse_arguments(argv)
-        return int(parsed.run(parsed))
+        exit_code = int(parsed.run(parsed))
+        sys.stdout.flush()
+        return exit_code
     except (UserInputError, HarnessError) as error:
         print_remark(str(error))
         return EXIT_ERROR
+    except OSError as error:  # Python would exit with 1, which means NOT SAFE
+        return _end_after_system_error(error)
     except KeyboardInterrupt as stop:
         cause = str(stop) or "an interrupt"
         print(f"rmqha: stopped by {cause}", file=sys.stderr)
         return EXIT_INTERRUPTED
+
+
+def _end_after_system_error(error: OSError) -> int:
+    """Say what the system has refused, unless it is output to a pipe that was closed, as by "| head"."""
+    try:
+        sys.stdout.flush()
+    except OSError:  # Python would try once more at its exit
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+    if isinstance(error, BrokenPipeError):
+        return EXIT_CLOSED_PIPE
+    print_remark(clean(f"stopped by an error of the system: {error}"))
+    return EXIT_ERROR
 
 
 def _collect_garbage_rarely() -> None:

@@ -8,9 +8,12 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from pytest_rmqha.base import outputs
+from pytest_rmqha.base.outputs import OutputKind
 from pytest_rmqha.base.text_layout import get_width
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.model.notes import format_count
@@ -31,7 +34,7 @@ from pytest_rmqha.results.compare.matrix import Matrix, matrix
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.results.model import Manifest, Setting
 from pytest_rmqha.results.runs import manifest
-from pytest_rmqha.results.runs.folder import MANIFEST, find_run_folder
+from pytest_rmqha.results.runs.folder import find_run_folder
 from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest, read_unaltered
 from pytest_rmqha.results.runs.merge import ASKED_BY, merge
 from pytest_rmqha.settings.parsers import BadValue, flag
@@ -50,6 +53,14 @@ NODE = "node@22"  # Allure's quality gate crashes on Node 20
 ALLURE_SCRIPT = 'allure generate "$RMQHA_RESULTS" --config "$RMQHA_SCRIPTS/allurerc.mjs" --output "$RMQHA_OUT"'
 """Builds the report. The paths come in variables, so that none needs quoting."""
 ALLURE_TIMEOUT = 300
+ALLURE_PAGE = "index.html"
+ALLURE_REPORT = {
+    ALLURE_PAGE: OutputKind("Allure report", rb'"allure-report-uuid"[^<]*<title>RabbitMQ high availability</title>'),
+    "summary.json": OutputKind("summary of Allure", rb'"name":"RabbitMQ high availability".*"plugin":"Allure2"'),
+    "test-results.json": OutputKind("list of Allure's results", rb'\A\{"byId":'),
+}
+"""The files that Allure builds. allurerc.mjs puts the name of the report into them."""
+ALLURE_HISTORY = OutputKind("history of these reports", rb'"RabbitMQ high availability"|"rmqha-verdict"')
 GROUP_AND_OTHERS = 0o077
 
 
@@ -187,16 +198,17 @@ def print_schema(_: argparse.Namespace) -> int:
 def run_merge(arguments: argparse.Namespace) -> int:
     """Write the merged manifest with its checksums and print the verdict."""
     into: Path = arguments.into
-    if into.is_file() or (into / MANIFEST).exists():
-        raise UserInputError(f"{ASKED_BY} --into", str(into), "a new or empty folder", "name another one")
+    option = f"{ASKED_BY} --into"
+    outputs.require_empty(into, option)
     folders = [find_run_folder(name, arguments.reports) for name in arguments.runs]
     merged = merge([read_unaltered(folder, asked_by=ASKED_BY) for folder in folders], into.resolve().name)
     fail_on_new = arguments.fail_on_new or _read_flag("RMQ_FAIL_ON_NEW")
     merged = _set_fail_on_new(merged, fail_on_new=fail_on_new)
-    with _keep_private(bool(merged.cluster), [into, into / DOCUMENT, into / manifest.SUMS]):
-        write_draft(merged, into)
-        manifest.write(into, manifest.serialise(merged))
-        page.write(merged, into)
+    with _keep_private(bool(merged.cluster), [into]):
+        with outputs.build_folder(into, option) as new_folder:
+            write_draft(merged, new_folder)
+            manifest.write(new_folder, manifest.serialise(merged))
+            page.write(merged, new_folder)
         print(f"merged: {format_count(len(merged.merged), 'run')}")
         allure_folders = [arguments.alluredir] if arguments.alluredir else _find_allure_results(merged, folders)
         for results in allure_folders:
@@ -248,17 +260,9 @@ def run_verdict(arguments: argparse.Namespace) -> int:
         folder = find_run_folder(name, arguments.reports)
         run_manifest = read_manifest(folder, asked_by="rmqha report verdict")
         file = into / f"{folder.resolve().name}.html" if into else folder / DOCUMENT
-        try:
-            with _keep_private(bool(run_manifest.cluster), [file]):
-                file.parent.mkdir(parents=True, exist_ok=True)
-                document = page.write(run_manifest, folder, lang=arguments.lang, into=file)
-        except OSError as error:
-            raise UserInputError(
-                "rmqha report verdict",
-                str(file),
-                "a place that can be written to",
-                f"name one with --into: {error.strerror}",
-            ) from None
+        page.KIND.require_place(file, page.OPTION)
+        with _keep_private(bool(run_manifest.cluster), [file]):
+            document = page.write(run_manifest, folder, lang=arguments.lang, into=file)
         verdict = texts_en.TEXTS[f"verdict_{document.verdict}"]
         print(f"{verdict}: {file}")
     return 0
@@ -284,6 +288,7 @@ def run_matrix(arguments: argparse.Namespace) -> int:
     runs = [RunFolder(read_manifest(folder, asked_by=MATRIX), folder) for folder in folders]
     table = matrix(runs)
     page_file = arguments.into or arguments.reports / "matrix.html"
+    matrix_page.KIND.require_place(page_file, matrix_page.OPTION)
     with _keep_private(any(run.manifest.cluster for run in runs), [page_file]):
         return show(table, page_file)
 
@@ -347,26 +352,41 @@ def run_allure(arguments: argparse.Namespace) -> int:
     if not any(results.glob("*-result.json")):
         remedy = "run rmqha verify, or pytest with --alluredir=DIR, first"
         raise UserInputError(BUILD, f"no test results in {results}", "files named *-result.json", remedy)
-    if results.is_relative_to(into) or (into.exists() and not _is_replaceable(into)):
-        expected = "a new or empty folder, or an earlier report"
-        raise UserInputError(f"{BUILD} --into", f"{into}, which has other files", expected, "name another folder")
+    history = into.parent / "allure-history.jsonl"
+    option = f"{BUILD} --into"
+    if not ALLURE_REPORT[ALLURE_PAGE].is_at(into / ALLURE_PAGE):
+        outputs.require_empty(into, option)
+    for name, kind in ALLURE_REPORT.items():
+        kind.require_place(into / name, option)
+    ALLURE_HISTORY.require_place(history, option)
     if shutil.which("npx") is None:
         remedy = f"install Node.js and npm, e.g. with 'apt-get install npm'; the results stay in {results}"
         raise UserInputError(BUILD, "no npx", "npx on the PATH", remedy)
 
-    shutil.rmtree(into, ignore_errors=True)
-    if not _generate_allure(results, into):
-        raise HarnessError(
-            f"{ALLURE} built no report within {ALLURE_TIMEOUT} s; its first use needs the npm registry. "
-            f"The results stay in {results}"
-        )
-    print(into / "index.html")
+    with tempfile.TemporaryDirectory(prefix="rmqha-allure-") as scratch:
+        new_report = Path(scratch, "report")
+        new_history = Path(scratch, history.name)
+        if history.exists():
+            outputs.write_file(new_history, history.read_bytes())
+        if not _generate_allure(results, new_report, new_history):
+            raise HarnessError(
+                f"{ALLURE} built no report within {ALLURE_TIMEOUT} s; its first use needs the npm registry. "
+                f"The results stay in {results}"
+            )
+
+        kinds = {into / name: kind for name, kind in ALLURE_REPORT.items()}
+        with _keep_private(_are_private(results), [into, history, *kinds]):
+            for file, kind in kinds.items():
+                if (new_report / file.name).exists():
+                    kind.write(file, (new_report / file.name).read_bytes(), option)
+            if new_history.exists():
+                ALLURE_HISTORY.write(history, new_history.read_bytes(), option)
+    print(into / ALLURE_PAGE)
     return 0
 
 
-def _generate_allure(results: Path, into: Path) -> bool:
+def _generate_allure(results: Path, into: Path, history: Path) -> bool:
     """Run Allure through npx, and return whether it has built the report in time."""
-    history = into.parent / "allure-history.jsonl"
     variables = {
         "ALLURE_NO_ANALYTICS": "true",
         "RMQHA_RESULTS": str(results),
@@ -376,11 +396,10 @@ def _generate_allure(results: Path, into: Path) -> bool:
     }
     command = ["npx", "-y", "-p", NODE, "-p", ALLURE, "-c", ALLURE_SCRIPT]
     try:
-        with _keep_private(_are_private(results), [history]):
-            process = subprocess.run(command, env=os.environ | variables, timeout=ALLURE_TIMEOUT)
+        process = subprocess.run(command, env=os.environ | variables, timeout=ALLURE_TIMEOUT)
     except subprocess.TimeoutExpired:
         return False
-    return process.returncode == 0 and (into / "index.html").is_file()
+    return process.returncode == 0 and (into / ALLURE_PAGE).is_file()
 
 
 def _are_private(results: Path) -> bool:
@@ -392,11 +411,3 @@ def _are_private(results: Path) -> bool:
     if environment.is_file() and b"tested=the servers" in environment.read_bytes():
         return True
     return any(file.stat().st_mode & GROUP_AND_OTHERS == 0 for file in results.glob("*-result.json"))
-
-
-def _is_replaceable(folder: Path) -> bool:
-    """Return whether the folder is empty or holds an Allure report."""
-    index = folder / "index.html"
-    if index.is_file():
-        return b"allure" in index.read_bytes()  # a web site has an index.html too
-    return folder.is_dir() and not any(folder.iterdir())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from pytest_rmqha.base.outputs import OutputKind
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.report.document import SIGNS
 from pytest_rmqha.report.html import page
@@ -14,20 +15,17 @@ from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.matrix import Matrix
 from pytest_rmqha.results.runs.manifest import DOCUMENT
 
+KIND = OutputKind("matrix page", rb"\A<!DOCTYPE html>.*<title>RabbitMQ high availability: results by release ")
+OPTION = "the matrix page"
+
 
 def write(matrix: Matrix, file: Path) -> None:
     """Write the page, and the sign-off document of each run that has none yet."""
-    try:
-        file.parent.mkdir(parents=True, exist_ok=True)
-        links = {}
-        for column in matrix.columns:
-            for run in column.runs:
-                links[run.folder] = _link_document(run, file.parent)
-        html = render("matrix.html", matrix=matrix, links=links, words=LANGUAGES["en"], signs=SIGNS)
-        file.write_text(html, encoding="utf-8")
-    except OSError as error:
-        remedy = f"name another file with --into: {error.strerror}"
-        raise UserInputError("the matrix page", str(file), "a writable file", remedy) from None
+    links = {}
+    for column in matrix.columns:
+        for run in column.runs:
+            links[run.folder] = _link_document(run, file.parent)
+    KIND.write(file, render("matrix.html", matrix=matrix, links=links, words=LANGUAGES["en"], signs=SIGNS), OPTION)
 
 
 def _link_document(run: RunFolder, page_folder: Path) -> str:
@@ -36,7 +34,7 @@ def _link_document(run: RunFolder, page_folder: Path) -> str:
     if not document.exists():
         try:
             page.write(run.manifest, run.folder)
-        except OSError:
+        except UserInputError:
             document = page_folder / f"{run.folder.resolve().name}.html"
             page.write(run.manifest, run.folder, into=document)
 

@@ -6,6 +6,7 @@ import os
 from functools import partial
 from pathlib import Path
 
+from pytest_rmqha.base.outputs import OutputKind
 from pytest_rmqha.report import known_failures
 from pytest_rmqha.report.assumptions import describe_assumptions
 from pytest_rmqha.report.at_risk import explain_at_risk, list_risk_rows
@@ -25,6 +26,9 @@ from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.layout import find_layout
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.manifest import DOCUMENT
+
+KIND = OutputKind("sign-off document", rb"\A<!DOCTYPE html>.*>rmqha report verdict ")
+OPTION = "the sign-off document"
 
 
 def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Path | None = None) -> Document:
@@ -54,5 +58,5 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
         step_heads=STEP_HEADS,
         link=lambda name: quote_path((way_to_folder / name).as_posix()),
     )
-    file.write_text(html, encoding="utf-8")
+    KIND.write(file, html, OPTION)
     return doc

@@ -18,6 +18,7 @@ from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
+from pytest_rmqha.base import outputs
 from pytest_rmqha.base.masking.known import mask_file, masked_data
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results import former_names, late_waits, legacy, repairs
@@ -138,23 +139,24 @@ def serialise(manifest: Manifest) -> dict[str, Any]:
 
 
 def write(folder: Path, data: Mapping[str, Any]) -> None:
-    """Write the manifest and ``SHA256SUMS``. Call it last: it also masks known secrets in every file of the folder."""
+    """Write the manifest and ``SHA256SUMS``. Call it last: it also masks known secrets in every file of the folder.
+
+    The command must have created the folder. A symbolic link may lead out of it, and is left alone.
+    """
     write_running(folder, data)
     excluded = (folder / SUMS, folder / DOCUMENT)
-    files = sorted(path for path in folder.rglob("*") if path.is_file() and path not in excluded)
+    files = sorted(path for path in folder.rglob("*") if path.is_file() and not path.is_symlink())
+    files = [path for path in files if path not in excluded]
     for path in files:
         mask_file(path)
     sums = "".join(f"{file_sha256(path)}  {path.relative_to(folder)}\n" for path in files)
-    (folder / SUMS).write_text(sums, encoding="utf-8")
+    outputs.write_file(folder / SUMS, sums)
 
 
 def write_running(folder: Path, data: Mapping[str, Any]) -> None:
     """Write the manifest alone. The write is atomic, so a killed run leaves the previous version."""
-    folder.mkdir(parents=True, exist_ok=True)
     text = json.dumps(_quote_non_finite(masked_data(data)), indent=2, default=str, ensure_ascii=False)
-    part = folder / f"{MANIFEST}.part"
-    part.write_text(text + "\n", encoding="utf-8", errors="backslashreplace")
-    part.replace(folder / MANIFEST)
+    outputs.write_file(folder / MANIFEST, text + "\n")
 
 
 def _quote_non_finite(value: Any) -> Any:

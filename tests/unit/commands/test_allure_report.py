@@ -4,7 +4,8 @@ import pytest
 
 from pytest_rmqha import cli
 
-BUILDS = 'echo "$*" > called; /bin/mkdir -p "$RMQHA_OUT"; echo allure > "$RMQHA_OUT/index.html"'
+PAGE = '<meta name="allure-report-uuid" content="1"><title>RabbitMQ high availability</title>'
+BUILDS = f"""echo "$*" > called; /bin/mkdir -p "$RMQHA_OUT"; echo '{PAGE}' > "$RMQHA_OUT/index.html\""""
 
 
 @pytest.fixture
@@ -50,7 +51,24 @@ def test_folder_with_other_files_is_not_replaced(npx, tmp_path, file):
     npx(BUILDS)
     path = tmp_path / file
     path.parent.mkdir(exist_ok=True)
-    path.write_text("allure" if file.startswith("reports") else "mine")
+    path.write_text("<a href=allure>Our allure report</a>")
 
     assert cli.main(["report", "allure", "--into", str(path.parent)]) == 2
     assert path.exists() and not (tmp_path / "called").exists()
+
+
+def test_failed_build_leaves_the_earlier_report(npx, tmp_path):
+    npx(BUILDS)
+    cli.main(["report", "allure"])
+    npx("exit 1")
+
+    assert cli.main(["report", "allure"]) == 2
+    assert PAGE in (tmp_path / "reports/allure-report/index.html").read_text()
+
+
+def test_history_of_another_project_is_not_continued(npx, tmp_path, capsys):
+    npx(BUILDS)
+    (tmp_path / "allure-history.jsonl").write_text('{"name":"Allure Report"}\n')
+
+    assert cli.main(["report", "allure", "--into", "public"]) == 2
+    assert "allure-history.jsonl, which would be overwritten" in capsys.readouterr().err

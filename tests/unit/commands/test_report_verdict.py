@@ -50,7 +50,7 @@ def test_document_of_a_merge_can_be_regenerated(reports: Path, capsys: pytest.Ca
 def test_unwritable_destination_is_reported(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (reports / "file").write_text("")
     assert cli.main(["report", "verdict", str(reports / "one"), "--into", str(reports / "file" / "x")]) == 2
-    assert "a place that can be written to" in capsys.readouterr().err
+    assert "is a file: name another place" in capsys.readouterr().err
 
 
 def test_missing_run_is_reported(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -118,11 +118,12 @@ jobs:
           # With a new image or member, the gate alone decides, and the summary lists the rollout as not tested.
           RMQ_ROLLOUT: ${{ hashFiles('deployed/config/**') && '1' }}
       - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
-        if: ${{ !cancelled() }}
+        if: ${{ always() }} # a shard that was cancelled may have failed already
         with:
           # Every attempt is merged, so a rerun can decide what was undecided, and does not hide a failure.
           name: shard-${{ matrix.shard }}-attempt-${{ github.run_attempt }}
           path: shards
+          include-hidden-files: true # the merge verifies the checksum of every file
 
   verdict:
     needs: [changes, plan, verify]
@@ -145,6 +146,12 @@ jobs:
           pattern: shard-*
           path: shards
           merge-multiple: true
+      - name: require the first attempt
+        run: |
+          if ! ls -d shards/*-attempt-1; then
+            echo "::error::The first attempt has no results, as after 'Re-run all jobs'. Push a commit to start afresh."
+            exit 1
+          fi
       - name: merge
         run: |
           for results in shards/*/allure-results; do cp -R "$results" .; done

@@ -1,5 +1,5 @@
 # .gitlab-ci.yml: plans the deployment in config/, and then verifies it in three parallel shards. Each runner needs a
-# Docker engine that keeps its images, npx, the shell executor, the tag docker-host and concurrent = 1.
+# Docker engine that keeps its images, curl, npx, the shell executor, the tag docker-host and concurrent = 1.
 variables:
   # Replace the URL and COMMIT, and copy requirements.lock of that commit to rmqha.lock in your repository.
   RMQHA: git+https://git.example.org/pytest-rmqha@COMMIT
@@ -59,14 +59,32 @@ verify:
   rules: *merge_requests
   parallel: 3
   timeout: 40 minutes
+  variables:
+    RUNNER_SCRIPT_TIMEOUT: 35m # leaves time for after_script
+    ATTEMPTS: $CI_API_V4_URL/projects/$CI_PROJECT_ID/packages/generic/rmqha-shard-$CI_NODE_INDEX/$CI_PIPELINE_ID/attempts.tgz
   script:
+    # A retry replaces the artifacts of its job, so the package registry keeps the earlier attempts. Every attempt is
+    # merged: a retry can decide what was undecided, and does not hide a failure.
+    - |
+      answer=$(curl --silent --show-error --location --header "JOB-TOKEN: $CI_JOB_TOKEN" --output attempts.tgz --write-out '%{http_code}' "$ATTEMPTS")
+      case $answer in
+        200) tar -xzf attempts.tgz ;;
+        404) mkdir shards ;;
+        *) echo "The package registry has answered $answer, so the earlier attempts are not known."; exit 3 ;;
+      esac
+    # Nothing is tested unless the registry accepts the attempts.
+    - &keep_attempts |
+      tar -czf attempts.tgz shards
+      curl --fail --silent --show-error --header "JOB-TOKEN: $CI_JOB_TOKEN" --upload-file attempts.tgz "$ATTEMPTS"
     # Fetch the deployed configuration, from which the change is rolled out. With a new image or member, the
     # gate alone decides, and the summary lists the rollout as not tested.
     - git fetch --quiet --depth=1 origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
     - mkdir deployed
     - if git archive FETCH_HEAD "$RMQ_DEPLOYMENT" | tar -x -C deployed; then export RMQ_CONFIG_BASE="deployed/$RMQ_DEPLOYMENT" RMQ_ROLLOUT=1; fi
     # With -x, a shard stops at its first new failure.
-    - rmqha verify --fail-on-new -x --shard="$CI_NODE_INDEX/$CI_NODE_TOTAL" --reports="shards/$CI_NODE_INDEX"
+    - rmqha verify --fail-on-new -x --shard="$CI_NODE_INDEX/$CI_NODE_TOTAL" --reports="shards/$CI_NODE_INDEX-job-$CI_JOB_ID"
+  after_script:
+    - *keep_attempts
   artifacts:
     when: always
     paths: [shards]

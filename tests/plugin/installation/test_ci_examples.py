@@ -127,9 +127,22 @@ def test_github_publishes_a_failure_that_a_rerun_does_not_hide(runner: Runner) -
 
 
 @pytest.mark.slow
-def test_github_rerun_decides_an_undecided_shard(runner: Runner) -> None:
-    prepare_change(runner, make_record(UNDECIDED))
+def test_github_rerun_of_all_jobs_does_not_pass_without_the_first_attempt(runner: Runner) -> None:
+    prepare_change(runner, make_record("failed"))
     pipeline = GitHubRun(runner)
+    pipeline.run()
+    for index in range(1, SHARDS + 1):
+        prepare_shard(runner, index, make_record("passed"), attempt=2)
+
+    assert not pipeline.run()
+    assert "The first attempt has no results" in runner.jobs["verdict"].log
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("service", [GitHubRun, GitLabRun])
+def test_rerun_decides_an_undecided_shard(runner: Runner, service: type) -> None:
+    prepare_change(runner, make_record(UNDECIDED))
+    pipeline = service(runner)
     pipeline.run()
     assert runner.exit_codes["verdict"] == 3, runner.format_logs()
 
@@ -212,7 +225,7 @@ def test_github_restores_the_cache_of_the_default_branch() -> None:
 
 
 @pytest.mark.slow
-def test_gitlab_publishes_a_failure(runner: Runner) -> None:
+def test_gitlab_publishes_a_failure_that_a_retry_does_not_hide(runner: Runner) -> None:
     prepare_change(runner, make_record("failed"))
     pipeline = GitLabRun(runner)
 
@@ -223,6 +236,17 @@ def test_gitlab_publishes_a_failure(runner: Runner) -> None:
     issue, notice = json.loads((runner.jobs["verdict"].workspace / "codequality.json").read_text())
     assert notice["description"].startswith("not tested: ")
     assert issue["location"] == {"path": "config/rabbitmq.conf", "lines": {"begin": 2}}
+
+    # A retry that cannot read the earlier attempts must neither run nor replace them.
+    prepare_shard(runner, 2, make_record("passed"), attempt=2)
+    pipeline.registry.can_be_read = False
+    pipeline.run(only=["verify-2"])
+    assert runner.exit_codes["verify-2"] == 3, runner.format_logs()
+
+    pipeline.registry.can_be_read = True
+    pipeline.run(only=["verify-2", "verdict"])
+    assert (runner.exit_codes["verify-2"], runner.exit_codes["verdict"]) == (0, 1), runner.format_logs()
+    assert "merged: 4 runs" in runner.jobs["verdict"].log
 
 
 @pytest.mark.slow

@@ -81,6 +81,9 @@ class GitHubRun:
     def run(self, only: Collection[str] = ()) -> bool:
         """Make an attempt, or rerun ``only`` these jobs. Return whether the required check is satisfied."""
         self._attempt += 1
+        if not only:  # "Re-run all jobs" deletes the artifacts
+            shutil.rmtree(self.artifacts)
+            self.artifacts.mkdir()
         for name, definition in self._workflow["jobs"].items():
             self._run_matrix(name, definition, only)
         deciding_job = "verdict" if self._event == "pull_request" else "images"

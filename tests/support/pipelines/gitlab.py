@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Mapping
-from pathlib import Path
+from collections.abc import Collection, Mapping
+from itertools import count
 from string import Template
 from typing import Any
 
+from tests.support.pipelines.package_registry import PackageRegistry
 from tests.support.pipelines.runner import Runner, git
 
 PIPELINE = ".gitlab-ci.yml"
@@ -18,16 +19,20 @@ IS_MERGE_REQUEST = '$CI_PIPELINE_SOURCE == "merge_request_event"'
 class GitLabRun:
     def __init__(self, runner: Runner) -> None:
         self.artifacts = runner.make_folder("artifacts")
-        self.published = self.artifacts / "verdict"
+        """It has a folder for each stage, and in that one for each job. A retry replaces the job's folder."""
+        self.published = self.artifacts / "deploy" / "verdict" / "verdict"
+        self.registry = PackageRegistry()
         self._runner = runner
         self._pipeline = runner.read_pipeline(PIPELINE, "gitlab-ci.yml")
+        self._job_ids = count(9_000_000_001)
 
-    def run(self) -> bool:
-        """Return whether no job has failed."""
+    def run(self, only: Collection[str] = ()) -> bool:
+        """Run the pipeline, or retry ``only`` these jobs. Return whether no job has failed."""
         if not self._is_triggered():
             return True
-        for stage in STAGES:
-            self._run_stage(stage)
+        with self.registry.serving():
+            for stage in STAGES:
+                self._run_stage(stage, only)
         return not any(self._runner.exit_codes.values())
 
     def _is_triggered(self) -> bool:
@@ -36,15 +41,15 @@ class GitLabRun:
         commits = f"{self._runner.base}...{self._runner.branch}"
         return bool(git(self._runner.repository, "diff", "--name-only", commits, "--", *patterns))
 
-    def _run_stage(self, stage: str) -> None:
+    def _run_stage(self, stage: str, only: Collection[str]) -> None:
         after_success = not any(self._runner.exit_codes.values())
-        uploads = self._runner.make_folder(f"uploads-{stage}")
         for name, definition in self._pipeline.items():
+            if definition.get("stage") != stage or {"if": IS_MERGE_REQUEST} not in definition["rules"]:
+                continue
             is_due = after_success or definition.get("when") == "always"
-            if definition.get("stage") == stage and is_due and {"if": IS_MERGE_REQUEST} in definition["rules"]:
-                for instance, variables in self._list_instances(name, definition).items():
-                    self._run_job(instance, definition, variables, uploads)
-        shutil.copytree(uploads, self.artifacts, dirs_exist_ok=True)
+            for instance, variables in self._list_instances(name, definition).items():
+                if instance in only or (is_due and not only):
+                    self._run_job(instance, definition, variables)
 
     def _list_instances(self, name: str, definition: Mapping[str, Any]) -> dict[str, dict[str, str]]:
         if "parallel" not in definition:
@@ -53,22 +58,38 @@ class GitLabRun:
         indexes = range(1, total + 1)
         return {f"{name}-{index}": {"CI_NODE_INDEX": str(index), "CI_NODE_TOTAL": str(total)} for index in indexes}
 
-    def _run_job(self, name: str, definition: Mapping[str, Any], node: Mapping[str, str], uploads: Path) -> None:
+    def _run_job(self, name: str, definition: Mapping[str, Any], node: Mapping[str, str]) -> None:
         job = self._runner.start_job(name)
         self._runner.check_out(self._runner.branch, job.workspace)
-        shutil.copytree(self.artifacts, job.workspace, dirs_exist_ok=True)
+        stage = definition["stage"]
+        for earlier_stage in STAGES[: STAGES.index(stage)]:
+            for folder in self.artifacts.glob(f"{earlier_stage}/*"):
+                shutil.copytree(folder, job.workspace, dirs_exist_ok=True)
 
-        variables = {"CI_PIPELINE_ID": "2100000007", "CI_MERGE_REQUEST_TARGET_BRANCH_NAME": self._runner.base, **node}
-        for variable, value in self._pipeline["variables"].items():
+        variables = {
+            "CI_API_V4_URL": self.registry.url,
+            "CI_JOB_ID": str(next(self._job_ids)),
+            "CI_JOB_TOKEN": self.registry.token,
+            "CI_MERGE_REQUEST_TARGET_BRANCH_NAME": self._runner.base,
+            "CI_PIPELINE_ID": "2100000007",
+            "CI_PROJECT_ID": "42",
+            "no_proxy": "127.0.0.1",
+            **node,
+        }
+        for variable, value in (self._pipeline["variables"] | definition.get("variables", {})).items():
             variables[variable] = Template(str(value)).substitute(variables)
         script = "\n".join(self._pipeline["default"]["before_script"] + definition["script"])
         job.exit_code = self._runner.run_script(job, script, variables)
+        if "after_script" in definition:
+            self._runner.run_script(job, "\n".join(definition["after_script"]), variables)
 
+        uploads = self.artifacts / stage / name
+        shutil.rmtree(uploads, ignore_errors=True)
+        uploads.mkdir(parents=True)
         artifacts = definition["artifacts"]
         if job.exit_code == 0 or artifacts.get("when") == "always":
             for path in artifacts.get("paths", []):
                 if (job.workspace / path).is_dir():
                     shutil.copytree(job.workspace / path, uploads / path, dirs_exist_ok=True)
                 elif (job.workspace / path).exists():
-                    uploads.mkdir(parents=True, exist_ok=True)
                     shutil.copy(job.workspace / path, uploads / path)

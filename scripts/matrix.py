@@ -19,7 +19,7 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.matrix import matrix, name_series
 from pytest_rmqha.results.runs.folder import MANIFEST
-from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.runs.manifest import read_verified
 from pytest_rmqha.settings.image_spec import PACKAGED
 from pytest_rmqha.settings.settings import PROFILES
 from scripts.soak import LONGEST, ROOT, Interrupted, interrupts, run_for
@@ -95,7 +95,7 @@ def write_comparison(results: dict[str, RunResult], page: Path) -> int:
     missing = {}
     for name, result in results.items():
         if result.folder:
-            manifest = read_manifest(result.folder, asked_by="matrix")
+            manifest = read_verified(result.folder, asked_by="matrix")
             runs.append(RunFolder(manifest, result.folder))
         else:
             missing[name] = result.error or "the run left no manifest"

@@ -31,11 +31,11 @@ from pytest_rmqha.report.terminal.comparison import format_comparison, format_ma
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import Matrix, matrix
-from pytest_rmqha.results.exit_code import SAFE, get_exit_code
+from pytest_rmqha.results.exit_code import get_exit_code
 from pytest_rmqha.results.model import Manifest, Setting
 from pytest_rmqha.results.runs import manifest
 from pytest_rmqha.results.runs.folder import find_run_folder
-from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest, read_unaltered
+from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest, read_unaltered, read_verified
 from pytest_rmqha.results.runs.merge import ASKED_BY, merge
 from pytest_rmqha.settings.parsers import BadValue, flag
 from pytest_rmqha.settings.settings import LANGUAGES
@@ -108,7 +108,7 @@ def _add_verdict(commands: argparse._SubParsersAction[argparse.ArgumentParser]) 
 
 
 def _add_compare(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = commands.add_parser("compare", help="compare two runs; exit code 1 if a promise that passed now fails")
+    parser = commands.add_parser("compare", help="compare two runs; exit code 1 if worse, 3 if that is open")
     parser.add_argument("before", metavar="BEFORE", help=f"the earlier run: {RUN_HELP}")
     parser.add_argument("now", metavar="NOW", help="the later run")
     _add_reports_option(parser)
@@ -117,7 +117,8 @@ def _add_compare(commands: argparse._SubParsersAction[argparse.ArgumentParser]) 
 
 def _add_matrix(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
-        "matrix", help="tabulate results by RabbitMQ release series; exit code 1 if a run failed or is undecided"
+        "matrix",
+        help="tabulate results by RabbitMQ release series; exit code 1 if NOT SAFE, 3 without a verdict",
     )
     parser.add_argument("runs", nargs="+", metavar="RUN", help="one run of each series, or all of its shards")
     parser.add_argument(
@@ -214,7 +215,7 @@ def run_merge(arguments: argparse.Namespace) -> int:
         for results in allure_folders:
             _update_allure_results(results, merged, into)
     print("\n".join(format_summary(merged, into / DOCUMENT, get_width())))
-    return SAFE if merged.exit_status == 0 and not fail_on_new else get_exit_code(merged)
+    return get_exit_code(merged)
 
 
 def _read_flag(variable: str) -> bool:
@@ -275,17 +276,17 @@ def run_compare(arguments: argparse.Namespace) -> int:
         remedy = "name the earlier one first, then the later"
         raise UserInputError(COMPARE, f"{arguments.now} twice", "two runs", remedy)
 
-    earlier = RunFolder(read_manifest(earlier_folder, asked_by=COMPARE), earlier_folder)
-    later = RunFolder(read_manifest(later_folder, asked_by=COMPARE), later_folder)
+    earlier = RunFolder(read_verified(earlier_folder, asked_by=COMPARE), earlier_folder)
+    later = RunFolder(read_verified(later_folder, asked_by=COMPARE), later_folder)
     comparison = compare(earlier, later)
     print("\n".join(format_comparison(comparison)))
-    return 1 if comparison.newly_failed else 0
+    return comparison.exit_code
 
 
 def run_matrix(arguments: argparse.Namespace) -> int:
     folders = [find_run_folder(name, arguments.reports) for name in arguments.runs]
     _refuse_duplicates(folders)
-    runs = [RunFolder(read_manifest(folder, asked_by=MATRIX), folder) for folder in folders]
+    runs = [RunFolder(read_verified(folder, asked_by=MATRIX), folder) for folder in folders]
     table = matrix(runs)
     page_file = arguments.into or arguments.reports / "matrix.html"
     matrix_page.KIND.require_place(page_file, matrix_page.OPTION)
@@ -313,7 +314,7 @@ def show(table: Matrix, page_file: Path) -> int:
         print(f"matrix: nothing failed, but incomplete: {', '.join(incomplete)}")
     else:
         print("matrix: all passed")
-    return 1 if table.failed else 0
+    return table.exit_code
 
 
 def print_annotations(arguments: argparse.Namespace) -> int:
@@ -323,7 +324,7 @@ def print_annotations(arguments: argparse.Namespace) -> int:
         checkout = Checkout("", Path.cwd())
         annotations = build_plan_annotations(read_plan(path, asked_by=ANNOTATIONS), checkout)
     else:
-        run_manifest = read_manifest(path, asked_by=ANNOTATIONS)
+        run_manifest = read_verified(path, asked_by=ANNOTATIONS)
         checkout = Checkout(run_manifest.own_folder, Path.cwd())
         annotations = build_annotations(run_manifest, checkout)
     format_annotations = FORMATS[arguments.format]

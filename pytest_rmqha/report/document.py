@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
@@ -33,14 +33,13 @@ from pytest_rmqha.results.model import (
     Untested,
     name_outcome,
 )
-from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunState, RunVerdict, overall_result
+from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
 from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.manifest import Evidence, read_evidence
 from pytest_rmqha.results.untested import collect_notes, collect_untested
 from pytest_rmqha.results.upgrade import list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios import catalogue
 
-MAX_ALTERED_FILES = 20
 SIGNS: dict[str, str] = {
     RunVerdict.SAFE: "✓",
     RunVerdict.CONDITIONS: "✓",
@@ -253,19 +252,10 @@ def build_document(manifest: Manifest, folder: Path, lang: str | None) -> Docume
     """Return the document of the run in ``folder``, by default in the run's language."""
     language = lang or str(manifest.setting("lang"))
     evidence = read_evidence(folder)
-    result = overall_result(manifest)
-    if evidence.altered:
-        result = _mark_as_altered(result, evidence.altered)
+    manifest = evidence.add_to(manifest)
     return Document(
         manifest=manifest,
         words=LANGUAGES.get(language, LANGUAGES["en"]),
-        overall=result,
+        overall=overall_result(manifest),
         evidence=evidence,
     )
-
-
-def _mark_as_altered(result: OverallResult, files: Sequence[str]) -> OverallResult:
-    """Return the result of a run whose files were changed afterwards. It is never SAFE."""
-    item = OpenItem(OpenReason.ALTERED_EVIDENCE, detail=", ".join(files[:MAX_ALTERED_FILES]))
-    state = RunState.FAILED if result.state == RunState.FAILED else RunState.INCOMPLETE
-    return replace(result, state=state, open=(item, *result.open))

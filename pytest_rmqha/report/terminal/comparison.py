@@ -27,6 +27,7 @@ def format_comparison(comparison: Comparison) -> list[str]:
     """Return the changes, the worst first."""
     changes = [
         *_format_section("promises and demonstrations", _list_results(comparison)),
+        *_format_section("confirmed messages", _list_losses(comparison)),
         *_format_section("times", _list_times(comparison)),
         *_format_section("versions, images and settings", _list_setup(comparison)),
         *_format_section("configuration", _list_files(comparison)),
@@ -60,11 +61,28 @@ def _describe_run(run: RunFolder) -> str:
 def _conclude(comparison: Comparison) -> str:
     if comparison.newly_failed:
         failed_ids = " ".join(change.id for change in comparison.newly_failed)
-        return f"WORSE: {failed_ids} passed before and failed now"
+        if all(change.is_worse for change in comparison.newly_failed):
+            return f"WORSE: {failed_ids} passed before and failed now"
+        return f"WORSE: {failed_ids} failed now, and had not failed before"
+    if comparison.worse_losses:
+        losing_ids = dict.fromkeys(name for loss in comparison.worse_losses for name in loss.ids)
+        return f"WORSE: more confirmed messages were lost in {' '.join(losing_ids)}"
+    if comparison.has_become_unsafe:
+        return "WORSE: only the later run is NOT SAFE"
     open_ids = " ".join(change.id for change in comparison.results if change.is_worse)
     if open_ids:
         return f"OPEN: {open_ids} passed before, but there is no result now"
+    if comparison.before.manifest.altered or comparison.now.manifest.altered:
+        return "OPEN: files were changed or removed after their run"
+    if comparison.is_open:
+        return "OPEN: nothing is seen to be worse, but the later run has not judged everything"
     return "no promise is worse than before"
+
+
+def _list_losses(comparison: Comparison) -> Iterator[str]:
+    for loss in sorted(comparison.losses, key=lambda loss: loss.before - loss.now):
+        fate = "unverified" if loss.is_unverified else "lost"
+        yield f"{loss.title}: {loss.before:,} {fate}, now {loss.now:,} ({' '.join(loss.ids)})"
 
 
 def _list_results(comparison: Comparison) -> Iterator[str]:

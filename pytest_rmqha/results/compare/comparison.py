@@ -7,16 +7,19 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_rmqha.results.compare import files, times
+from pytest_rmqha.results.compare.losses import Loss, find_changed_losses
 from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Result, collect_ids, collect_results
 from pytest_rmqha.results.compare.times import PhaseChange, Time
+from pytest_rmqha.results.exit_code import IN_ANOTHER_RUN, NO_VERDICT, SAFE, UNSAFE
 from pytest_rmqha.results.model import FAILED, SUCCESSFUL, FileChange, Manifest
-from pytest_rmqha.results.overall import OverallResult, overall_result
+from pytest_rmqha.results.overall import OpenReason, OverallResult, RunState, overall_result
 from pytest_rmqha.results.runs import identity
 from pytest_rmqha.results.runs.identity import SAME_SETTINGS, Aspect, compare_stacks
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
 
 SETTINGS = (*(name for name in SAME_SETTINGS if name != "seed"), "deployment", "config", "app", "agreement")
 """The seed is omitted, because every run draws its own."""
+SELECTIONS = frozenset({OpenReason.NOT_CHOSEN, OpenReason.NOT_COLLECTED, OpenReason.NARROWED})
 
 
 @dataclass(frozen=True)
@@ -66,6 +69,7 @@ class Comparison:
     before: RunFolder
     now: RunFolder
     results: tuple[ResultChange, ...]
+    losses: tuple[Loss, ...]
     times: Mapping[Time, tuple[PhaseChange, ...]]
     within_noise: int
     setup: tuple[Aspect, ...]
@@ -74,7 +78,33 @@ class Comparison:
 
     @property
     def newly_failed(self) -> tuple[ResultChange, ...]:
-        return tuple(change for change in self.results if change.is_worse and change.now.state == FAILED)
+        return tuple(change for change in self.results if change.kind == PROMISE and change.now.state == FAILED)
+
+    @property
+    def worse_losses(self) -> tuple[Loss, ...]:
+        """Those that are certain. The others leave the comparison open."""
+        certain = [loss for loss in self.losses if loss.outcome == FAILED and not loss.is_unverified]
+        return tuple(loss for loss in certain if loss.is_worse)
+
+    @property
+    def has_become_unsafe(self) -> bool:
+        """Whether only the later run is NOT SAFE. Its files can prove that without a failed promise."""
+        return self.now.overall.state is RunState.FAILED and self.before.overall.state is not RunState.FAILED
+
+    @property
+    def is_open(self) -> bool:
+        """Whether something could be worse unseen. Two runs may leave out the same scenarios, however."""
+        if self.before.manifest.altered or any(loss.is_worse for loss in self.losses):
+            return True
+        open_before = self.before.overall.open
+        open_now = [item for item in self.now.overall.open if item.why not in IN_ANOTHER_RUN]
+        return any(item.why not in SELECTIONS or item not in open_before for item in open_now)
+
+    @property
+    def exit_code(self) -> int:
+        if self.newly_failed or self.worse_losses or self.has_become_unsafe:
+            return UNSAFE
+        return NO_VERDICT if self.is_open else SAFE
 
 
 def compare(before: RunFolder, now: RunFolder) -> Comparison:
@@ -86,6 +116,7 @@ def compare(before: RunFolder, now: RunFolder) -> Comparison:
         before=before,
         now=now,
         results=(*_find_changes(earlier, later, PROMISE), *_find_changes(earlier, later, DEMONSTRATION)),
+        losses=tuple(find_changed_losses(earlier, later)),
         times={time: times.find_changed_phases(time, earlier.outages, later.outages) for time in changed_times},
         within_noise=len(measured_times) - len(changed_times),
         setup=tuple(compare_setups(earlier, later)),

@@ -1,6 +1,7 @@
 """Builds the matrix of results, with a row for each promise and a column for each RabbitMQ release series.
 
 The shards of one run are merged into one column, as by ``rmqha report merge``. Every other run has its own column.
+A column has the verdict and the exit code that the merge of its runs would have.
 """
 
 from __future__ import annotations
@@ -12,8 +13,9 @@ from dataclasses import dataclass, field, replace
 from pytest_rmqha.model.expectations.series import SERIES, Series, parse_version
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Ids, Result, collect_ids, collect_results
-from pytest_rmqha.results.model import UNDECIDED, Manifest
-from pytest_rmqha.results.overall import OverallResult, RunState, overall_result
+from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
+from pytest_rmqha.results.model import UNDECIDED, Manifest, Setting
+from pytest_rmqha.results.overall import OverallResult, RunVerdict, overall_result
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.scenarios import catalogue
 
@@ -31,8 +33,7 @@ class Column:
     overall: OverallResult | None = None
     version: str = ""
     """The version as RabbitMQ reported it."""
-    has_failed: bool = True
-    """Whether a promise failed or pytest exited with an error."""
+    exit_code: int = NO_VERDICT
     missing: str = ""
     """Why there is no run, if ``runs`` is empty."""
 
@@ -64,7 +65,16 @@ class Matrix:
 
     @property
     def failed(self) -> tuple[str, ...]:
-        return tuple(column.name for column in self.columns if column.has_failed)
+        """The columns that are NOT SAFE or UNDECIDED, or have no run."""
+        failing = (RunVerdict.NOT_SAFE, RunVerdict.UNDECIDED)
+        return tuple(column.name for column in self.columns if not column.overall or column.overall.verdict in failing)
+
+    @property
+    def exit_code(self) -> int:
+        codes = {column.exit_code for column in self.columns}
+        if UNSAFE in codes:
+            return UNSAFE
+        return SAFE if codes == {SAFE} else NO_VERDICT
 
 
 def matrix(runs: Sequence[RunFolder], missing: Mapping[str, str] | None = None) -> Matrix:
@@ -149,10 +159,9 @@ def _identify_whole_run(run: RunFolder) -> object:
 
 def _build_column(runs: Sequence[RunFolder], known_ids: Ids) -> Column:
     manifests = [run.manifest for run in runs]
-    if len(manifests) == 1 and not manifests[0].shard:
-        merged = manifests[0]
-    else:
-        merged = merge(manifests, name=" ".join(run.name for run in runs))
+    merged = merge(manifests, name=" ".join(run.name for run in runs))
+    # A matrix shows verdicts, which known failures do not change.
+    merged = merged.model_copy(update={"settings": {**merged.settings, "fail_on_new": Setting(False)}})
 
     overall = overall_result(merged)
     return Column(
@@ -162,7 +171,7 @@ def _build_column(runs: Sequence[RunFolder], known_ids: Ids) -> Column:
         results_per_run=tuple(collect_results(manifest, known_ids) for manifest in manifests),
         overall=overall,
         version=str(merged.stack.get("rabbitmq", "")),
-        has_failed=merged.exit_status != 0 or overall.state == RunState.FAILED,
+        exit_code=get_exit_code(merged),
     )
 
 

@@ -60,6 +60,12 @@ class Evidence:
     def has(self, name: str) -> bool:
         return (self.folder / name).exists()
 
+    def add_to(self, manifest: Manifest) -> Manifest:
+        """Return the manifest with the altered files, which rule out SAFE."""
+        if not self.altered:
+            return manifest
+        return manifest.model_copy(update={"altered": list(dict.fromkeys([*manifest.altered, *self.altered]))})
+
 
 def installed_version(package: str) -> str:
     try:
@@ -212,10 +218,15 @@ def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manif
     return repairs.mark_run(manifest)
 
 
+def read_verified(folder: Path, *, asked_by: str) -> Manifest:
+    """Read a manifest for a verdict, which needs the run's files as the run has left them."""
+    return read_evidence(folder).add_to(read_manifest(folder, asked_by=asked_by))
+
+
 def read_unaltered(folder: Path, *, asked_by: str) -> Manifest:
     """Read a manifest whose results another run takes over. That run's own checksums would hide an edit."""
-    manifest = read_manifest(folder, asked_by=asked_by)
-    if MANIFEST in read_evidence(folder).altered:
+    manifest = read_verified(folder, asked_by=asked_by)
+    if MANIFEST in manifest.altered:
         raise UserInputError(
             asked_by,
             f"{folder / MANIFEST}, which was changed after its run",

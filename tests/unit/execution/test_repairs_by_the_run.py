@@ -44,7 +44,7 @@ def test_lease_fails_with_the_line_and_leaves_the_stack_fit(tmp_path, monkeypatc
     with pytest.raises(InvariantNotUpheld, match="did not return by itself") as raised:
         stop_keepalived_and_repair()
 
-    assert raised.value.check == RECOVERS
+    assert (raised.value.check, raised.value.subject) == (RECOVERS, "only keepalived")
     assert [location.text for location in raised.value.locations] == ["pidof haproxy || systemctl stop keepalived"]
     assert not stack.needs_rebuild
 

@@ -86,6 +86,48 @@ def test_newly_failed_promise_comes_first_and_fails_the_command(
     assert compare(capsys, now, before)[0] == 0, "what is kept again is no trouble"
 
 
+def failing_with_loss(lost: int, unverified: int = 0) -> dict[str, Any]:
+    record = measured(outcome="failed", verdicts=[stalled(22.0, "BROKEN")])
+    record["measured"] |= {"lost": lost, "undecided": unverified}
+    return record
+
+
+@pytest.mark.parametrize(
+    ("before", "now", "code"), [(0, 25_000, 1), (0, 1, 1), (100, 1000, 1), (3, 200, 0), (8000, 9000, 0), (200, 3, 0)]
+)
+def test_change_of_a_loss_is_listed_and_fails_the_command_if_chance_does_not_explain_it(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], before: int, now: int, code: int
+) -> None:
+    earlier = write_run(tmp_path, old_manifest("before", failing_with_loss(before)))
+    later = write_run(tmp_path, old_manifest("now", failing_with_loss(now)))
+
+    exit_code, output = compare(capsys, earlier, later)
+
+    assert exit_code == code
+    assert f"  queue leader killed: {before:,} lost, now {now:,} (N1)" in output
+    assert "nothing has changed beyond noise" not in output
+    assert (output[-1] == "WORSE: more confirmed messages were lost in N1") == bool(code)
+
+
+def test_unverified_messages_leave_the_comparison_open(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    earlier = write_run(tmp_path, old_manifest("before", failing_with_loss(0)))
+    later = write_run(tmp_path, old_manifest("now", failing_with_loss(0, unverified=500)))
+
+    code, output = compare(capsys, earlier, later)
+
+    assert code == 3
+    assert "  queue leader killed: 0 unverified, now 500 (N1)" in output
+
+
+def test_failure_of_a_promise_that_was_undecided_is_worse(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    earlier = write_run(tmp_path, old_manifest("before", measured(outcome="undecided")))
+    later = write_run(tmp_path, old_manifest("now", failing_with_loss(0)))
+
+    code, output = compare(capsys, earlier, later)
+
+    assert (code, output[-1]) == (1, "WORSE: N1 failed now, and had not failed before")
+
+
 def test_an_outage_says_which_phase_has_grown(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The earlier run is of format 1 and has ledgers, the later one notes its outages."""
     before = write_run(tmp_path, old_manifest("before"))
@@ -184,7 +226,7 @@ def test_interrupted_run_has_no_result_for_unreached_scenarios(
         "      the run ended early",
         "",
     ], "and nothing of files that nobody knows"
-    assert (code, output[-1]) == (0, "OPEN: V1 V2 passed before, but there is no result now")
+    assert (code, output[-1]) == (3, "OPEN: V1 V2 passed before, but there is no result now")
 
 
 def test_a_merged_run_is_compared_like_any_other(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

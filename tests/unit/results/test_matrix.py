@@ -72,7 +72,8 @@ def test_matrix_passes_if_every_series_passes(lines: Path, capsys: pytest.Captur
 
 def test_an_incomplete_run_is_not_reported_as_passed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_run(tmp_path, old_manifest("part", promises=["N1", "V4"]))
-    assert matrix(capsys, tmp_path, "part")[1][-1] == "matrix: nothing failed, but incomplete: 3.10"
+    code, output = matrix(capsys, tmp_path, "part")
+    assert (code, output[-1]) == (3, "matrix: nothing failed, but incomplete: 3.10")
 
 
 def test_each_cell_leads_to_the_document_of_its_run(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -118,7 +119,7 @@ def test_the_shards_of_a_run_are_one_column(tmp_path: Path, capsys: pytest.Captu
 def test_missing_shard_fails_the_matrix(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_run(tmp_path, shard(1, measured()))
     code, output = matrix(capsys, tmp_path, "part1")
-    assert (code, output[1].split(), output[-1]) == (1, ["INCOMPLETE"], "matrix: not passed: 3.10")
+    assert (code, output[1].split(), output[-1]) == (3, ["INCOMPLETE"], "matrix: nothing failed, but incomplete: 3.10")
 
 
 def test_two_runs_of_one_series_are_distinguished(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -208,7 +209,7 @@ def test_interrupt_stops_the_matrix_and_keeps_the_results_so_far(
     assert series.main(["3.8", "3.10", "--reports", str(tmp_path)]) == 1
     printed_lines = capsys.readouterr().out.splitlines()
     assert "3.10: no run: interrupted before it started" in printed_lines
-    assert printed_lines[-1] == "matrix: not passed: 3.8, 3.10"
+    assert printed_lines[-1] == "matrix: not passed: 3.10"
 
 
 def test_each_series_gets_its_images_and_its_store() -> None:

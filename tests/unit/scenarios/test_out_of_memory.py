@@ -40,8 +40,9 @@ def test_crash_for_lack_of_the_machines_memory_is_undecided():
 def test_other_kill_or_the_users_own_limit_still_fails(is_oom_killed, limit):
     stack = make_stack(is_oom_killed=is_oom_killed, limit=limit)
 
-    with pytest.raises(InvariantNotUpheld, match="unexpected log messages"), open_lease(stack):
+    with pytest.raises(InvariantNotUpheld, match="unexpected log messages") as raised, open_lease(stack):
         pass
+    assert raised.value.subject == "a broker that has crashed"
 
 
 def test_start_that_fails_for_lack_of_the_machines_memory_is_undecided():

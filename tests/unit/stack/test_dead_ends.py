@@ -104,6 +104,14 @@ def test_manual_mirror_with_an_unread_backlog_is_not_waited_for(world, evidence,
     assert "60 s" not in str(early)
 
 
+def test_failure_says_whether_only_queues_are_unhealthy(world, evidence, clock):
+    evidence.add_lagging_queue()
+    assert fail_to_become_healthy(world, clock)[0].subject == "only queues"
+
+    world.holders.clear()
+    assert fail_to_become_healthy(world, clock)[0].subject == ""
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "entry",

@@ -14,6 +14,7 @@ import pytest
 from pytest_rmqha import cli
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.results.exit_code import get_exit_code
 from pytest_rmqha.results.legacy import parse_check
 from pytest_rmqha.results.model import Check, Manifest, Measured, ScenarioRecord
 from pytest_rmqha.results.runs import manifest as manifests
@@ -49,9 +50,10 @@ def test_the_schema_rejects_wrong_values(wrong: dict[str, Any]) -> None:
 @pytest.mark.parametrize("name", ["format-1", "format-2", "format-3"])
 def test_an_old_run_opens_in_every_command_and_is_not_rewritten(tmp_path: Path, name: str) -> None:
     run, other = (shutil.copytree(OLD_RUNS / name, tmp_path / copy) for copy in ("run", "other"))
-    for command in (["verdict"], ["summary"], ["annotations"], ["compare", other], ["matrix", "--reports", tmp_path]):
+    for command in (["verdict"], ["summary"], ["annotations"], ["compare", other]):
         assert cli.main(["report", *map(str, command), str(run)]) == 0
-    cli.main(["report", "merge", str(run), "--into", str(tmp_path / "merged")])
+    for command in (["matrix", "--reports", tmp_path], ["merge", "--into", tmp_path / "merged"]):
+        assert cli.main(["report", *map(str, command), str(run)]) == get_exit_code(read(run))
 
     old, merged = read(run), read(tmp_path / "merged")
     assert (run / "manifest.json").read_bytes() == (OLD_RUNS / name / "manifest.json").read_bytes()

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes
     title="every MQTT, STOMP and stream port answers while any one broker is down",
     situation="each broker's ports closed in turn",
     runs_with="balancers",
-    traits=["plugin_ports"],
+    traits=["plugin_ports", "kills_broker"],
 )
 @observes(try_ports_without_each_broker)
 def test_every_plugin_port_answers_while_each_broker_is_down(request, rmq_observe, rmq_note):

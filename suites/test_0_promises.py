@@ -377,6 +377,7 @@ def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, r
     title="every AMQP port of the entry point serves clients while any one broker is down",
     situation="each broker's ports closed in turn",
     runs_with="balancers",
+    traits=["kills_broker"],
 )
 @observes(try_ports_without_each_broker)
 def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_observe, rmq_note):

@@ -6,6 +6,7 @@ import math
 import pytest
 from experiments.node_failure.rejoin import time_rejoin
 from experiments.partitions.cuts import detection_budget, recovery_budget
+from experiments.waits import note_held
 
 from pytest_rmqha.testing import (
     COLD_START,
@@ -55,6 +56,7 @@ WATCH_ON_MNESIA = seconds(8)  # a resumed node that has not rejoined by then is 
     title="without a majority a quorum queue confirms nothing, and it recovers without message loss",
     situation="majority of the brokers killed",
     expects="majority_lost",
+    traits=["kills_broker"],
 )
 @experiment(seconds=35, faults=[killed_at_once])
 def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage, rmq_budget, rmq_diagnose):
@@ -75,11 +77,13 @@ def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage, 
     with workload.running(progress_within=seconds(60)):
         workload.pin_publisher(survivor)
         with rmq_stage.chaos.inject(killed_at_once(cluster, majority)):
+            killed_at = clock.now()
             attempted_before, _ = workload.count_messages("pinned")
             confirmed = workload.count_confirms_within(3, after=1)
             attempted_after, _ = workload.count_messages("pinned")
             is_paused = str(survivor) in cluster.find_paused()
             started_at = clock.now()  # leaving the block starts the brokers
+            note_held(rmq_stage, started_at - killed_at)
         workload.await_progress(within=seconds(60))
         cluster.settled_messages(BACKLOG, survivor)
         workload.consume(BACKLOG)

@@ -612,6 +612,7 @@ def check_cancellations(
     kind="demonstration",
     title="automatic acknowledgement loses in-flight messages when the leader is killed",
     situation="leader killed, consumer using auto-ack",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_requires("mirroring_policy")

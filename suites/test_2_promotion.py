@@ -135,6 +135,7 @@ def check_unavailable_without_loss(queue: Unsynced, filled: int = FILLED) -> tup
     title="ha-promote-on-failure: always promotes an empty mirror and loses all messages",
     situation="leader killed, empty mirror promoted",
     expects="promotes_on_failure",
+    traits=["kills_broker"],
 )
 @observes(the_master_is_killed)
 def test_promote_on_failure_always_loses_unsynced_messages(rmq_observe):
@@ -150,6 +151,7 @@ def test_promote_on_failure_always_loses_unsynced_messages(rmq_observe):
     title="ha-promote-on-failure: when-synced leaves the queue down if no mirror is synchronised",
     situation="leader killed, no mirror promotable",
     expects="waits_on_failure",
+    traits=["kills_broker"],
 )
 @observes(the_master_is_killed)
 def test_promote_when_synced_leaves_queue_unavailable_after_leader_is_killed(rmq_observe):
@@ -213,6 +215,7 @@ def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(rmq_observ
     kind="demonstration",
     title="killing the leader during synchronisation leaves an empty mirror",
     situation="leader killed during synchronisation",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_requires("links")
 @experiment(seconds=75, faults=[killed, narrowed])

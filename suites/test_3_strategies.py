@@ -105,6 +105,7 @@ def await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
     title="with ignore, the cluster stays split until one side restarts and loses its data",
     situation="one broker isolated (ignore)",
     expects="ignore",
+    traits=["cuts_network"],
 )
 @pytest.mark.rmq_variant("ignore")
 @experiment(seconds=90, faults=[isolated])
@@ -136,6 +137,7 @@ def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(rmq_stage)
     title="autoheal discards messages that the losing side confirmed",
     situation="one broker isolated (autoheal)",
     expects="autoheal",
+    traits=["cuts_network"],
 )
 @pytest.mark.rmq_variant("autoheal")
 @experiment(seconds=90, faults=[isolated])
@@ -156,6 +158,7 @@ def test_autoheal_drops_what_the_losing_side_had_confirmed(rmq_stage):
     title="autoheal lets a single broker win if it has the most clients",
     situation="busiest broker isolated (autoheal)",
     expects="autoheal",
+    traits=["cuts_network"],
 )
 @pytest.mark.rmq_variant("autoheal")
 @experiment(seconds=90, faults=[isolated])
@@ -175,6 +178,7 @@ def test_autoheal_lets_a_single_broker_win_that_has_most_clients(rmq_stage):
     kind="demonstration",
     title="pause_if_all_down pauses healthy brokers when the only listed node is killed",
     situation="only pause_if_all_down node killed",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_variant("pause-if-all-down")
 @experiment(seconds=80, faults=[killed])

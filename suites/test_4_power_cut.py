@@ -51,7 +51,7 @@ pytestmark = [
     situation="power cut on a queue leader's host",
     chapter=0,
     runs_with="partitions",
-    traits=["dead_broker", "power_cut"],
+    traits=["dead_broker", "power_cut", "kills_broker"],
 )
 @experiment(seconds=20, faults=[power_cut], symptoms=[Symptom.CLUSTER_FORMATION], under_load=True)
 def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
@@ -84,7 +84,7 @@ def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_b
     situation="power cut on all hosts",
     chapter=0,
     runs_with="whole_cluster",
-    traits=["restarts_cluster", "power_cut"],
+    traits=["restarts_cluster", "power_cut", "kills_broker"],
 )
 @experiment(
     seconds=25,

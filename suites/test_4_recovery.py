@@ -26,7 +26,7 @@ from experiments.restart.whole_cluster import (
     seconds_since_heal,
     stop_brokers_in_turn,
 )
-from experiments.waits import read_counter
+from experiments.waits import note_held, read_counter
 
 from pytest_rmqha.testing import (
     BROKER_KILL,
@@ -128,6 +128,8 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budg
         first_wait = watch_waiting(first, start_timed(first), rmq_stage.series)
         second_wait = watch_waiting(second, start_timed(second), rmq_stage.series)
         ports_of_first = client_ports(listening_ports(first), first)
+        if first_wait.waited and second_wait.waited:
+            note_held(rmq_stage, first_wait.lasted + second_wait.lasted)
         start_in_order((first, second, third))
 
     reason = f"two brokers must wait for the third: the first {first_wait}; the second {second_wait}"
@@ -222,6 +224,7 @@ def interrupt_boot(
     "B10",
     title="a broker killed while booting joins the cluster on its next start",
     situation="broker killed while booting",
+    traits=["kills_broker"],
 )
 @experiment(seconds=55, faults=[interrupt_boot, killed])
 def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage, rmq_budget, rmq_diagnose):

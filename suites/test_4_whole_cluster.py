@@ -17,6 +17,7 @@ from experiments.restart.whole_cluster import (
     watch_last_stopped,
 )
 from experiments.restart.wrong_order import WrongOrderLoad
+from experiments.waits import note_held
 
 from pytest_rmqha.testing import (
     COLD_START,
@@ -81,6 +82,8 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     with load.running(), stop_brokers_in_turn(rmq_stage, title, after_first=load.confirm_late_messages):
         started_at = start_timed(first)
         wait = watch_waiting(first, started_at, rmq_stage.series)
+        if wait.waited:
+            note_held(rmq_stage, wait.lasted)
 
         started_at = start_timed(*last)
         solo_start = watch_last_stopped(last[0], started_at, rmq_stage.series)
@@ -112,7 +115,7 @@ def describe_wrong_order(cluster: Cluster) -> str:
     "B7",
     title="confirmed persistent messages survive killing all brokers at once",
     situation="all brokers killed",
-    traits=["restarts_cluster"],
+    traits=["restarts_cluster", "kills_broker"],
 )
 @pytest.mark.rmq_on_servers(several_members=True)
 @observes(kill_all_nodes)
@@ -194,6 +197,7 @@ def test_broker_started_alone_after_all_were_killed_waits_for_its_peers(rmq_obse
     kind="promise",
     title="after all brokers are killed, a lone broker waits for the others and no message is lost",
     situation="all brokers killed, one started alone",
+    traits=["kills_broker"],
 )
 @observes(kill_all_nodes_and_start_one)
 def test_cluster_recovers_when_one_broker_starts_first_after_all_were_killed(rmq_observe, rmq_budget, rmq_diagnose):

@@ -388,7 +388,7 @@ def test_node_reset_deletes_its_unreplicated_queues(rmq_stage):
     queues = cluster.declare(UNREPLICATED, home=leaver), rmq_stage.replicated(REPLICATED, home=leaver)
     workload = rmq_stage.workload(*queues, quiet_clients=False)
     workload.prepare()
-    rmq_stage.expect_loss(UNREPLICATED, reason="their only replica is reset")
+    rmq_stage.expect_loss(UNREPLICATED, reason="they were in an unreplicated queue, whose broker was reset")
     confirmed = rmq_stage.fill_queues(workload, queues, MESSAGES)
 
     queues_before = count_queues_on(leaver)

@@ -139,6 +139,7 @@ def check_remaining_messages(restart: RestartAfterDiscLoss, *, keeps_late_queue:
     kind="demonstration",
     title="RAM nodes keep serving without the only disc node, but new declarations are not persisted",
     situation="only disc node killed",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_requires("one_disc")
 @observes(kill_disc_node_then_restart_cluster)
@@ -155,6 +156,7 @@ def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(rmq_obse
     "C3",
     title="with one of two disc nodes down, the cluster serves clients and persists declarations",
     situation="one of two disc nodes killed",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_requires("two_discs")
 @observes(kill_disc_node_then_restart_cluster)

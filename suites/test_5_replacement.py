@@ -49,6 +49,7 @@ MESSAGES = 500
     "C5",
     title="a blank broker replaces a dead one under load, and every queue regains its replicas",
     situation="dead broker replaced by a blank one",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_requires("three_nodes", "links", "quorum", "all_disc", "disposable")
 @experiment(seconds=35, faults=[killed])

@@ -106,6 +106,7 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagno
     "H1",
     title="the service manager restarts a killed broker, HAProxy and keepalived",
     situation="each program killed in turn",
+    traits=["kills_broker", "drops_vip"],
 )
 @pytest.mark.rmq_requires("two_nodes")
 @experiment(seconds=100, faults=[crashed])

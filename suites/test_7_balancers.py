@@ -277,6 +277,7 @@ def check_one_holder(failover: VipFailover, limit: Budget, budget: Budgets) -> V
     kind="demonstration",
     title="both balancers hold the VIP while VRRP is blocked, and only one afterwards",
     situation="VRRP blocked between the balancers",
+    traits=["drops_vip"],
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
@@ -682,6 +683,7 @@ def await_reconnected(stage: Stage, clients: tuple[str, ...], since: float) -> s
     kind="demonstration",
     title="killing keepalived leaves the VIP on two hosts until keepalived restarts",
     situation="keepalived killed on the VIP holder",
+    traits=["drops_vip"],
 )
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")

@@ -307,6 +307,7 @@ def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rm
     kind="demonstration",
     title="unsafe client settings lose messages where a careful client loses none",
     situation="broker of unsafe clients killed",
+    traits=["kills_broker"],
 )
 @observes(kill_broker_of_unsafe_clients)
 def test_publishing_without_confirms_loses_messages_silently(rmq_observe):

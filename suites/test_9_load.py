@@ -46,6 +46,7 @@ LOG_INDEX = re.compile(r'Log Index">>,\s*(\d+)')  # {<<"Last Log Index">>,102003
     "L10",
     title="a backlog of 100,000 messages survives a leader kill and a cluster restart",
     situation="leader kill and restart with a large backlog",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=85, faults=[killed, stopped_at_once])

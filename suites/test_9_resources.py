@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 from experiments.probes.alarm_checks import await_reaction, list_alarm_checks
-from experiments.waits import await_counter, await_stable, count_confirms
+from experiments.waits import await_counter, await_stable, count_confirms, note_held
 
 from pytest_rmqha.testing import (
     BROKER_KILL,
@@ -78,13 +78,14 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budge
 
         with rmq_stage.chaos.inject(memory_alarm(rmq_stage.cluster, alarmed)):
             raised_at = find_event(rmq_stage.events, EventKind.FAULT_INJECTED).at
-            await_all_notified(rmq_stage, ClientEventKind.BLOCKED, publishers, raised_at)
+            blocked_at = await_all_notified(rmq_stage, ClientEventKind.BLOCKED, publishers, raised_at)
             confirms_at_block = await_last_confirm(workload)
             await_reaction(health_checks)
             consumed = consume_backlog(workload)
             confirmed = count_confirms(workload) - confirms_at_block
 
         cleared_at = find_event(rmq_stage.events, EventKind.FAULT_HEALED).at
+        note_held(rmq_stage, cleared_at - blocked_at)
         unblocked_at = await_all_notified(rmq_stage, ClientEventKind.UNBLOCKED, publishers, cleared_at)
         workload.await_progress(within=seconds(15), streams=sorted(publishers), deliveries=False)
 
@@ -110,6 +111,7 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budge
     "L2",
     title="a disk alarm blocks publishers on every broker, including one that restarts meanwhile",
     situation="queue leader killed during a disk alarm",
+    traits=["kills_broker"],
 )
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=28, faults=[disk_alarm, killed])
@@ -124,10 +126,12 @@ def test_disk_alarm_blocks_all_publishers_across_a_leader_kill(rmq_stage, rmq_bu
     with workload.running():
         with rmq_stage.chaos.inject(disk_alarm(cluster, alarmed)):
             unblocked_before = find_unblocked(rmq_stage, workload, "before")
+            blocked_at = clock.now()
             with rmq_stage.chaos.inject(killed(cluster, leader)):
                 cluster.await_leader(workload.queue, other_than=leader, within=seconds(15))
             unblocked_after = find_unblocked(rmq_stage, workload, "after")
             cleared_at = clock.now()
+            note_held(rmq_stage, cleared_at - blocked_at)
         workload.await_progress(within=seconds(30), streams=list(workload.progress()))
 
     history = workload.history

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
+from fnmatch import fnmatchcase
 
 from pytest_rmqha.base import clock
 from pytest_rmqha.execution.observation import Observed
@@ -21,8 +23,10 @@ def measure(observed: Observed) -> Measured:
     loads = [figures(history, observed.events) for history in observed.histories]
     longest = max(loads, key=lambda load: _find_longest_gap(load) or 0.0)
     doubts = [load.why_undecided for load in loads if load.undecided]
+    held = sum(event.data.get("held_for", 0.0) for event in observed.events if event.at >= observed.began)
+    longest_gap = _find_longest_gap(longest)
     return Measured(
-        outage=_find_longest_gap(longest),
+        outage=None if longest_gap is None else max(longest_gap - held, 0.0),
         lost=sum(load.lost for load in loads),
         duplicated=sum(load.duplicated for load in loads),
         unknown=sum(load.unknown for load in loads),
@@ -31,10 +35,34 @@ def measure(observed: Observed) -> Measured:
         undecided=sum(load.undecided for load in loads),
         why_undecided=doubts[0] if doubts else "",
         rate=max(measure_rate(history) for history in observed.histories),
-        ordinary_outage=measure_outage(observed.ordinary) if observed.ordinary else None,
+        ordinary_outage=_measure_ordinary_outage(observed, held),
         longest_delay=_find_longest_delay(observed),
         at_risk=_sum_at_risk(observed),
+        held=held,
+        why_intended=_explain_intended_loss(observed),
     )
+
+
+def _measure_ordinary_outage(observed: Observed, held: float) -> WaitLength | None:
+    if observed.ordinary is None:
+        return None
+    wait = measure_outage(observed.ordinary)
+    return replace(wait, seconds=max(wait.seconds - held, 0.0))
+
+
+def _explain_intended_loss(observed: Observed) -> str:
+    """Return the declared reasons for the lost messages, or "" if a loss has none."""
+    losing_streams: list[str] = []
+    for history in observed.histories:
+        losing_streams += [stream.name for stream in history.streams if stream.lost.count()]
+
+    reasons = []
+    for name in losing_streams:
+        declared = [reason for pattern, reason in observed.expected_losses.items() if fnmatchcase(name, pattern)]
+        if not declared:
+            return ""
+        reasons += declared
+    return "; ".join(dict.fromkeys(reasons))
 
 
 def _sum_at_risk(observed: Observed) -> int | None:

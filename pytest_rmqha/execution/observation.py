@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -54,6 +55,8 @@ class Observed:
     """What was abnormal during the faults, apart from their victims."""
     ordinary: OrdinaryRecord | None = None
     """What the ordinary clients observed, if they ran."""
+    expected_losses: Mapping[str, str] = field(default_factory=dict)
+    """The patterns of the streams that lose messages on purpose, each with its reason."""
 
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
@@ -90,6 +93,7 @@ class Observed:
             safety=stage.safety,
             abnormal_state=describe_abnormal_state(stage, events),
             ordinary=ordinary,
+            expected_losses=dict(stage.expected_losses),
         )
 
     @property

@@ -7,12 +7,14 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.model.expectations.scenarios import describe_test, split_parameters
+from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.model.waits import Precision, WaitLength, find_longest, is_materially_longer
 from pytest_rmqha.results.model import (
     FAILED,
     STALL_CHECKS,
     SUCCESSFUL,
     UNDECIDED,
+    Check,
     Deselected,
     Measured,
     RunProblem,
@@ -51,11 +53,16 @@ class Experiment:
 
     @property
     def outage(self) -> float | None:
-        """The longest outage in seconds, or None if none was measured."""
+        """The longest outage in seconds, without the time that the run has added, or None if none was measured."""
         outages = []
         for record in self.records:
             outages += _list_outages(record)
         return max(outages, default=None)
+
+    @property
+    def held(self) -> float:
+        """The seconds for which the run kept the clients waiting on purpose."""
+        return max(record.measured.held for record in self.records)
 
     @property
     def ordinary_outage(self) -> WaitLength | None:
@@ -99,6 +106,15 @@ class Experiment:
     def lost(self) -> int | None:
         """The confirmed messages that were lost, or None if they were not counted."""
         return _sum_known(_count_lost(records) for records in self._group_workloads())
+
+    @property
+    def why_intended(self) -> str:
+        """The reasons that were declared for all of its loss, or "" if a check has failed for a loss."""
+        for record in self.records:
+            if any(_is_failure_for_loss(check) for check in record.checks):
+                return ""
+        reasons = [record.measured.why_intended for record in self.records if record.measured.lost]
+        return "; ".join(dict.fromkeys(reasons)) if all(reasons) else ""
 
     @property
     def at_risk(self) -> int | None:
@@ -170,7 +186,13 @@ def _omit_own_workload(measured: Measured) -> Measured:
         ordinary_outage=measured.ordinary_outage,
         at_risk=measured.at_risk,
         is_lower_limit=measured.is_lower_limit,
+        held=measured.held,
     )
+
+
+def _is_failure_for_loss(check: Check) -> bool:
+    is_about_loss = check.counts_lost or check.is_about_recovery_point or check.severity is Severity.LOSS
+    return is_about_loss and check.outcome == FAILED
 
 
 def _sum_known(counts: Iterable[int | None]) -> int | None:
@@ -179,8 +201,11 @@ def _sum_known(counts: Iterable[int | None]) -> int | None:
 
 
 def _list_outages(record: ScenarioRecord) -> list[float]:
-    stalls = [check.value for check in record.checks if check.name in STALL_CHECKS]
-    return [seconds for seconds in (record.measured.outage, *stalls) if seconds is not None]
+    outages = [] if record.measured.outage is None else [record.measured.outage]
+    for check in record.checks:
+        if check.name in STALL_CHECKS and check.value is not None:
+            outages.append(max(check.value - record.measured.held, 0.0))
+    return outages
 
 
 def _count_at_risk(records: Sequence[ScenarioRecord]) -> int | None:

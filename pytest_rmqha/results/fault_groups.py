@@ -1,6 +1,7 @@
 """Sums up a run by the four faults that most readers ask about. A fifth group has all the rest, so nothing is hidden.
 
-The tests of one experiment share its messages, so an experiment belongs to one group as a whole.
+The tests of one experiment share its messages, so its figures belong to one group as a whole. Its result counts in
+every group whose fault it injects.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from pytest_rmqha.results.experiments import NOT_STARTED, Experiment, Impact, gr
 from pytest_rmqha.results.model import ACCEPTED, FAILED, SUCCESSFUL, Manifest, ScenarioRecord
 from pytest_rmqha.results.overall import OpenReason, OverallResult
 from pytest_rmqha.results.problems import collect_test_problems
+from pytest_rmqha.results.worst_outages import is_cluster_restart
 from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids
 
 
@@ -81,12 +83,16 @@ class GroupSummary:
 def summarise_groups(manifest: Manifest, overall: OverallResult) -> list[GroupSummary]:
     """Return a summary of each of the four faults, and one of the rest unless the run has nothing else."""
     records_by_group: dict[OverviewGroup, list[ScenarioRecord]] = {group: [] for group in OverviewGroup}
+    judged_by_group: dict[OverviewGroup, list[ScenarioRecord]] = {group: [] for group in OverviewGroup}
     for experiment in group_experiments(manifest.scenarios):
-        records_by_group[_find_group_of_experiment(experiment)].extend(experiment.records)
+        groups = _find_groups_of_experiment(experiment)
+        records_by_group[groups[0]].extend(experiment.records)
+        for group in groups:
+            judged_by_group[group].extend(experiment.records)
 
     summaries = []
     for group, records in records_by_group.items():
-        result = _judge_group(group, records, manifest, overall)
+        result = _judge_group(group, judged_by_group[group], manifest, overall)
         if group is OverviewGroup.OTHER and result is GroupResult.NOT_TESTED:
             continue
         summaries.append(GroupSummary(group=group, result=result, impact=Impact.of(records)))
@@ -118,18 +124,20 @@ def _has_ended_early(experiment: Experiment) -> bool:
     return any(record.exception and not record.exception.repeats_check for record in experiment.records)
 
 
-def _find_group(ids: Iterable[str]) -> OverviewGroup:
+def _find_groups(ids: Iterable[str]) -> list[OverviewGroup]:
     names = set(ids)
-    for group, trait in TRAITS.items():
-        if names & find_ids(trait):
-            return group
-    return OverviewGroup.OTHER
+    groups = [group for group, trait in TRAITS.items() if names & find_ids(trait)]
+    return groups or [OverviewGroup.OTHER]
 
 
-def _find_group_of_experiment(experiment: Experiment) -> OverviewGroup:
+def _find_groups_of_experiment(experiment: Experiment) -> list[OverviewGroup]:
+    """Return the groups in which its result counts. The first one gets its figures."""
     if experiment.situation == NOT_STARTED:  # no fault was injected
-        return OverviewGroup.OTHER
-    return _find_group(list_ids(experiment.records))
+        return [OverviewGroup.OTHER]
+    groups = _find_groups(list_ids(experiment.records))
+    if OverviewGroup.KILLED_BROKER in groups and is_cluster_restart(experiment.records):
+        return [OverviewGroup.OTHER, *groups]  # the boot of a whole cluster is not what one killed broker costs
+    return groups
 
 
 def _judge_group(
@@ -140,7 +148,7 @@ def _judge_group(
     failed_earlier = [test for test in manifest.left_out if test.has_failed and test.kind == PROMISE]
     if any(record.outcome == FAILED for record in promises):
         return GroupResult.FAILED
-    if any(_find_group(test.ids) is group for test in failed_earlier):
+    if any(group in _find_groups(test.ids) for test in failed_earlier):
         return GroupResult.FAILED
     if any(record.outcome not in SUCCESSFUL for record in records):
         return GroupResult.UNDECIDED
@@ -166,4 +174,4 @@ def _lacks_tests(group: OverviewGroup, manifest: Manifest, overall: OverallResul
     for record in manifest.scenarios:
         if record.exception and record.exception.stack_not_up:
             missing_ids += record.ids
-    return any(_find_group([name]) is group for name in missing_ids)
+    return any(group in _find_groups([name]) for name in missing_ids)

@@ -230,6 +230,10 @@ class Measured:
     """The confirmed messages that were not yet acknowledged in the queues that a fault struck, if they were counted."""
     is_lower_limit: bool = False
     """Whether a fault was repaired before the stack's timers had run out, so that ``outage`` is a lower limit."""
+    held: Number = 0.0
+    """The seconds for which the run kept the clients waiting on purpose. The outages leave them out; checks do not."""
+    why_intended: str = ""
+    """The reason that the scenario gave beforehand for the loss, if that covers every lost message."""
 
     @property
     def experiment(self) -> str:
@@ -465,6 +469,8 @@ class RunProblem:
     """Whether messages can be lost, even if none was."""
     is_lower_limit: bool = False
     """Whether the run cut that wait short."""
+    is_worst_case: bool = False
+    """Whether the check has failed for a time that was computed for the worst moment of a fault, and not measured."""
 
     @property
     def is_undecided_part(self) -> bool:

@@ -80,6 +80,7 @@ def _add_harm(problem: RunProblem, check: Check) -> RunProblem:
         waited=check.value if is_finished_wait else None,
         needed_repair=check.needed_repair,
         is_lower_limit=check.is_lower_limit,
+        is_worst_case=check.is_worst_case,
     )
 
 

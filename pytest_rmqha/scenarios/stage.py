@@ -89,8 +89,8 @@ class Stage:
     """The agreement's load, if it runs beside this experiment."""
     may_mirror: bool = True
     """If false, the stack's policies mirror nothing, and ``series.has_mirrors`` is false for every release series."""
-    expected_losses: list[str] = field(default_factory=list)
-    """The stream names that were passed to ``expect_loss``."""
+    expected_losses: dict[str, str] = field(default_factory=dict)
+    """The stream names that were passed to ``expect_loss``, each with its reason."""
     expected_splits: list[str] = field(default_factory=list)
     """The titles of the faults that were passed to ``expect_two_holders``."""
     safety: tuple[Verdict, ...] = ()
@@ -121,7 +121,7 @@ class Stage:
 
     def expect_loss(self, *streams: str, reason: str) -> None:
         """Declare that the scenario loses confirmed messages of these streams on purpose. Names may contain ``*``."""
-        self.expected_losses += streams
+        self.expected_losses.update(dict.fromkeys(streams, reason))
         self.timeline.add(EventKind.NOTE, self.name, f"loss is expected in {', '.join(streams)}: {reason}")
 
     def expect_two_holders(self, during: Fault) -> Fault:

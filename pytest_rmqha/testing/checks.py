@@ -142,7 +142,9 @@ def check_time(
 
     if math.isfinite(value):
         took = "can take up to" if is_worst_case else "took"
-        reason = f"{subject} {took} {value:.1f} s to {action} (limit {limit:g} s)"
+        is_at_limit = value >= limit and round(value, 1) == round(limit, 1)
+        bound = f"must be less than {limit:g} s" if is_at_limit else f"limit {limit:g} s"
+        reason = f"{subject} {took} {value:.1f} s to {action} ({bound})"
     else:
         reason = f"{subject} did not {action} within {limit:g} s"
     if detail:

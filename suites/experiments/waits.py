@@ -78,6 +78,11 @@ def note_cut_short(stage: Stage) -> None:
     stage.timeline.add(EventKind.NOTE, fault, "stopped waiting, although the stack may yet react", cut_short=True)
 
 
+def note_held(stage: Stage, duration: float) -> None:
+    """Record that the run kept its fault for these seconds while no client could be served. Outages leave them out."""
+    stage.timeline.add(EventKind.NOTE, stage.name, "kept the clients waiting on purpose", held_for=duration)
+
+
 def makes_progress(workload: Workload, within: Budget, **options: Any) -> bool:
     """Wait like ``Workload.await_progress``, and return whether the clients were served in time."""
     try:

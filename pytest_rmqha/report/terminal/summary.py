@@ -236,7 +236,17 @@ def _format_faults(manifest: Manifest, experiments: Sequence[Experiment], width:
         lines.append(f"* {NO_RECOVERY}")
     if any(experiment.is_lower_limit and not experiment.needed_repair for experiment in combined):
         lines += wrap(LOWER_LIMIT_LEGEND, width)
-    return lines
+    return lines + wrap_all(list(_explain_figures(combined)), width)
+
+
+def _explain_figures(experiments: Sequence[Experiment]) -> Iterator[str]:
+    """Yield why each intended loss has happened, and the time that each outage leaves out."""
+    for experiment in experiments:
+        ids = " ".join(list_ids(experiment.records))
+        if experiment.why_intended:
+            yield f"intended ({ids}): the scenario loses these messages on purpose: {experiment.why_intended}"
+        if experiment.held and experiment.outage is not None:
+            yield f"outage ({ids}): without the {experiment.held:.1f} s for which the run kept the fault on purpose"
 
 
 def _combine_faultless(experiments: Sequence[Experiment]) -> list[Experiment]:
@@ -286,7 +296,9 @@ def _format_figures(experiment: Experiment) -> dict[str, str]:
 def _format_lost(experiment: Experiment) -> str:
     """Return a cell such as "0", "12 (intended)" or "3, 40 unverified", or "-" if nothing was counted."""
     lost = "-" if experiment.lost is None else str(experiment.lost)
-    if experiment.lost and experiment.outcome in SUCCESSFUL:
+    if experiment.why_intended:
+        lost += " (intended)"
+    elif experiment.lost and experiment.outcome in SUCCESSFUL:
         lost += " (intended)" if experiment.has_demonstration else " (allowed)"
     if not experiment.undecided:
         return lost

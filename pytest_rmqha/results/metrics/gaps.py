@@ -23,7 +23,11 @@ PINNED_CLIENTS = ("pinned", "c.pinned")
 
 
 def closed_gaps(history: History, kind: str) -> tuple[TrafficGap, ...]:
-    """Return the gaps of one kind that count as stalls. An open gap ends with the workload."""
+    """Return the gaps of one kind that count as stalls. An open gap ends with the workload.
+
+    A pinned client waits for as long as the run keeps the fault, so its gaps are no outage of the stack.
+    """
+    history = history.without_waits_of(*PINNED_CLIENTS)
     _, workload_end = history.window
     gaps = tuple(_close(gap, workload_end) for gap in history.gaps if gap.kind == kind)
     if kind == TrafficKind.PUBLISH:
@@ -108,7 +112,7 @@ def measure_wait_until_repair(history: History, fault: FaultInterval) -> float:
     longest = 0.0
     for gap in closed_gaps(history, TrafficKind.PUBLISH) + closed_gaps(history, TrafficKind.DELIVER):
         is_unserved = gap.end >= fault.healed or is_ended_by_stop(history, gap)
-        if is_unserved and gap.role not in PINNED_CLIENTS:
+        if is_unserved:
             waited = min(gap.end, fault.healed) - max(gap.start, fault.injected)
             longest = max(longest, waited)
     return longest if longest >= SHORTEST_WAIT_FOR_REPAIR else 0.0

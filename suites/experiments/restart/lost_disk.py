@@ -101,7 +101,7 @@ def lose_disk_of_last_stopped_node(stage: Stage) -> LostDisk:
     queues = stage.mirrored(MIRRORED, home=lost), cluster.declare(PLAIN, home=lost)
     workload = stage.workload(*queues, quiet_clients=False)
     workload.prepare()
-    stage.expect_loss(PLAIN, reason="their only replica was on the lost disk")
+    stage.expect_loss(PLAIN, reason="they were in an unreplicated queue on the lost disk")
     confirmed = stage.fill_queues(workload, queues, MESSAGES)
     led_before = cluster.replicas(MIRRORED).leader
     survivor_state = SurvivorState()

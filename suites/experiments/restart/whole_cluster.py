@@ -18,6 +18,7 @@ from experiments.probes.logins import probe_login
 from experiments.probes.port_gaps import find_management_gaps
 from experiments.restart.queue_recovery import recovering_queues
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
+from experiments.waits import note_held
 from pytest_rmqha.config.loading.variable_gaps import VariableGap
 from pytest_rmqha.model import releases
 from pytest_rmqha.scenarios.experiment import Companion
@@ -379,5 +380,7 @@ def kill_all_nodes_and_start_one(stage: Stage) -> OneAlone:
             with stage.chaos.inject(_kill_all(stage.cluster, first)):
                 started_at = start_timed(first)
                 wait = watch_waiting(first, started_at, stage.series)
+                if wait.waited:
+                    note_held(stage, wait.lasted)
             healthy_after = seconds_since_heal(stage.events)
     return OneAlone(history=workload.history, peer_wait=wait, healthy_after=healthy_after)

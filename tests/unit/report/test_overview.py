@@ -29,7 +29,7 @@ GATE = (
     make_record("P2", play="cut", outage=9.0, at_risk=2000),
     make_record("B3", play="restart", outage=22.0, at_risk=7000),
     make_record("V2", play="vip", outage=3.0, at_risk=5),
-    make_record("G19", play="power_cut", outage=1.0, at_risk=80),
+    make_record("G23", play="reload", outage=1.0, at_risk=80),
 )
 SLOW = Check("x", "failed", "too slow", 9.0, "s", 5)
 
@@ -100,6 +100,27 @@ def test_row_has_the_worst_result_of_its_tests(record: ScenarioRecord, result: s
 )
 def test_row_has_passed_only_if_none_of_its_tests_is_missing(fields: dict[str, Any], result: str) -> None:
     assert read_table(KILL, **fields)["Broker killed"][-1] == result
+
+
+@pytest.mark.parametrize(
+    ("name", "faults"),
+    [
+        ("V6", ["Virtual IP (VIP) dropped"]),
+        ("G19", ["Broker killed"]),
+        ("B7", ["Broker killed", "Other faults and checks"]),
+        ("H1", ["Broker killed", "Virtual IP (VIP) dropped"]),
+    ],
+)
+def test_no_row_passes_while_one_of_its_faults_has_failed(name: str, faults: list[str]) -> None:
+    table = read_table(*GATE, make_failed_record(name, SLOW, play="slow", outage=23.0))
+
+    assert [fault for fault, cells in table.items() if cells[-1] == "FAILED"] == faults
+
+
+def test_boot_of_the_whole_cluster_is_not_the_outage_of_a_killed_broker() -> None:
+    table = read_table(*GATE, make_record("B7", play="kill_all", outage=40.0))
+
+    assert (table["Broker killed"][2], table["Other faults and checks"][2]) == ("8.0 s", "40.0 s")
 
 
 def test_fault_that_never_struck_was_not_tested() -> None:

@@ -12,7 +12,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.scenarios.catalogue import CATALOGUE, PROMISE, Trait
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, PROMISE, Trait, find_ids
 from pytest_rmqha.scenarios.experiment import get_declaration, get_observed
 from pytest_rmqha.session.collection import code_inspection
 from pytest_rmqha.session.collection.code_inspection import (
@@ -97,6 +97,34 @@ def test_promises_of_one_experiment_wait_for_the_same_timers(shipped_tests):
 
     assert timers_by_experiment["kill_leader_node"]["K12"] == {Trait.DEAD_BROKER}
     assert [promises for promises in timers_by_experiment.values() if len(set(promises.values())) > 1] == []
+
+
+@pytest.mark.parametrize(
+    ("trait", "faults"),
+    [
+        (Trait.KILLS_BROKER, {"killed", "killed_at_once", "killed_whole", "power_cut", "power_cut_everywhere"}),
+        (Trait.CUTS_NETWORK, {"isolated", "pair_cut", "one_way_cut"}),
+        (Trait.DROPS_VIP, {"vrrp_dropped", "keepalived_stopped", "keepalived_killed", "haproxy_killed"}),
+    ],
+)
+def test_fault_of_the_gate_counts_in_its_row_of_the_summary(shipped_tests, trait, faults):
+    """Otherwise the row could pass while that fault has failed. The tests of an experiment share a row."""
+    ids_by_source = defaultdict(set)
+    for test in shipped_tests:
+        marks = [*getattr(test.function, "pytestmark", []), *list_module_marks(test.function)]
+        if not any(mark.name == "rmq_profile" for mark in marks):
+            for source in list_sources([test]):
+                ids_by_source[source].update(mark.args[0] for mark in marks if mark.name == "rmq_scenario")
+    injecting = [source for source in ids_by_source if faults & {fault.__name__ for fault in find_faults(source)}]
+    counted = find_ids(trait) | find_ids(Trait.SINGLE_BROKER)  # the restart of an only broker is no failover
+
+    assert injecting
+    assert [source.__name__ for source in injecting if ids_by_source[source].isdisjoint(counted)] == []
+
+
+def list_module_marks(function: FunctionType) -> list[pytest.MarkDecorator]:
+    marks = function.__globals__.get("pytestmark", [])
+    return marks if isinstance(marks, list) else [marks]
 
 
 def test_declared_faults_are_those_in_the_code(shipped_tests):

@@ -68,7 +68,7 @@ def make_stack(folder: Path, series: str, settings: str) -> Stack:
     ("value", "outcome", "message"),
     [
         (3.44, Outcome.HELD, "the VIP took 3.4 s to fail over (limit 10 s)"),
-        (10.0, Outcome.BROKEN, "the VIP took 10.0 s to fail over (limit 10 s)"),
+        (10.0, Outcome.BROKEN, "the VIP took 10.0 s to fail over (must be less than 10 s)"),
         (math.inf, Outcome.BROKEN, "the VIP did not fail over within 10 s"),
     ],
 )

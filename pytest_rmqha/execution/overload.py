@@ -16,6 +16,7 @@ from typing import NamedTuple
 from pytest_rmqha.backends import machine
 from pytest_rmqha.backends.cpu import EXHAUSTED, STARVED, add_stolen_share, count_ticks_between, parse_cpu_times
 from pytest_rmqha.backends.cpu import CpuTimes as CpuTimes
+from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import is_timeout
 from pytest_rmqha.checkers.verdict import HOOKS, Outcome, Verdict, install_hook
@@ -41,7 +42,8 @@ class CpuPressure(NamedTuple):
 class CpuMonitor:
     """Measures the CPU use and pressure of the stack's machine, and watches its clock, from its creation on."""
 
-    def __init__(self, queues: int, is_loaded: bool = False) -> None:
+    def __init__(self, queues: int, is_loaded: bool = False, describe_kills: Callable[[], str] = str) -> None:
+        self._describe_kills = describe_kills
         self._queues = queues
         self._is_loaded = is_loaded
         self._begin()
@@ -58,7 +60,7 @@ class CpuMonitor:
 
     def describe_overload(self) -> str:
         """Return why time limits cannot be judged, or an empty string."""
-        return self.describe_clock_doubt() or self._describe_starvation()
+        return self._describe_kills() or self.describe_clock_doubt() or self._describe_starvation()
 
     def _describe_starvation(self) -> str:
         ticks = count_ticks_between(self._start, read_cpu_times())
@@ -113,10 +115,14 @@ def read_pressure() -> CpuPressure | None:
 
 @contextlib.contextmanager
 def watch_for_overload(
-    lease: contextlib.AbstractContextManager[Stage], queues: int, *, is_loaded: bool = False
+    lease: contextlib.AbstractContextManager[Stage],
+    queues: int,
+    *,
+    is_loaded: bool = False,
+    describe_kills: Callable[[], str] = str,
 ) -> Iterator[Stage]:
     """Record an overload on the stage. An experiment that then timed out is undecided, unless it had lost messages."""
-    monitor = CpuMonitor(queues, is_loaded)
+    monitor = CpuMonitor(queues, is_loaded, describe_kills)
     stage = None
     try:
         with lease as stage:
@@ -199,16 +205,37 @@ def explain_overload(overload: str, observed: str) -> str:
     return f"{overload}. Observed: {observed}"
 
 
-def raise_if_out_of_memory(nodes: Iterable[Node], error: Exception) -> None:
-    """Raise NoVerdict in place of the error if the machine has killed a broker for lack of memory."""
+class MemoryKillWatch:
+    """Remembers during one experiment that the machine has killed a broker. The engine forgets that at a restart."""
+
+    def __init__(self, stack: ManagedStack) -> None:
+        self._stack = stack
+        self._description = ""
+
+    def describe(self) -> str:
+        if not self._description:
+            self._description = describe_memory_kills(self._stack.cluster.nodes)
+        if self._description:
+            self._stack.needs_rebuild = True  # until then the engine reports the kill, which must excuse nothing later
+        return self._description
+
+
+def describe_memory_kills(nodes: Iterable[Node]) -> str:
+    """Return which brokers the machine has killed for lack of memory, or an empty string."""
     killed = []
     for node in nodes:
         control = node.service_control
         with contextlib.suppress(HarnessError):  # a broker that was never created
             if isinstance(control, MemoryKills) and control.was_killed_by_machine(node.service):
                 killed.append(node.service)
-    if killed:
-        reason = f"this machine ran out of memory, and killed {', '.join(killed)}; give the engine more memory"
+    if not killed:
+        return ""
+    return f"this machine ran out of memory, and killed {', '.join(killed)}; give the engine more memory"
+
+
+def raise_if_out_of_memory(nodes: Iterable[Node], error: Exception) -> None:
+    """Raise NoVerdict in place of the error if the machine has killed a broker for lack of memory."""
+    if reason := describe_memory_kills(nodes):
         undecided = NoVerdict(explain_overload(reason, error.args[0]))
         undecided.blames_machine = True
         raise undecided from error

@@ -14,7 +14,12 @@ from pytest_rmqha.checkers.verdict import Outcome, judge
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.execution.mirroring import detect_mirroring
-from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits, watch_for_overload
+from pytest_rmqha.execution.overload import (
+    MemoryKillWatch,
+    describe_overload_so_far,
+    excuse_time_limits,
+    watch_for_overload,
+)
 from pytest_rmqha.execution.stated_load import carry_load, judge_load
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
@@ -57,7 +62,8 @@ def open_stage(
     if upkeep := stack.upkeep:
         chaos = partial(chaos, permit=upkeep.before_fault, repair=upkeep.repair, review=upkeep.after_fault)
     leased = lease(stack, name, chaos, allowed_logs)
-    with watch_for_overload(leased, queues, is_loaded=is_loaded) as stage:
+    kills = MemoryKillWatch(stack)
+    with watch_for_overload(leased, queues, is_loaded=is_loaded, describe_kills=kills.describe) as stage:
         stage.clean_up.callback(stage.chaos.close)
         stage.application_file = settings.app
         stage.demonstrates = settings.is_reference

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from functools import partial
 from unittest.mock import Mock
 
 import pytest
 
 from pytest_rmqha.backends.containers.adapters.engine import Engine
+from pytest_rmqha.base.waiting import await_match, seconds
+from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, StackNotUp
+from pytest_rmqha.execution import overload, scenario
 from pytest_rmqha.session.start_failure import explain_start_failure
+from pytest_rmqha.workload.history import History, Stream
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 from tests.support.leases import open_lease
+from tests.support.run_settings import make_settings
+from tests.support.stages import make_stage
 
 KILLED = "start-broker: the broker ended with 137 by itself"
 
@@ -50,3 +57,21 @@ def test_start_that_fails_for_lack_of_the_machines_memory_is_undecided():
 
     with pytest.raises(NoVerdict, match=r"ran out of memory.*Observed: rmq1 failed to boot twice"):
         explain_start_failure(stack, Mock(), StackNotUp("rmq1 failed to boot twice"), Mock())
+
+
+@pytest.mark.parametrize(
+    ("is_oom_killed", "lost", "error"),
+    [(True, 0, NoVerdict), (True, 1, InvariantNotUpheld), (False, 0, InvariantNotUpheld)],
+)
+def test_outage_after_such_a_kill_is_undecided_unless_a_message_is_lost(monkeypatch, is_oom_killed, lost, error):
+    stack = make_stack(is_oom_killed=is_oom_killed, limit=0)
+    stage = make_stage()
+    history = History((Stream("publisher", "orders", lost, confirmed=Bitmap.first(lost)),))
+    monkeypatch.setattr(type(stage), "histories", (history,))
+    monkeypatch.setattr(scenario, "lease", lambda *_: nullcontext(stage))
+    monkeypatch.setattr(overload, "read_cpu_times", lambda: (0, 0, 0))
+
+    with pytest.raises(error), scenario.open_stage(stack, make_settings(), "test", (), is_loaded=False):
+        await_match(lambda: False, bool, what="confirms", within=seconds(0), error=InvariantNotUpheld)
+
+    assert stack.needs_rebuild == is_oom_killed

@@ -3,22 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 
 from pytest_rmqha.config.rabbitmq.erlang_terms import LIST, ErlangSyntaxError, parse_terms
 from pytest_rmqha.config.rabbitmq.plugins import WITH_MANAGEMENT
-from pytest_rmqha.config.source.config_file import GENERATED, ConfigFile
+from pytest_rmqha.config.source.config_file import GENERATED, AmendedFile, ConfigFile
 
 MANAGEMENT_PLUGIN = "rabbitmq_management"
 PLUGINS_FILE = "enabled_plugins"
-
-
-@dataclass(frozen=True)
-class AmendedFile(ConfigFile):
-    """A generated file that keeps the settings of the user's file at ``original``."""
-
-    original: Path
 
 
 def make_file(target: str, text: str, mode: int = 0o644, name: str = "") -> ConfigFile:

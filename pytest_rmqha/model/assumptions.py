@@ -29,6 +29,8 @@ class AssumptionKind(StrEnum):
     SCRIPT = "script"
     PERMISSION = "permission to execute"
     TRANSLATION = "translation of"
+    VERSION = "version of"
+    PLUGIN = "plugin"
     LIMIT = "limit"
     CERTIFICATE = "certificate"
     KEY = "key of"
@@ -53,6 +55,8 @@ class Assumption:
     """The file and the line, from the user's folder."""
     is_essential: bool = False
     """Whether HAProxy's start or a tracked check depends on it."""
+    is_invented: bool = False
+    """Whether every plan and report names it. If it is also essential, a run is undecided until it is confirmed."""
     command: str = ""
     """A command that succeeds on the host if the assumption holds."""
     precondition: str = ""

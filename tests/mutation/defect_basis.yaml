@@ -157,6 +157,14 @@ haproxy.broken-structure:
   source: HAProxy 2.6, cfgparse.c
   note: An unmatched .if or .endif and an unknown keyword are refused.
 
+haproxy.check-plugin-missing:
+  source: rabbitmq.com/docs/management and /plugins
+  note: Nothing listens on the management port without the plugin. A container may enable it in its start script.
+
+haproxy.check-user-missing:
+  source: rabbitmq.com/docs/management and /definitions
+  note: The API answers an unknown user with 401, and an export of the whole cluster has every internal user.
+
 haproxy.check-without-login:
   source: RabbitMQ 3.10.8 and 4.3.5, rabbit_mgmt_wm_*.erl
   note: The endpoints without is_authorized, /api/index.html and the method OPTIONS are exempt.

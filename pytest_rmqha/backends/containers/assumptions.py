@@ -14,6 +14,7 @@ from pathlib import PurePosixPath
 
 from pytest_rmqha.backends.containers.balancer_copy import list_changes, list_supplied_accounts
 from pytest_rmqha.backends.containers.balancer_versions import describe_version_risks
+from pytest_rmqha.backends.containers.inventions import list_inventions, locate_assumption
 from pytest_rmqha.base.short_paths import shorten_paths
 from pytest_rmqha.config.diagnosis.balancer_scripts import (
     SCRIPT_SUFFIXES,
@@ -30,6 +31,7 @@ from pytest_rmqha.config.diagnosis.script_programs import (
     list_unexecutable_helpers,
     quote_command,
 )
+from pytest_rmqha.config.haproxy.check_logins import WRITING_LOGIN_VARIABLE
 from pytest_rmqha.config.haproxy.parser import list_variable_uses
 from pytest_rmqha.config.haproxy.variables import SET_BY_RUN
 from pytest_rmqha.config.keepalived import parser as keepalived
@@ -79,7 +81,7 @@ def list_assumptions(files: Configuration, image: str) -> list[Assumption]:
         mount_points = [target for _, target in member.mounts]
         certificates = _list_certificates(files.members[member.service], mount_points)
         assumptions += [replace(certificate, host=member.service) for certificate in certificates]
-    return assumptions + list(_list_guesses(files))
+    return [*assumptions, *list_inventions(files, image), *_list_guesses(files)]
 
 
 def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assumption]:
@@ -102,11 +104,6 @@ def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assu
         *(Assumption(kind=AssumptionKind.OTHER, subject=text, text=text) for text in describe_version_risks(scripts)),
     ]
     return [replace(assumption, host=scripts.balancer.own_name) for assumption in dict.fromkeys(assumptions)]
-
-
-def _locate(assumption: Assumption, file: ConfigFile, line: int) -> Assumption:
-    source, number = file.place(line)
-    return replace(assumption, file=str(source.origin), line=number, position=file.position(line))
 
 
 def _get_files(scripts: BalancerScripts) -> list[ConfigFile]:
@@ -141,9 +138,9 @@ def _list_accounts(scripts: BalancerScripts) -> Iterator[Assumption]:
             command=ask_for_account(account),
         )
         if mentions:
-            yield _locate(assumption, mentions[0].file, mentions[0].line)
+            yield locate_assumption(assumption, mentions[0].file, mentions[0].line)
         elif scripts.calls:  # keepalived's default user, as which this command runs
-            yield _locate(assumption, scripts.calls[0].line.file, scripts.calls[0].line.number)
+            yield locate_assumption(assumption, scripts.calls[0].line.file, scripts.calls[0].line.number)
         else:
             yield assumption
 
@@ -165,7 +162,7 @@ def _list_absent_accounts(scripts: BalancerScripts) -> Iterator[Assumption]:
             is_essential=not is_for_notify,
             remedy="Correct the name, or create the account and add it to that file.",
         )
-        yield _locate(assumption, named.file, named.line)
+        yield locate_assumption(assumption, named.file, named.line)
 
 
 def _list_folders(scripts: BalancerScripts) -> Iterator[Assumption]:
@@ -188,7 +185,7 @@ def _list_folders(scripts: BalancerScripts) -> Iterator[Assumption]:
             is_essential=(file in essential_files or not line) and folder not in PACKAGED_FOLDERS,
             command=shlex.join(["ls", "-d", generated.target]),
         )
-        yield _locate(assumption, file, line) if file else assumption
+        yield locate_assumption(assumption, file, line) if file else assumption
 
 
 def _is_haproxy_file(file: ConfigFile) -> bool:
@@ -216,11 +213,11 @@ def _list_absent_files(scripts: BalancerScripts) -> Iterator[Assumption]:
         is_present = any(f"{other.target}/".startswith(f"{path}/") for other in files)
         is_read = re.search(rf"{_BEFORE_READ_FILE}{re.escape(path)}", dict(file.bare_lines)[number])
         if is_read and not is_present and path not in generated:
-            yield _locate(_describe_absent_file(path, "HAProxy reads", is_essential=True), file, number)
+            yield locate_assumption(_describe_absent_file(path, "HAProxy reads", is_essential=True), file, number)
 
     for line in keepalived.read(files, get_member(files).host).unavailable_includes:
         for path in find_paths(line.text):  # keepalived starts without it
-            yield _locate(
+            yield locate_assumption(
                 _describe_absent_file(path, "keepalived includes", is_essential=False), line.file, line.number
             )
 
@@ -253,7 +250,7 @@ def _list_interfaces(scripts: BalancerScripts) -> Iterator[Assumption]:
                 is_essential=True,
                 command=shlex.join(["ip", "link", "show", name]),
             )
-            yield _locate(assumption, lines[0].file, lines[0].number)
+            yield locate_assumption(assumption, lines[0].file, lines[0].number)
 
 
 def _list_network_settings(scripts: BalancerScripts) -> Iterator[Assumption]:
@@ -288,7 +285,7 @@ def _locate_mention(assumption: Assumption, host: str, files: Sequence[ConfigFil
     for file in files:
         for number, text in file.bare_lines:
             if host and mention.search(text):
-                return _locate(assumption, file, number)
+                return locate_assumption(assumption, file, number)
     return assumption
 
 
@@ -326,16 +323,16 @@ def _list_variables(scripts: BalancerScripts) -> Iterator[Assumption]:
                 is_essential=gap.affects_promises or gap.variable.empties_argument,
                 remedy=gap.location.fix,
             )
-            yield _locate(assumption, gap.variable.file, gap.variable.line)
+            yield locate_assumption(assumption, gap.variable.file, gap.variable.line)
 
 
 def _list_supplied_variables(scripts: BalancerScripts) -> Iterator[Assumption]:
-    """Yield the variables of the reference, which the run sets for any HAProxy, such as the health check's login."""
+    """Yield the variables of the reference, which the run sets for any HAProxy, but the health check's login."""
     balancer = scripts.balancer
     config = find_haproxy_config(_get_files(scripts))
     if balancer.server is None or config is None:
         return
-    supplied = set(SET_BY_RUN).difference(dict(balancer.environment))
+    supplied = set(SET_BY_RUN).difference(dict(balancer.environment), [WRITING_LOGIN_VARIABLE])
     for number, text in config.bare_lines:
         for use in list_variable_uses(text):
             if use.name in supplied:
@@ -346,7 +343,7 @@ def _list_supplied_variables(scripts: BalancerScripts) -> Iterator[Assumption]:
                     command=f"grep -cz ^{use.name}= /proc/$(pgrep -o -x haproxy)/environ",
                     precondition="as root",
                 )
-                yield _locate(assumption, config, number)
+                yield locate_assumption(assumption, config, number)
 
 
 def list_sudo_rules(scripts: BalancerScripts) -> Iterator[Assumption]:
@@ -367,7 +364,7 @@ def list_sudo_rules(scripts: BalancerScripts) -> Iterator[Assumption]:
                     command=shlex.join(["sudo", "-l", "-U", user]) + " | grep NOPASSWD",
                     precondition="as root, and see that a rule covers the command",
                 )
-                yield _locate(assumption, file, number)
+                yield locate_assumption(assumption, file, number)
 
 
 def _search_code(
@@ -397,7 +394,7 @@ def _list_units(scripts: BalancerScripts) -> Iterator[Assumption]:
                     is_essential=call.check is not None,
                     command=shlex.join(["systemctl", "cat", unit]),
                 )
-                yield _locate(assumption, file, number)
+                yield locate_assumption(assumption, file, number)
 
 
 def _list_helper_gaps(scripts: BalancerScripts) -> Iterator[Assumption]:
@@ -408,7 +405,7 @@ def _list_helper_gaps(scripts: BalancerScripts) -> Iterator[Assumption]:
         is_essential = call.check is not None
         for use in list_absent_libraries(call, _get_files(scripts)):
             gap = _describe_absent_file(use.program, "a script sources", is_essential=is_essential)
-            yield _locate(gap, use.file, use.line)
+            yield locate_assumption(gap, use.file, use.line)
         for use in list_unexecutable_helpers(call, _get_files(scripts)):
             gap = Assumption(
                 kind=AssumptionKind.FILE,
@@ -417,7 +414,7 @@ def _list_helper_gaps(scripts: BalancerScripts) -> Iterator[Assumption]:
                 is_essential=is_essential,
                 remedy=_MAKE_EXECUTABLE,
             )
-            yield _locate(gap, use.file, use.line)
+            yield locate_assumption(gap, use.file, use.line)
 
 
 def list_reporters(scripts: BalancerScripts) -> Iterator[Assumption]:
@@ -426,7 +423,9 @@ def list_reporters(scripts: BalancerScripts) -> Iterator[Assumption]:
         return
     for use in list_reporting_programs(scripts):
         text = f"{use.program} is not run. By its name it only reports an event, so no promise depends on it"
-        yield _locate(Assumption(kind=AssumptionKind.REPORTER, subject=use.program, text=text), use.file, use.line)
+        yield locate_assumption(
+            Assumption(kind=AssumptionKind.REPORTER, subject=use.program, text=text), use.file, use.line
+        )
 
 
 def _has_our_programs(scripts: BalancerScripts) -> bool:
@@ -475,7 +474,7 @@ def _find_script_gap(scripts: BalancerScripts, call: ScriptCall) -> Assumption |
         return None
     if scripts.proves_failure(call) and gap.remedy:  # a run fails for it, but no rule lets a plan do so
         gap = replace(gap, kind=AssumptionKind.ABSENCE)
-    return _locate(replace(gap, is_essential=call.check is not None), call.line.file, call.line.number)
+    return locate_assumption(replace(gap, is_essential=call.check is not None), call.line.file, call.line.number)
 
 
 def _describe_program(use: ProgramUse, *, is_essential: bool) -> Assumption:
@@ -487,7 +486,7 @@ def _describe_program(use: ProgramUse, *, is_essential: bool) -> Assumption:
         is_essential=is_essential,
         command=shlex.join(["command", "-v", use.program]),
     )
-    return _locate(assumption, use.file, use.line)
+    return locate_assumption(assumption, use.file, use.line)
 
 
 def _list_translations(scripts: BalancerScripts, image: str) -> Iterator[Assumption]:
@@ -506,7 +505,7 @@ def _list_translations(scripts: BalancerScripts, image: str) -> Iterator[Assumpt
             assumption = _add_haproxy_confirmation(assumption, files)
         else:
             assumption = _add_keepalived_confirmation(assumption, scripts, change)
-        yield _locate(assumption, change.file, change.number)
+        yield locate_assumption(assumption, change.file, change.number)
 
 
 def _list_words(change: LineChange) -> list[str]:
@@ -576,7 +575,7 @@ def _list_certificates(files: Sequence[ConfigFile], mount_points: Sequence[str])
             command=shlex.join(["ls", missing.path]),
             precondition="as root",
         )
-        yield _locate(assumption, missing.file, missing.line)
+        yield locate_assumption(assumption, missing.file, missing.line)
 
     for keyless in find_certificates_without_key(files):
         target = keyless.certificate.target
@@ -587,7 +586,7 @@ def _list_certificates(files: Sequence[ConfigFile], mount_points: Sequence[str])
             command=shlex.join(["ls", keyless.key_path]),
             precondition="as root",
         )
-        yield _locate(assumption, keyless.file, keyless.line)
+        yield locate_assumption(assumption, keyless.file, keyless.line)
 
 
 def _list_guesses(files: Configuration) -> Iterator[Assumption]:

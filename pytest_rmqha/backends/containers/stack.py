@@ -275,9 +275,9 @@ class Stack(Parts):
             bring_up.record_restarts(self)
             bring_up.add_admin(self)
             bring_up.await_statistics(self)
-            bring_up.add_check_users(self)
         with self._timed("queues of the configuration"):
             bring_up.import_topology(self, exits.check)
+            bring_up.add_check_users(self)  # an import would replace the password that the run has made up
         with self._timed("steady state"):
             confirm_scripts(self, exits.check)
             self.steady = self.steady.await_start(

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.stack_context import StackContext
-from pytest_rmqha.config.haproxy.check_logins import list_check_lines, list_check_logins
+from pytest_rmqha.config.haproxy.check_logins import (
+    WRITING_LOGIN_VARIABLE,
+    WRITING_USER,
+    list_check_lines,
+    list_check_logins,
+)
 from pytest_rmqha.config.haproxy.parser import Section, find_unused_backends, mentions_port
 from pytest_rmqha.config.lint.peers import BACKEND, KUBERNETES_BACKENDS, get_backend_name
 from pytest_rmqha.model import releases
-
-WRITING_USER = "balancer-check"
-"""The user of the check that writes to the metadata store."""
-WRITING_LOGIN_VARIABLE = "BROKER_CHECK"
-"""Holds that user's login in the manual's form of the check."""
 
 
 def explain_no_rejoin(stack: StackContext) -> str:

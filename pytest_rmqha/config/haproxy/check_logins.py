@@ -8,13 +8,18 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.config.haproxy.parser import Section, read_balancer_sections
+from pytest_rmqha.config.haproxy.parser import Directive, Section, read_balancer_sections
 from pytest_rmqha.config.source.config_file import ConfigFile, get_member
 
 MEMBER_USER = "cluster-member"
 """The user of the membership check. No file creates it, so a broker that starts with an empty disk rejects it."""
 MEMBER_TAG = "management"
 """The least that a user needs to log in to the management API."""
+WRITING_USER = "balancer-check"
+"""The user of the check that writes to the metadata store."""
+WRITING_LOGIN_VARIABLE = "BROKER_CHECK"
+"""Holds that user's login in the manual's form of the check."""
+CHECK_USER_TAGS = {MEMBER_USER: MEMBER_TAG, WRITING_USER: "policymaker"}
 
 _BASIC_LOGIN = re.compile(r"\bBasic\s+(?P<encoded>[A-Za-z0-9+/]+=*)")
 """Matches ``Basic Z3Vlc3Q6Z3Vlc3Q=``."""
@@ -26,14 +31,18 @@ class CheckLogin:
     password: str = field(repr=False)
 
 
-def list_check_lines(section: Section) -> list[str]:
+def list_check_directives(section: Section) -> list[Directive]:
     """Return the lines of a section's health check. HAProxy ignores steps whose ``option`` is missing."""
     directives = section.find_all("option", "httpchk")
     if directives:
         directives += section.find_all("http-check")
     if section.find_last("option", "tcp-check"):
         directives += section.find_all("tcp-check")
-    return [" ".join(directive.words) for directive in directives]
+    return directives
+
+
+def list_check_lines(section: Section) -> list[str]:
+    return [" ".join(directive.words) for directive in list_check_directives(section)]
 
 
 def list_check_logins(section: Section) -> Iterator[CheckLogin]:

@@ -148,6 +148,13 @@ class LineProblem(NamedTuple):
 
 
 @dataclass(frozen=True)
+class AmendedFile(ConfigFile):
+    """A generated file that keeps the settings of the user's file at ``original``."""
+
+    original: Path
+
+
+@dataclass(frozen=True)
 class Export(ConfigFile):
     """User-supplied definitions that no user setting loads. They are imported after the cluster has formed."""
 

@@ -43,7 +43,7 @@ from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import Budget, await_match, format_value, matches_in_time, seconds
 from pytest_rmqha.checkers.logs import ENDED
-from pytest_rmqha.config.haproxy.check_logins import MEMBER_TAG, find_login
+from pytest_rmqha.config.haproxy.check_logins import CHECK_USER_TAGS, MEMBER_TAG, WRITING_LOGIN_VARIABLE, find_login
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
@@ -58,7 +58,6 @@ from pytest_rmqha.stack.node import Node
 
 T = TypeVar("T")
 DISC = "disc"
-CHECK_VARIABLE = b"${BROKER_CHECK}"
 # Erlang that adds the administrator. It reads the password from a file, so that no command line holds it.
 ADD_ADMIN = (
     '{ok, Password} = file:read_file("/run/rmqha/admin"), '
@@ -315,7 +314,7 @@ def add_check_users(stack: Parts) -> None:
 
     api = stack.nodes[0].api
     if password := choose_check_password(configurations, stack.secrets):
-        api.put_user(CHECK_USER, password, tags="policymaker")
+        api.put_user(CHECK_USER, password, tags=choose_check_tags(configurations))
     for configuration in configurations:
         if login := configuration.undeclared_member_login:
             api.put_user(login.user, login.password, tags=MEMBER_TAG)
@@ -338,9 +337,20 @@ def choose_check_password(configurations: Sequence[Configuration], secrets: Secr
     return None if ("user", CHECK_USER) in configuration.names else own_login.password
 
 
+def choose_check_tags(configurations: Sequence[Configuration]) -> str:
+    """Return the tags that the definitions give the user, so that a check which lacks a right fails in the copy too."""
+    for configuration in configurations:
+        for file in reversed(configuration.definitions):
+            for user in read_definitions(file).get("users", ()):
+                if user.get("name") == CHECK_USER:
+                    tags = user.get("tags", "")
+                    return ",".join(map(str, tags)) if isinstance(tags, list) else str(tags)
+    return CHECK_USER_TAGS[CHECK_USER]
+
+
 def _uses_check_variable(configuration: Configuration) -> bool:
     files = itertools.chain.from_iterable(configuration.balancers.values())
-    return any(CHECK_VARIABLE in file.content for file in files)
+    return any(WRITING_LOGIN_VARIABLE in file.text for file in files)
 
 
 def _await(probe: Callable[[], T], matches: Callable[[T], bool], what: str, within: Budget = seconds(60)) -> T:

@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits.passwords import draft_password
 from pytest_rmqha.config.diagnosis.edits.rabbitmq import shorten_elections
-from pytest_rmqha.config.diagnosis.empty_disk import WRITING_USER
 from pytest_rmqha.config.diagnosis.rule import Match, edit
 from pytest_rmqha.config.editing.blocks import add_to_section
 from pytest_rmqha.config.editing.changes import Change, NotEditable
@@ -27,7 +26,7 @@ from pytest_rmqha.config.editing.lines import (
     replace_words,
 )
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, list_bind_addresses
-from pytest_rmqha.config.haproxy.check_logins import MEMBER_TAG, MEMBER_USER
+from pytest_rmqha.config.haproxy.check_logins import MEMBER_TAG, MEMBER_USER, WRITING_USER
 from pytest_rmqha.config.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.config.haproxy.parser import (
     DEFAULT_INTER,

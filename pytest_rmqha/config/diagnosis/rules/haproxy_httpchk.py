@@ -3,15 +3,24 @@
 from __future__ import annotations
 
 import itertools
+import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.config.diagnosis import haproxy_evidence as evidence
+from pytest_rmqha.config.diagnosis.check_needs import (
+    find_export_of_users,
+    list_declared_users,
+    list_management_checks,
+    list_servers_without_management,
+    list_supplied_logins,
+)
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.examples import SERVER_LINE, Example, haproxy_cfg
+from pytest_rmqha.config.diagnosis.examples import SERVER_LINE, Example, FileTexts, haproxy_cfg, text_file
 from pytest_rmqha.config.diagnosis.rule import FIRST, Certainty, Place, always, finder_rule
 from pytest_rmqha.config.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
+from pytest_rmqha.config.haproxy.check_logins import CHECK_USER_TAGS, WRITING_USER
 from pytest_rmqha.config.haproxy.parser import (
     DEFAULT_AMQP_PORTS,
     Directive,
@@ -21,7 +30,9 @@ from pytest_rmqha.config.haproxy.parser import (
     mentions_port,
     read_sections,
 )
+from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.severity import Severity
 
 SOURCE = "HAProxy manual, option httpchk"
@@ -45,6 +56,9 @@ _STATUS_RANGE = re.compile(r"(\d+)(?:-(\d+))?", re.ASCII)
 _CHECKED_BY_MANAGEMENT = f"{SERVER_LINE} port 15672"
 _CHECK_ALARMS = "option httpchk GET /api/health/checks/local-alarms"
 _LOGIN = 'http-check send hdr Authorization "Basic ${CHECK_LOGIN}"'
+_CHECK_WITH_VARIABLE = haproxy_cfg(
+    _CHECK_ALARMS, 'http-check send hdr Authorization "Basic ${BROKER_CHECK}"', server=_CHECKED_BY_MANAGEMENT
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -130,6 +144,60 @@ def find_http_checks_of_amqp(context: Context) -> Iterator[Place]:
                 remedy = "set 'check port' to the management port"
                 yield Place(file=file, number=httpchk.number, text="option httpchk", detail=f"{problem}; {remedy}")
                 break
+
+
+def _export_users(*names: str) -> FileTexts:
+    export = {"rabbitmq_version": "4.3.0", "users": [{"name": name, "tags": ["policymaker"]} for name in names]}
+    return _CHECK_WITH_VARIABLE | text_file(TOPOLOGY_FILE, json.dumps(export, indent=2))
+
+
+@finder_rule(
+    id="haproxy.check-user-missing",
+    title="The user of HAProxy's health check does not exist",
+    pattern=r".*\bBasic\s",
+    severity=Severity.OUTAGE,
+    claims={Certainty.DEFECT: always},
+    message="the export of the cluster lacks the user as which the check logs in, so every server is DOWN",
+    fix="Create it with 'rabbitmqctl add_user' and 'rabbitmqctl set_user_tags', and export the definitions again.",
+    example=Example(before=_export_users("app"), after=_export_users("app", WRITING_USER)),
+)
+def find_missing_check_users(context: Context) -> Iterator[Place]:
+    export = find_export_of_users(context.stack) if _has_own_haproxy(context) else None
+    if export is None or context.haproxy is None:
+        return
+    for login in list_supplied_logins(context):
+        if login.user not in list_declared_users(context.stack):
+            needs = f"the user {login.user} with the tag {CHECK_USER_TAGS[login.user]}"
+            detail = f"the check needs {needs}, which the export {export.origin.name} lacks, so every server is DOWN"
+            yield Place(file=context.haproxy, number=login.line, text=login.user, detail=detail)
+
+
+@finder_rule(
+    id="haproxy.check-plugin-missing",
+    title="HAProxy's health check asks a plugin that is not enabled",
+    pattern=r".*\bport\s",
+    severity=Severity.OUTAGE,
+    claims={Certainty.DEFECT: always},
+    message="the check connects to the management port of a broker without that plugin, so its server is DOWN",
+    fix="Run 'rabbitmq-plugins enable rabbitmq_management' on each broker, which adds the plugin to enabled_plugins.",
+    example=Example(
+        before=_CHECK_WITH_VARIABLE | text_file("enabled_plugins", "[rabbitmq_prometheus]."),
+        after=_CHECK_WITH_VARIABLE | text_file("enabled_plugins", "[rabbitmq_management,rabbitmq_prometheus]."),
+    ),
+)
+def find_checks_without_plugin(context: Context) -> Iterator[Place]:
+    if context.haproxy is None or not _has_own_haproxy(context):
+        return
+    if brokers := list_servers_without_management(context.stack):
+        for section in list_management_checks(context):
+            heading = section.lines[0]
+            detail = f"the check needs rabbitmq_management, which enabled_plugins lacks on {format_list(brokers)}"
+            yield Place(file=context.haproxy, number=heading.number, text=" ".join(heading.words), detail=detail)
+
+
+def _has_own_haproxy(context: Context) -> bool:
+    files = context.stack.configuration
+    return context.haproxy is not None and (files is None or files.is_own(context.haproxy))
 
 
 def _find_http_checks(context: Context) -> Iterator[tuple[ConfigFile, Section, Directive]]:

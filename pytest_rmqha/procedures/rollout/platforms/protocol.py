@@ -9,8 +9,7 @@ from pathlib import Path
 from typing import Protocol
 
 from pytest_rmqha.base.advice import quote_word
-from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.deployment.generated import AmendedFile
+from pytest_rmqha.config.source.config_file import AmendedFile, ConfigFile
 
 KEEPALIVED = "keepalived"
 DRAIN = ("rabbitmq-upgrade await_online_quorum_plus_one", "rabbitmq-upgrade drain")

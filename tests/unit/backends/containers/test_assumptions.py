@@ -86,7 +86,7 @@ def name_blocking(assumptions):
     ],
 )
 def test_what_the_start_or_a_check_newly_needs_blocks(change, name, position, command, find_new):
-    (assumption,) = [assumption for assumption in find_new(change) if assumption.host == "east"]
+    (assumption,) = [each for each in find_new(change) if each.host == "east" and not each.is_invented]
 
     assert assumption.is_blocking
     assert assumption.name == f"{name} on east"
@@ -334,10 +334,7 @@ def test_another_tracked_process_is_confirmed_by_looking_for_it(find_new):
     assert [(each.command, each.is_blocking) for each in new] == [("pgrep -x haproxxy", True)]
 
 
-def test_login_that_the_run_supplies_to_a_health_check_is_shown(find_new):
+def test_login_that_the_run_supplies_to_a_health_check_must_be_confirmed(find_new):
     new = find_new((HAPROXY, "option tcp-check", 'option tcp-check\n    tcp-check send "Basic ${BROKER_CHECK}"'))
 
-    assert [(each.name, each.is_blocking) for each in new] == [
-        ("variable BROKER_CHECK on east", False),
-        ("variable BROKER_CHECK on west", False),
-    ]
+    assert {"variable BROKER_CHECK on east", "variable BROKER_CHECK on west"} < set(name_blocking(new))

@@ -3,8 +3,10 @@
 import base64
 import json
 
+import pytest
+
 from pytest_rmqha.backends.common.accounts import Secrets
-from pytest_rmqha.backends.containers.startup.bring_up import choose_check_password
+from pytest_rmqha.backends.containers.startup.bring_up import choose_check_password, choose_check_tags
 from pytest_rmqha.base.masking.known import clean
 from tests.support.inputs.fix_folders import open_workspace
 from tests.support.inputs.small_deployments import write_files
@@ -32,12 +34,12 @@ OWN_VARIABLE = f"BROKER_CHECK={OWN_LOGIN}"
 SECRETS = Secrets(check="of-the-run")
 
 
-def load(folder, variable, user="shop"):
+def load(folder, variable, user="shop", tags="policymaker"):
     files = {
         "compose.yaml": COMPOSE.format(variable=variable),
         "haproxy.cfg": HAPROXY,
         "rabbitmq.conf": "load_definitions = /etc/rabbitmq/users.json\n",
-        "users.json": json.dumps({"users": [{"name": user, "password": "of-the-definitions", "tags": "policymaker"}]}),
+        "users.json": json.dumps({"users": [{"name": user, "password": "of-the-definitions", "tags": tags}]}),
     }
     write_files(folder / "stack", files)
     return open_workspace(folder / "copy", str(folder / "stack")).files
@@ -60,3 +62,11 @@ def test_password_is_that_of_the_files_with_which_the_stack_starts(tmp_path):
     configurations = [load(tmp_path / "deployed", "TZ=UTC"), load(tmp_path / "changed", OWN_VARIABLE)]
 
     assert choose_check_password(configurations, SECRETS) == "of-the-run"
+
+
+@pytest.mark.parametrize(
+    ("user", "tags", "expected"),
+    [("shop", "", "policymaker"), ("balancer-check", [], ""), ("balancer-check", ["monitoring"], "monitoring")],
+)
+def test_declared_user_gets_no_right_that_it_lacks(tmp_path, user, tags, expected):
+    assert choose_check_tags([load(tmp_path, "TZ=UTC", user, tags)]) == expected

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from experiments.baseline.redundancy import judge_brokers, judge_pods
+from experiments.baseline.redundancy import judge_brokers, judge_defects, judge_pods
 
 from pytest_rmqha.testing import experiment
 
@@ -36,3 +36,16 @@ def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq
 def test_pods_keep_their_data_and_start_again(pytestconfig: pytest.Config) -> None:
     """Only the resources are read. The data must outlive a pod, and no pod may wait for one that waits for it."""
     judge_pods(pytestconfig)
+
+
+@pytest.mark.rmq_scenario(
+    "G25",
+    title="the files and the release have no defect that loses messages or causes an outage",
+    situation="defects of the files counted",
+    traits=["proven_defects"],
+)
+@pytest.mark.rmq_on_servers
+@experiment(seconds=1, faults=[])
+def test_files_prove_no_loss_and_no_outage(pytestconfig: pytest.Config, rmq_note: Callable[..., None]) -> None:
+    """Only the files are read. A defect of the plan fails even if no fault shows it, unless a deviation accepts it."""
+    judge_defects(pytestconfig, rmq_note)

@@ -95,6 +95,8 @@ class Verdict:
     """What was measured on the starved machine."""
     is_worst_case: bool = False
     """Whether ``measured`` is computed for the worst moment of a fault, so that no client has waited that long."""
+    defect: str = ""
+    """The cause that the files prove for its ``subjects``, if that is all that it reports. No fault has shown it."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "evidence", truncate_lines(self.evidence))
@@ -148,9 +150,9 @@ class Acceptance:
 class Hooks:
     """The steps of ``judge``, in order.
 
-    ``accept`` is asked about every broken service level with a known value. ``revise`` may replace a verdict that was
-    not accepted, using facts that only the session has. ``record`` receives every verdict before ``judge`` raises.
-    The last hook of ``defer`` may take over the error, so that the test goes on.
+    ``accept`` is asked about every broken service level with a known value, and every defect of the files.
+    ``revise`` may replace a verdict that was not accepted, using facts that only the session has. ``record`` receives
+    every verdict before ``judge`` raises. The last hook of ``defer`` may take over the error, so that the test goes on.
     """
 
     accept: list[Callable[[Verdict], Acceptance]]
@@ -228,10 +230,11 @@ def is_accepted(verdict: Verdict) -> bool:
 
 
 def _apply_agreement(verdict: Verdict) -> Verdict:
-    """Ask the ``accept`` hooks about a broken service level with a finite value."""
+    """Ask the ``accept`` hooks about a broken service level with a finite value, or about a defect of the files."""
     verdict = replace(verdict, is_accepted=False)  # a test cannot accept its own verdict
     has_value = verdict.measured is not None and math.isfinite(verdict.measured)
-    if verdict.outcome is not Outcome.BROKEN or not verdict.measure or not has_value:
+    is_acceptable = bool(verdict.defect) or (bool(verdict.measure) and has_value)
+    if verdict.outcome is not Outcome.BROKEN or not is_acceptable:
         return verdict
 
     answers = [ask(verdict) for ask in tuple(HOOKS.accept)]

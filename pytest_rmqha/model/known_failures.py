@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from datetime import timedelta
 
 from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.queues.changes import QueueChange
 
 PLACEHOLDER = "TODO"
 """What a draft has for an owner and a reason. An agreement that still has it is refused."""
+DRAFT_LIFETIME = timedelta(days=90)
+NO_DEFECT_IS_PROVEN = "no_defect_is_proven"
+"""The check that repeats the defects of the files. They are compared as defects, and not as its failures."""
 WAITS = "clients_are_served_in_time"
 """One name for all checks of how long the load's clients waited. Chance decides which one an outage delays most."""
 MADE_FOR = "made_for"

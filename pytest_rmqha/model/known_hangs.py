@@ -43,6 +43,8 @@ class KnownHang:
     """Empty if every later release behaves so."""
     matches: Callable[[Circumstances], bool]
     risk: str
+    ends_by_itself: bool = False
+    """If not, the client hangs until it reconnects, which is a condition of the verdict."""
 
     def is_in(self, version: str) -> bool:
         release = parse_release(BUILD_SUFFIX.sub("", version))
@@ -64,6 +66,7 @@ STALE_LEADER = KnownHang(
 )
 SILENT_LEADER = KnownHang(
     matches=lambda hang: _is_new_publisher_without_leader(hang) and hang.ended_within_tick_time and not hang.got_nacks,
+    ends_by_itself=True,
     risk=(
         "a publisher that opened its channel while its quorum queue's leader was silently cut off got no confirm, "
         "although a new leader served others. That lasts until the brokers give up the old leader, after "

@@ -1,6 +1,6 @@
-"""The texts of known risks, which reports translate.
+"""The texts of known risks and conditions, which reports translate.
 
-The first are about clients and brokers. The others are those that a deployment's files show, and no run on a copy can.
+Only stored runs have the races of mirrors and the last three as notes. Rules state them now.
 """
 
 UNNOTICED_CONNECTION_LOSS = (
@@ -48,9 +48,3 @@ DATA_NOT_KEPT = (
 CHANGING_NODE_NAME = (
     "without a hostname, a recreated container has a new node name, and starts without its messages and its cluster"
 )
-HIDDEN_BY_COPY = {
-    "deployment.no-replication": NO_REPLICATION,
-    "deployment.data-not-kept": DATA_NOT_KEPT,
-    "deployment.changing-node-name": CHANGING_NODE_NAME,
-}
-"""By rule id, the text with which a report repeats a finding of the plan."""

@@ -1,4 +1,8 @@
-"""Notes qualify a verdict without changing it: what was assumed, not tested or repeated, limited or at risk."""
+"""Notes qualify a verdict: what was assumed, not tested or repeated, limited or at risk.
+
+Only a condition changes it, from SAFE to SAFE with conditions. A condition is a way to lose messages or to hang that
+depends on something which neither the files nor the run can decide. A known risk cannot lose a message.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +14,7 @@ from enum import StrEnum
 class NoteKind(StrEnum):
     """The kinds of note as they are stored, the most important first."""
 
+    CONDITION = "condition"
     KNOWN_RISK = "known_risk"
     CLIENT_LIMIT = "client_limit"
     ASSUMPTION = "assumption"
@@ -19,6 +24,7 @@ class NoteKind(StrEnum):
     TESTED = "tested"
 
 
+CONDITION = NoteKind.CONDITION
 KNOWN_RISK = NoteKind.KNOWN_RISK
 CLIENT_LIMIT = NoteKind.CLIENT_LIMIT
 ASSUMPTION = NoteKind.ASSUMPTION

@@ -202,7 +202,9 @@ KUBERNETES_WITHOUT_API = SeriesChange("4.1")
 BLANK_MEMBER_REJOINS = SeriesChange("4.1")
 """Such a member asks its peers to forget it, and joins again (rabbitmq-server 13643)."""
 VALIDATED_RAFT_LOG = SeriesChange("4.1")
-"""A follower applies only entries that it has compared with the leader's log. 4.0.7 and later do so too."""
+"""A follower applies only entries that it has compared with the leader's log. So does ``RAFT_LOG_FIX``."""
+RAFT_LOG_FIX = "4.0.7"
+"""The first release with Ra's pull request 508. The faulty code of ``handle_follower`` is the same in 3.x."""
 
 KHEPRI_STABLE = SeriesChange("4.2")
 """Khepri is the default, and enabling all stable feature flags moves a cluster to it."""

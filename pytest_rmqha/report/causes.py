@@ -9,6 +9,7 @@ from typing import NamedTuple
 from pytest_rmqha.base.location import MAX_SHOWN
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.model.expectations.scenarios import describe_test
+from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.model.leads import Lead
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.clauses import keep_first_clauses
@@ -145,6 +146,8 @@ def _list_seen(words: Words, manifest: Manifest, cause: Cause) -> list[str]:
     if cause.problems[0].severity in (Severity.NO_START, Severity.UNDECIDED):  # no fault has led to these
         return [problem.message for problem in cause.problems]
 
+    if cause.problems[0].name == NO_DEFECT_IS_PROVEN:
+        return [_add_ids(words, words("proven_by_files"), cause.ids)]
     if cause.rule:
         losses = [effect for effect in cause.effects if effect.lost]
         harms = [_describe_harm(words, manifest, effect) for effect in losses or [cause.clearest_effect]]

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 from pytest_rmqha.model.notes import (
     ASSUMPTION,
+    CONDITION,
     KNOWN_RISK,
     LOSS_BY_DESIGN,
     NAMES_IN_SUMMARY,
@@ -24,7 +25,7 @@ from pytest_rmqha.results.untested import collect_notes, collect_untested
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 
 SUBSTITUTION = "substitution"
-COUNTED = (KNOWN_RISK, ASSUMPTION, SUBSTITUTION, LOSS_BY_DESIGN, NOT_TESTED)
+COUNTED = (CONDITION, KNOWN_RISK, ASSUMPTION, SUBSTITUTION, LOSS_BY_DESIGN, NOT_TESTED)
 SENTENCES = {"single_broker": "single_broker", "orchestrator": "orchestrator_untested"}
 """The untested items that limit a result so much that they stand beside it, each with the key of its sentence."""
 

@@ -6,7 +6,7 @@ import math
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from datetime import date, timedelta
+from datetime import date
 from pathlib import Path
 
 import yaml
@@ -14,7 +14,15 @@ import yaml
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.config.agreement.form import KNOWN_FAILURES, SAME_SUBJECTS
 from pytest_rmqha.model.assumptions import CONFIRMED, Assumption, group_assumptions
-from pytest_rmqha.model.known_failures import BOUND_ROUTES, MADE_FOR, PLACEHOLDER, Baseline, Extent, FailureKey
+from pytest_rmqha.model.known_failures import (
+    BOUND_ROUTES,
+    DRAFT_LIFETIME,
+    MADE_FOR,
+    PLACEHOLDER,
+    Baseline,
+    Extent,
+    FailureKey,
+)
 from pytest_rmqha.report.assumptions import name_hosts
 from pytest_rmqha.report.known_failures import find_title
 from pytest_rmqha.report.locales.translator import ENGLISH
@@ -25,7 +33,6 @@ from pytest_rmqha.results.known.timers import imply_ceiling
 from pytest_rmqha.results.model import Manifest
 
 DRAFT = "known-failures.yaml"
-DRAFT_LIFETIME = timedelta(days=90)
 
 
 class _IndentingDumper(yaml.SafeDumper):

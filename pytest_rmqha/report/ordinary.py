@@ -9,7 +9,7 @@ from typing import NamedTuple
 from pytest_rmqha.checkers.ordinary import explain_hang
 from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
 from pytest_rmqha.model.known_risks import HELD_MESSAGES, UNNOTICED_CONNECTION_LOSS
-from pytest_rmqha.model.notes import KNOWN_RISK, Note
+from pytest_rmqha.model.notes import CONDITION, KNOWN_RISK, Note
 from pytest_rmqha.model.waits import Precision, WaitLength, is_materially_longer
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
@@ -32,11 +32,11 @@ def format_wait(words: Words, wait: WaitLength) -> str:
     return words(f"wait_{wait.precision}", time=words.outage(wait.seconds))
 
 
-def list_known_risks(record: OrdinaryRecord, tuned_outage: float) -> Iterator[Note]:
+def list_client_notes(record: OrdinaryRecord, tuned_outage: float) -> Iterator[Note]:
     """Yield what clients must do to be served as well as the tuned ones, whose outage was ``tuned_outage`` seconds."""
     for hang in record.hangs:
         if known := explain_hang(hang, record):
-            yield Note(KNOWN_RISK, known.risk)
+            yield Note(KNOWN_RISK if known.ends_by_itself else CONDITION, known.risk)
 
     # After a fault of a broker, a wait for the connection to end is the balancer's, and has its own promise.
     has_entry_fault = any(strike.hits_entry_point for strike in record.strikes)

@@ -97,7 +97,7 @@ def describe_row(words: Words, row: FaultRow) -> str:
 
 
 def warn_of_mirrors(words: Words, manifest: Manifest, overall: OverallResult) -> list[str]:
-    """Return the sentence that qualifies SAFE if the stack's mirrored queues are known to lose messages."""
+    """Return the sentence that qualifies a stored run which was SAFE although nobody had accepted its mirrors."""
     if overall.verdict not in (RunVerdict.SAFE, RunVerdict.CONDITIONS):
         return []
     risks = {note.text for note in collect_notes(manifest) if note.kind == KNOWN_RISK}

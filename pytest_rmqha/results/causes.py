@@ -20,6 +20,7 @@ from typing import NamedTuple
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.diagnosis.steps import find_step, keep_steps_together
+from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.model.leads import MAX_LEADS, Lead
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.results.experiments import list_ids
@@ -134,6 +135,7 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
     locations_by_cause: dict[_Identity, list[Location]] = {}
     shares_by_cause: dict[_Identity, dict[RunProblem, tuple[str, ...]]] = {}
     attributions = [(problem, _attribute(problem, records)) for problem in problems]
+    attributions = list(_omit_defects_with_effects(attributions))
     attributions = list(_join_consequences(attributions, records, manifest))
     for problem, attribution in _join_by_first_lead(attributions, records):
         for identity, locations in attribution.items():
@@ -160,6 +162,19 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = N
         causes.append(cause)
     ordered = keep_steps_together(sorted(causes, key=_rank), lambda cause: cause.step)
     return [replace(cause, partners=_list_partners(cause, ordered)) for cause in ordered]
+
+
+def _omit_defects_with_effects(
+    attributions: Sequence[tuple[RunProblem, _Attribution]],
+) -> Iterator[tuple[RunProblem, _Attribution]]:
+    """Leave out a defect of the files if another failure is traced to it, because that is the better evidence."""
+    shown: set[_Identity] = set()
+    for problem, attribution in attributions:
+        if problem.name != NO_DEFECT_IS_PROVEN:
+            shown.update(attribution)
+    for problem, attribution in attributions:
+        if problem.name != NO_DEFECT_IS_PROVEN or shown.isdisjoint(attribution):
+            yield problem, attribution
 
 
 def _list_partners(cause: Cause, causes: Sequence[Cause]) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.notes import CONDITION, Note, format_list, merge_notes
 from pytest_rmqha.results.missing_part import format_parts
 from pytest_rmqha.results.model import (
     ACCEPTED,
@@ -33,7 +33,7 @@ MAX_ALTERED_FILES = 20
 
 
 class RunState(StrEnum):
-    """What the promises of a run come to. With ``CONDITIONS``, some failures are accepted."""
+    """What the promises of a run come to. With ``CONDITIONS``, a failure is accepted, or a note has a condition."""
 
     PASSED = "passed"
     CONDITIONS = "conditions"
@@ -161,11 +161,20 @@ def overall_result(manifest: Manifest) -> OverallResult:
         state = RunState.FAILED
     elif open_items:
         state = RunState.INCOMPLETE
-    elif any(record.outcome == ACCEPTED for record in promises):
+    elif any(record.outcome == ACCEPTED for record in promises) or list_conditions(manifest):
         state = RunState.CONDITIONS
     else:
         state = RunState.PASSED
     return OverallResult(state, failed_ids, open_items)
+
+
+def list_conditions(manifest: Manifest) -> list[Note]:
+    """Return the conditions that the promises have noted. A demonstration's settings are unsafe on purpose."""
+    notes: list[Note] = []
+    for record in manifest.scenarios:
+        if record.kind == PROMISE:
+            notes += [note for note in record.notes if note.kind == CONDITION]
+    return merge_notes(notes)
 
 
 def _find_open_on_servers(manifest: Manifest) -> Iterator[OpenItem]:

@@ -70,6 +70,8 @@ class Trait(StrEnum):
     """It judges the volumes and the start order in Kubernetes resources. One scenario has this trait."""
     CAPACITY = auto()
     """It compares the limits on clients with the agreement's connections. One scenario has this trait."""
+    PROVEN_DEFECTS = auto()
+    """It fails for the defects of the plan, and then joins any selection by id. One scenario has this trait."""
     SINGLE_BROKER = auto()
     """Its result shows that the stack had only one broker."""
     POWER_CUT = auto()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import AbstractContextManager
-from datetime import datetime
+from datetime import date, datetime
 
 import pytest
 
@@ -34,10 +34,15 @@ def get_objectives(config: pytest.Config) -> Objectives:
     return Objectives(agreed, config.stash[SETTINGS].is_reference, brokers)
 
 
+def get_day(config: pytest.Config) -> date:
+    """Return the day on which the run started, which decides whether an entry has expired."""
+    return datetime.fromtimestamp(config.stash[RUN].started).date()
+
+
 def accept_deviations(item: pytest.Item) -> AbstractContextManager[None]:
-    """Accept the missed service levels that the agreement lists for this test, as of the day the run started."""
+    """Accept the missed service levels that the agreement lists for this test, and the defects that it lists."""
     agreement = item.config.stash.get(AGREEMENT, AgreementTerms())
-    day = datetime.fromtimestamp(item.config.stash[RUN].started).date()
+    day = get_day(item.config)
     return install_hook(HOOKS.accept, lambda verdict: apply_deviations(agreement, item.stash[MARKS].ids, verdict, day))
 
 

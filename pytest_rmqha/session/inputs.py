@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -41,6 +41,9 @@ def load_inputs(config: pytest.Config, items: Sequence[pytest.Item], known_ids: 
     """
     requested = config.stash[SETTINGS]
     terms = read_agreement(requested.agreement, known_ids) if requested.agreement else AgreementTerms()
+    if requested.is_reference:
+        of_reference = read_agreement(shipped.reference_agreement(), known_ids)
+        terms = replace(terms, accepted_defects=(*terms.accepted_defects, *of_reference.accepted_defects))
     if requested.alerts is not None:
         read_alert_rules(requested.alerts)
     topology = config.stash.get(TOPOLOGY, None) or config.hook.pytest_rmqha_topology(config=config)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from datetime import datetime
 
 import pytest
 
@@ -27,7 +26,7 @@ from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Entries
 from pytest_rmqha.results.model import Check, ScenarioRecord, worst
 from pytest_rmqha.scenarios.catalogue import PROMISE, find_only_id
 from pytest_rmqha.session import redundancy
-from pytest_rmqha.session.agreement import compares_failures
+from pytest_rmqha.session.agreement import compares_failures, get_day
 from pytest_rmqha.session.deployed import (
     get_deployed,
     list_formerly_bound_routes,
@@ -53,7 +52,7 @@ def record_baseline(config: pytest.Config) -> None:
 
 def _build_baseline(config: pytest.Config, findings: Sequence[Finding]) -> Baseline:
     stash = config.stash
-    day = datetime.fromtimestamp(stash[RUN].started).date()
+    day = get_day(config)
     routes = list_formerly_bound_routes(config)
     files = stash[CONFIGURATION]
     series = stash[SETTINGS].series
@@ -71,7 +70,7 @@ def get_plan_baseline(config: pytest.Config) -> Baseline:
 def make_is_new(config: pytest.Config) -> Callable[[Finding], bool]:
     """Return a function that says whether a finding of the plan fails ``--fail-on-new``."""
     if not compares_failures(config):
-        return lambda finding: finding.kind is FindingKind.DEFECT
+        return lambda finding: finding.kind is FindingKind.DEFECT and not finding.is_accepted
     baseline = get_plan_baseline(config)
     defects = Defects(baseline, Entries(baseline))
     failing = set()

@@ -57,6 +57,7 @@ FIELDS_WITHOUT_OPTION = frozenset(
         "unknown_series",
         "uses_official_image",
         "asked_patch",
+        "release",
         "asked_upgrade_patches",
         "set_by_environment",
         "is_series_detected",
@@ -169,6 +170,8 @@ class Settings:
     """The patch release, such as 4.3.6, that the user has stated as the version. Only its series selects the image."""
     asked_upgrade_patches: tuple[str, ...] = ()
     """The same for ``upgrade_via`` and ``upgrade_to``."""
+    release: str = ""
+    """The patch release of the user's brokers, if an option, their image or their files state it."""
     set_by_environment: frozenset[str] = frozenset()
     """The names of the options whose values came from environment variables."""
     is_series_detected: bool = False
@@ -194,11 +197,18 @@ class Settings:
         """Return the settings for brokers of this version, which must not be older than every known series."""
         return replace(self, version=find_series(version) or version, unknown_series=find_unknown_series(version))
 
+    def with_release(self, *versions: str) -> Settings:
+        """Return the settings with the first of these versions that is a patch release of the brokers' series."""
+        patches = [version for version in versions if is_patch_release(version)]
+        matching = [patch for patch in patches if remove_patch(patch) == self.broker_series]
+        return replace(self, release=matching[0] if matching else "")
+
     @property
     def series(self) -> Series:
         """The release series with its metadata store. Raises UserInputError if the two do not match."""
         self.refuse_other_store()
-        return Series(self.version, self.store or "")
+        release = self.release if remove_patch(self.release) == self.version else ""  # an upgrade leaves it behind
+        return Series(self.version, self.store or "", release=release, is_assumed=self.is_series_assumed)
 
     @property
     def line(self) -> Series:

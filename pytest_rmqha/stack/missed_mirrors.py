@@ -2,7 +2,7 @@
 
 A queue's leader puts mirrors only on brokers that have finished booting, and a booting broker adds its own only to the
 queues that have been recovered by then (``rabbit_mirror_queue_misc``). Neither is tried again. No setting prevents
-this, so the run does what an operator must do, and reports a known risk.
+this, so the run does what an operator must do, and reports that as a condition of the verdict.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def start_missed_mirrors(cluster: Cluster) -> None:
     for vhost, name in queues:
         subject = OWN_QUEUES if vhost.startswith(VHOST_PREFIX) else describe("queue", vhost, name)
         cluster.timeline.add(
-            EventKind.NOTE, subject, "it lacks mirrors, which are started now", known_risk=MISSED_MIRRORS
+            EventKind.NOTE, subject, "it lacks mirrors, which are started now", condition=MISSED_MIRRORS
         )
     for broker in cluster.nodes:
         broker.evaluate(START_MIRRORS)

@@ -62,7 +62,16 @@ from pytest_rmqha.faults.vip import host_killed as balancer_host_killed
 from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.expectations.problems import Symptom
 from pytest_rmqha.model.expectations.series import Line, Series
-from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
+from pytest_rmqha.model.notes import (
+    ASSUMPTION,
+    CONDITION,
+    KNOWN_RISK,
+    NOT_TESTED,
+    TESTED,
+    Note,
+    format_count,
+    format_list,
+)
 from pytest_rmqha.model.objectives import (
     BALANCER_FAILOVER,
     BALANCER_HANDOVER,
@@ -138,6 +147,7 @@ __all__ = [
     "BROKER_KILL",
     "CLEAN_PARTITION",
     "COLD_START",
+    "CONDITION",
     "FAULT_ELSEWHERE",
     "HOST_REBOOT",
     "INTEGRITY_CHECKERS",

@@ -94,6 +94,7 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
 
     settings = resolve_store(settings, topology)
     deployment = import_deployment(settings, topology)
+    settings = settings.with_release(settings.asked_patch, deployment.stated_version, version, deployment.version)
     settings = _settle_asked_patch(settings, deployment.stated_version, version)
     if not settings.image and has_stock_brokers(deployment):  # otherwise an upgrade asks the brokers for their flags
         refuse_unknown_flags(deployment)

@@ -37,6 +37,7 @@ from pytest_rmqha.model.expectations.series import find_series
 from pytest_rmqha.model.topology import HAPROXY, Topology
 from pytest_rmqha.results.model import ServerChange
 from pytest_rmqha.results.runs.folder import refuse_unwritable
+from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.settings import Settings
 
 CAPABILITIES = frozenset({"links", "servers", "reboots"})
@@ -61,6 +62,7 @@ preview_topology = read_topology
 def resolve_series(settings: Settings, topology: Topology) -> Settings:
     """Return the settings with the release series and the metadata store of the collected folder."""
     settings = adopt_deployment_series(settings, topology, validate_files)
+    settings = settings.with_release(import_deployment(settings, topology).version, settings.asked_patch)
     return resolve_store(settings, topology)
 
 

@@ -16,14 +16,14 @@ from pathlib import Path
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width
 from pytest_rmqha.commands import verify
+from pytest_rmqha.commands.fix.agreement_drafts import draft_agreement
 from pytest_rmqha.commands.fix.delivery import deliver, shorten
-from pytest_rmqha.commands.fix.ending import Ending, describe_plan, describe_recovery_points
+from pytest_rmqha.commands.fix.ending import Ending, describe_plan
 from pytest_rmqha.commands.fix.request import (
     Request,
     build_parser,
     list_predicting_rules,
     list_run_arguments,
-    list_undecided_streams,
     make_copy,
     read_earlier_run,
     read_request,
@@ -32,7 +32,6 @@ from pytest_rmqha.commands.fix.request import (
 )
 from pytest_rmqha.commands.fix.runs import NoResult, Runner
 from pytest_rmqha.commands.parser import add_unparsed_command, asks_for_help, refuse_undeclared_options
-from pytest_rmqha.config.agreement.stream_loss import format_stream_decision
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.model.queues.limit import describe_excess
 from pytest_rmqha.procedures.fix import patch
@@ -106,11 +105,11 @@ def _fix(request: Request, scratch: Path) -> Ending:
     if request.settings.plan:
         plan = search.plan()
         lines = summary.format_plan(plan, workspace.originals, get_width())
-        streams = list_undecided_streams(request)
-        if streams:
-            lines += ["", *format_stream_decision(streams, get_width())]
+        drafts = draft_agreement(request, plan.decisions[-1].files_after if plan.decisions else workspace.files)
+        if decisions := drafts.format(get_width()):
+            lines += ["", *decisions]
         print("\n".join([*lines, *describe_excess(request.files.queue_count)]))
-        return Ending(SAFE, describe_plan(plan) | describe_recovery_points(streams))
+        return Ending(SAFE, describe_plan(plan) | drafts.describe())
 
     outcome = search.run(earlier, request.arguments.rounds)
     return deliver(request, workspace, outcome, runner)

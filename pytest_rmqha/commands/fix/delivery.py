@@ -7,18 +7,17 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from pytest_rmqha.base.text_layout import get_width, wrap
-from pytest_rmqha.commands.fix.ending import Ending, describe_outcome, describe_recovery_points
+from pytest_rmqha.commands.fix.agreement_drafts import draft_agreement
+from pytest_rmqha.commands.fix.ending import Ending, describe_outcome
 from pytest_rmqha.commands.fix.request import (
     STACK_OPTIONS,
     Request,
     list_digests,
     list_options,
-    list_undecided_streams,
     read_files,
 )
 from pytest_rmqha.commands.fix.runs import Runner
 from pytest_rmqha.commands.output.spelling import quote_operand
-from pytest_rmqha.config.agreement.stream_loss import format_stream_decision
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.procedures.fix import patch
@@ -57,8 +56,8 @@ def deliver(request: Request, workspace: Workspace, outcome: SearchResult, runne
     lines = summary.format_outcome(outcome, gate, workspace.originals, width)
     lines += _format_next_steps(request, workspace, outcome, is_written=is_written)
     lines.append("")
-    streams = list_undecided_streams(request)
-    lines += format_stream_decision(streams, width)
+    drafts = draft_agreement(request, outcome.decisions[-1].files_after if outcome.decisions else workspace.files)
+    lines += drafts.format(width)
     conclusion = [*notes, _describe_result(request, outcome, result, is_written=is_written)]
     for text in conclusion:
         lines += wrap(text, width)
@@ -69,7 +68,7 @@ def deliver(request: Request, workspace: Workspace, outcome: SearchResult, runne
     (runner.reports / SUMMARY_FILE).write_text("\n".join(lines).lstrip() + "\n", encoding="utf-8")
     print("\n".join(lines))
     details = {"verdict": result, "summary": " ".join(conclusion), "written": is_written}
-    return Ending(exit_code, details | describe_outcome(request, outcome) | describe_recovery_points(streams))
+    return Ending(exit_code, details | describe_outcome(request, outcome) | drafts.describe())
 
 
 def _require_unchanged(request: Request) -> None:

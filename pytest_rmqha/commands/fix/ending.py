@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pytest_rmqha.base.masking.known import masked_data
 from pytest_rmqha.commands.fix.request import Request
-from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.model.queues.write_back import format_recovery_point
 from pytest_rmqha.procedures.fix.plan import DeferredEdit, FixPlan
 from pytest_rmqha.procedures.fix.proof import JudgedRepair
 from pytest_rmqha.procedures.fix.repairs import Repair
@@ -60,11 +58,6 @@ def describe_outcome(request: Request, outcome: SearchResult) -> dict[str, objec
         "questions": outcome.questions,
         "worse_with_decisions": list(dict.fromkeys(failure.label for failure in outcome.decision_effect.caused)),
     }
-
-
-def describe_recovery_points(streams: Sequence[Queue]) -> dict[str, object]:
-    """Return the entries that the user may add to the agreement, each as a line of YAML."""
-    return {"recovery_points": [format_recovery_point(queue) for queue in streams]}
 
 
 def _describe_deferred(edit: DeferredEdit) -> dict[str, object]:

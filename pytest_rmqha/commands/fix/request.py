@@ -19,13 +19,11 @@ from pytest_rmqha.commands.output.spelling import print_remark, shorten_options
 from pytest_rmqha.commands.parser import RunParser
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.config.agreement.reader import read_agreement
-from pytest_rmqha.config.agreement.stream_loss import list_unaccepted_streams
 from pytest_rmqha.config.agreement.terms import AgreementTerms
 from pytest_rmqha.config.diagnosis.rule import Rule
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import compute_digests
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.procedures.fix import patch
 from pytest_rmqha.procedures.fix.outside_files import advise_enclosing_folder
@@ -166,20 +164,15 @@ def _load_valid_files(settings: Settings, topology: Topology) -> Configuration:
 
 
 def list_predicting_rules(request: Request) -> list[Rule]:
-    return select_predicting_rules(_read_terms(request), request.settings.budget_scale)
+    return select_predicting_rules(read_terms(request), request.settings.budget_scale)
 
 
 def read_stated_connections(request: Request) -> int:
-    load = _read_terms(request).load
+    load = read_terms(request).load
     return load.connections if load else 0
 
 
-def list_undecided_streams(request: Request) -> list[Queue]:
-    """Return the streams whose loss in a power cut the user has yet to accept. No edit does that for them."""
-    return list_unaccepted_streams(request.files, request.settings.series, _read_terms(request))
-
-
-def _read_terms(request: Request) -> AgreementTerms:
+def read_terms(request: Request) -> AgreementTerms:
     agreement = request.settings.agreement
     return read_agreement(agreement, CATALOGUE) if agreement else AgreementTerms()
 

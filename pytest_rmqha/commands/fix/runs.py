@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.model.notes import format_count, format_list
 from pytest_rmqha.procedures.fix.trials import START, Failure, OpenTest, Trial
 from pytest_rmqha.results.exit_code import INTERRUPTED
@@ -161,5 +162,5 @@ def _is_lasting_wait(problem: Check | Error) -> bool:
 
 def _name_problem(problem: Check | Error) -> str:
     if isinstance(problem, Check):
-        return problem.name
+        return problem.checker if problem.name == NO_DEFECT_IS_PROVEN else problem.name  # one check for each cause
     return START if problem.stack_not_up else problem.type

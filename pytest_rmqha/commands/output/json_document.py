@@ -40,6 +40,7 @@ from pytest_rmqha.results.untested import collect_notes, collect_untested
 from pytest_rmqha.session.agreement import compares_failures
 from pytest_rmqha.session.capacity import state_client_limit
 from pytest_rmqha.session.deployed import find_causing_lines, select_old_findings
+from pytest_rmqha.session.harms import draft_deviations
 from pytest_rmqha.session.known_failures import compare_plan, draft_plan, get_plan_baseline, make_is_new
 from pytest_rmqha.session.output.findings import count_findings, get_promise_title
 from pytest_rmqha.session.output.outlook import expect_verdict
@@ -72,6 +73,7 @@ def format_document(
         defects = config.stash.get(DEFECTS, [])
         counts = count_findings(defects)
         document["counts"] = {f"{kind}s": counts[kind] for kind in (*FindingKind, WARNING)}
+        document["deviations"] = draft_deviations(config)
         document["expected_verdict"] = expect_verdict(config)
         findings = config.stash.get(FINDINGS, [])
         errors = select_errors(findings)
@@ -146,6 +148,7 @@ def _describe_defect(defect: Finding) -> Document:
         "promise": defect.promise or None,
         "promise_title": get_promise_title(defect) or None,
         "kind": defect.kind.value if defect.kind else None,
+        "is_accepted": defect.is_accepted,
         "harm": defect.harm.value,
         "subject": defect.subject,
         "depends_on": defect.depends_on or None,

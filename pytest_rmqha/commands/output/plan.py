@@ -54,7 +54,7 @@ _GROUP_BY_CHAPTER = {
 }
 _GENERAL_CHAPTER = 0
 """Its promises concern every part of a stack, so their traits decide."""
-_TRAITS_OF_CHECKS = frozenset({Trait.NO_FAULT, Trait.REDUNDANCY, Trait.PODS, Trait.CAPACITY})
+_TRAITS_OF_CHECKS = frozenset({Trait.NO_FAULT, Trait.REDUNDANCY, Trait.PODS, Trait.CAPACITY, Trait.PROVEN_DEFECTS})
 
 
 @dataclass(frozen=True)

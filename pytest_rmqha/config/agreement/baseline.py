@@ -119,7 +119,7 @@ def _list_occurrences(
         if finding not in matches:
             yield _Occurrence(defect, service="")
         for match, kind in matches.get(finding, ()):
-            is_proven = kind is FindingKind.DEFECT or finding.severity == ERROR
+            is_proven = (kind is FindingKind.DEFECT and not finding.is_accepted) or finding.severity == ERROR
             for part, extent in product(name_parts(match, files), read_values(match)):
                 own_defect = replace(defect, part=part, extent=extent, is_proven=is_proven)
                 yield _Occurrence(own_defect, _find_service(match, files))
@@ -133,7 +133,7 @@ def _to_defect(finding: Finding, files: Configuration) -> FileDefect:
         file=finding.file,
         shown_path=shorten_paths(finding.file, files.own),
         line=finding.line,
-        is_proven=finding.kind is FindingKind.DEFECT,
+        is_proven=finding.kind is FindingKind.DEFECT and (finding.severity == ERROR or not finding.is_accepted),
         prevents_start=finding.severity == ERROR or finding.promise == START,
         races=RULES_BY_ID[finding.rule].races,
         fix_variant=finding.fix_variant,

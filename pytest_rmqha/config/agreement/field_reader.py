@@ -9,8 +9,10 @@ from datetime import date
 import yaml
 
 from pytest_rmqha.config.agreement.dates import parse_dates
+from pytest_rmqha.config.agreement.form import FIELDS, KNOWN_FAILURES
 from pytest_rmqha.config.source.quantities import advise_on_comma, parse_seconds
 from pytest_rmqha.config.source.yaml_reader import YamlReader, get_line, is_null
+from pytest_rmqha.model.known_failures import PLACEHOLDER
 
 SECONDS_LIMIT = 1_000_000
 Fields = Mapping[str, yaml.Node]
@@ -35,6 +37,14 @@ class FieldReader(YamlReader):
                 get_line(node), f"entry of {name}", got, f"{missing[0]}: {known[missing[0]]}", "add it"
             )
         return entry
+
+    def _read_filled_in(self, entry: Fields, field: str) -> str:
+        text = self._read_text(entry[field], field)
+        if text.upper() == PLACEHOLDER:
+            got = f"the draft's placeholder {text}"
+            remedy = f"replace each {PLACEHOLDER} in the file"
+            raise self._make_error(get_line(entry[field]), field, got, FIELDS[KNOWN_FAILURES][field], remedy)
+        return text
 
     def _read_scenario(self, node: yaml.Node, what: str = "scenario") -> str:
         return self._read_choice(node, self.scenarios, what, "a scenario id such as G4")

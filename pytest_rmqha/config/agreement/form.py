@@ -64,6 +64,17 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
     },
 }
 """The fields of each list's entries, with their descriptions."""
+DEFECT = "defect"
+NEVER = "never"
+DEFECT_FIELDS = {
+    DEFECT: "id of the rule whose defect is accepted; a loss or an outage that a fault shows still fails",
+    "subjects": "the queues, policies or other subjects that it may concern; without this field, all of them",
+    "owner": "who is responsible for it",
+    "reason": "why it is accepted",
+    "expires": f"the last day on which it applies, such as 2027-03-31, or {NEVER}",
+}
+"""The fields of a deviation that accepts a defect of the files, instead of a missed time limit."""
+REQUIRED_DEFECT_FIELDS = [field for field in DEFECT_FIELDS if field != "subjects"]
 CONFIRMATION_FIELDS = {CONFIRMED: FIELDS[KNOWN_FAILURES][CONFIRMED], "owner": "who has checked them"}
 HOSTS = "how many hosts have it; without this field, all of them"
 SUBJECT_FIELDS = {
@@ -115,7 +126,7 @@ CAUSE_FIELDS = ("cause", "subjects", "effects", *KNOWN_FAILURE_TERMS)
 SINGLE_FIELDS = ("rule", "scenario", "test", "check", "subject", "blocked_by", *KNOWN_FAILURE_TERMS)
 LISTS: Mapping[str, str] = {
     OBJECTIVES: "your own service levels, which replace the defaults",
-    DEVIATIONS: f"failures that are accepted for a limited time; {SAFETY}",
+    DEVIATIONS: f"missed time limits and defects of the files that are accepted; {SAFETY}",
     LOSSY_QUEUES: "queues that lose messages by design; the report lists them, but they are not tested",
     RECOVERY_POINTS: "queues that may lose their latest messages in a power cut, and in no other fault",
     KNOWN_FAILURES: "defects and failures that --fail-on-new lets pass for a limited time; the verdict stays",
@@ -180,6 +191,10 @@ def _build_load_schema() -> dict[str, Any]:
 
 def _build_list_schema(name: str) -> dict[str, Any]:
     entry = _build_known_schema() if name == KNOWN_FAILURES else _build_entry_schema(FIELDS[name], list_required(name))
+    if name == DEVIATIONS:
+        subjects = {"type": "array", "items": TEXT}
+        of_defect = _build_entry_schema(DEFECT_FIELDS, REQUIRED_DEFECT_FIELDS, subjects=subjects, expires=TEXT)
+        entry = {"anyOf": [entry, of_defect]}
     return {"description": LISTS[name], "type": "array", "items": entry}
 
 

@@ -29,7 +29,6 @@ from pytest_rmqha.model.known_failures import (
     BOUND_ROUTES,
     MADE_FOR,
     NO_EXTENT,
-    PLACEHOLDER,
     Extent,
     FailureKey,
     KnownFailure,
@@ -220,11 +219,3 @@ class KnownFailuresReader(FieldReader):
         if field in ("scenario", "blocked_by"):
             return self._read_scenario(node, field)
         return self._read_text(node, field)
-
-    def _read_filled_in(self, entry: Fields, field: str) -> str:
-        text = self._read_text(entry[field], field)
-        if text.upper() == PLACEHOLDER:
-            got = f"the draft's placeholder {text}"
-            remedy = f"replace each {PLACEHOLDER} in the file"
-            raise self._make_error(get_line(entry[field]), field, got, FIELDS[KNOWN_FAILURES][field], remedy)
-        return text

@@ -13,12 +13,12 @@ def select_predicting_rules(terms: AgreementTerms, budget_scale: float) -> list[
     rules = []
     for rule in ALL_RULES:
         may_be_lossy = rule.program == "definitions" and bool(terms.lossy_queues)
-        if rule.predicts and not may_be_lossy and not _may_be_excused(rule.predicts, terms, budget_scale):
+        if rule.predicts and not may_be_lossy and not may_be_excused(rule.predicts, terms, budget_scale):
             rules.append(rule)
     return rules
 
 
-def _may_be_excused(prediction: Prediction, terms: AgreementTerms, budget_scale: float) -> bool:
+def may_be_excused(prediction: Prediction, terms: AgreementTerms, budget_scale: float = 1.0) -> bool:
     """Return whether more time is allowed for the metric that the defect breaks. No other failure can be accepted."""
     situation = prediction.limit
     if not situation:

@@ -11,6 +11,8 @@ import yaml
 
 from pytest_rmqha.config.agreement.field_reader import FieldReader, Fields
 from pytest_rmqha.config.agreement.form import (
+    DEFECT,
+    DEFECT_FIELDS,
     DEVIATIONS,
     FIELDS,
     KEYS,
@@ -18,17 +20,20 @@ from pytest_rmqha.config.agreement.form import (
     LOAD_FIELDS,
     LOSSY_QUEUES,
     MOST_BYTES,
+    NEVER,
     OBJECTIVES,
     RECOVERY_POINTS,
+    REQUIRED_DEFECT_FIELDS,
     SAFETY,
     SIZE,
     list_required,
 )
 from pytest_rmqha.config.agreement.known_reader import KnownFailuresReader
-from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation
+from pytest_rmqha.config.agreement.terms import AcceptedDefect, AgreementTerms, Deviation
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.config.source.quantities import advise_on_comma, parse_bytes
-from pytest_rmqha.config.source.yaml_reader import get_line, is_null
+from pytest_rmqha.config.source.yaml_reader import get_line, is_null, list_entries, normalise_key
 from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.objectives import SITUATIONS, list_metrics
 from pytest_rmqha.model.queues.queue import LossyQueues, RecoveryPoint
@@ -73,6 +78,7 @@ class _AgreementReader(FieldReader):
             known_failures=known_failures,
             made_for=made_for,
             bound_routes=known_reader.read_bound_routes(sections),
+            accepted_defects=self._read_accepted_defects(sections),
             confirmations=known_reader.read_confirmations(sections),
         )
 
@@ -102,12 +108,15 @@ class _AgreementReader(FieldReader):
 
     def _read_deviations(self, sections: Mapping[str, yaml.Node]) -> tuple[Deviation, ...]:
         deviations: dict[tuple[str, str], Deviation] = {}
-        for line, entry in self._read_entries(sections, DEVIATIONS):
+        for node in self._read_list(sections, DEVIATIONS):
+            if _names_defect(node):
+                continue
+            entry = self._read_fields(node, DEVIATIONS, FIELDS[DEVIATIONS], list_required(DEVIATIONS))
             deviation = self._read_deviation(entry)
             key = (deviation.scenario, deviation.measure)
             if key in deviations:
                 got = f"{deviation.scenario}, {deviation.measure} twice"
-                raise self._make_error(line, "deviation", got, "no duplicates", "remove one")
+                raise self._make_error(get_line(node), "deviation", got, "no duplicates", "remove one")
             deviations[key] = deviation
         return tuple(deviations.values())
 
@@ -119,6 +128,25 @@ class _AgreementReader(FieldReader):
             owner=self._read_text(entry["owner"], "owner"),
             reason=self._read_text(entry["reason"], "reason"),
             expires=self._read_date(entry["expires"]),
+        )
+
+    def _read_accepted_defects(self, sections: Mapping[str, yaml.Node]) -> tuple[AcceptedDefect, ...]:
+        nodes = filter(_names_defect, self._read_list(sections, DEVIATIONS))
+        entries = [self._read_fields(node, DEVIATIONS, DEFECT_FIELDS, REQUIRED_DEFECT_FIELDS) for node in nodes]
+        return tuple(map(self._read_accepted_defect, entries))
+
+    def _read_accepted_defect(self, entry: Fields) -> AcceptedDefect:
+        rule_id = self._read_choice(entry[DEFECT], RULES_BY_ID, DEFECT, "a rule id such as definitions.mirrored-queues")
+        subjects = frozenset(self._read_text(node, "subject") for node in self._read_list(entry, "subjects"))
+        if "subjects" in entry and not subjects:
+            raise self._reject_node(entry["subjects"], "subjects", "at least one", "omit the field to accept all")
+        never_expires = normalise_key(self._read_text(entry["expires"], "expires")) == NEVER
+        return AcceptedDefect(
+            cause=RULES_BY_ID[rule_id].cause,
+            subjects=subjects,
+            owner=self._read_filled_in(entry, "owner"),
+            reason=self._read_filled_in(entry, "reason"),
+            expires=None if never_expires else self._read_date(entry["expires"]),
         )
 
     def _read_recovery_points(self, sections: Mapping[str, yaml.Node]) -> tuple[RecoveryPoint, ...]:
@@ -179,6 +207,10 @@ class _AgreementReader(FieldReader):
 
     def _read_metric(self, node: yaml.Node, known: Collection[str], suffix: str = "") -> str:
         return self._read_choice(node, known, "measure", f"{', '.join(known)}{suffix}; {SAFETY}")
+
+
+def _names_defect(deviation: yaml.Node) -> bool:
+    return any(normalise_key(key.value) == DEFECT for key, _ in list_entries(deviation))
 
 
 def _parse_count(text: str, *, allows_unit: bool) -> int | None:

@@ -1,6 +1,7 @@
 """The contents of an agreement, and whether it accepts a missed service level.
 
-The only loss of messages that it can accept is one in a power cut, within a recovery point.
+The only loss of messages that it can accept is one in a power cut, within a recovery point. To accept a defect is to
+accept that it could do harm: what a fault then shows is judged as ever.
 """
 
 from __future__ import annotations
@@ -33,6 +34,27 @@ class Deviation:
         return f"accepted up to {Budget(self.seconds)} until {self.expires} by {self.owner}: {self.reason}"
 
 
+@dataclass(frozen=True, kw_only=True)
+class AcceptedDefect:
+    """A deviation for a cause that the files prove. Without ``subjects``, it covers all, and it may never expire."""
+
+    cause: str
+    subjects: frozenset[str] = frozenset()
+    owner: str
+    reason: str
+    expires: date | None
+
+    def covers(self, cause: str, subject: str) -> bool:
+        return cause == self.cause and (not self.subjects or subject in self.subjects)
+
+    def has_expired(self, day: date) -> bool:
+        return self.expires is not None and day > self.expires
+
+    def __str__(self) -> str:
+        until = f" until {self.expires}" if self.expires else ""
+        return f"accepted{until} by {self.owner}: {self.reason}"
+
+
 @dataclass(frozen=True)
 class AgreementTerms:
     """An agreement. ``objectives`` maps (situation, metric) to seconds; ``sha256`` is empty if there is no file."""
@@ -48,6 +70,17 @@ class AgreementTerms:
     bound_routes: frozenset[str] = frozenset()
     confirmations: Mapping[str, str] = field(default_factory=dict)
     """Who has confirmed each assumption, by its name."""
+    accepted_defects: tuple[AcceptedDefect, ...] = ()
+
+    def accept_defect(self, cause: str, subject: str, day: date) -> Acceptance:
+        """Return whether a deviation accepts the defect of this subject on that day."""
+        deviations = [deviation for deviation in self.accepted_defects if deviation.covers(cause, subject)]
+        for deviation in deviations:
+            if not deviation.has_expired(day):
+                return Acceptance(True, str(deviation))
+        if deviations:
+            return Acceptance(False, f"the deviation expired after {deviations[-1].expires}")
+        return Acceptance()
 
     def covering(self, scenario: str, measure: str) -> Deviation | None:
         """Return the deviation for this metric of a scenario, even if it has expired."""
@@ -81,6 +114,11 @@ class AgreementTerms:
 
 def apply_deviations(agreement: AgreementTerms, scenarios: Sequence[str], verdict: Verdict, day: date) -> Acceptance:
     """Accept a failure only if every scenario of the test has an unexpired deviation that covers the measured value."""
+    if verdict.defect:
+        answers = [agreement.accept_defect(verdict.defect, subject, day) for subject in verdict.subjects.failed]
+        explanations = dict.fromkeys(answer.explanation for answer in answers if answer.explanation)
+        return Acceptance(bool(answers) and all(answer.is_accepted for answer in answers), "; ".join(explanations))
+
     assert verdict.measured is not None
     if verdict.measure == RECOVERY_POINT:
         point = find_recovery_point(agreement.recovery_points, *verdict.queue)

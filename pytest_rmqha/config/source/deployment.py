@@ -202,6 +202,8 @@ class Deployment:
     """Whether the files state neither the brokers' image nor their version."""
     needs_cookie: bool = True
     """Whether the run generates the Erlang cookie. Otherwise the services bring their own."""
+    odd_cookies: Mapping[str, Path] = field(default_factory=dict)
+    """By host, the cookie files of servers that differ from those of the other brokers."""
     assumptions: tuple[str, ...] = ()
     """A sentence for the user about each guess of the importer."""
     substitutions: tuple[str, ...] = ()

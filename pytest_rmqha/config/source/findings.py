@@ -1,7 +1,7 @@
 """Findings about configuration files, reported with file and line before anything starts.
 
-Findings do not affect the verdict, and a clean check proves little: ``haproxy -c`` accepted 26 of 27 files that break a
-stack. A finding is an error only if the program refuses to start with the file.
+A defect that loses messages or causes an outage fails the run, but a clean check proves little: ``haproxy -c`` accepted
+26 of 27 files that break a stack. A finding is an error only if the program refuses to start with the file.
 """
 
 from __future__ import annotations
@@ -61,6 +61,8 @@ class Finding:
     """For a risk: what the files do not show, unless ``text`` says it."""
     fix_variant: str = field(default="", compare=False)
     """The remedy that replaces the rule's usual one for this stack, if any."""
+    is_accepted: bool = field(default=False, compare=False)
+    """Whether a deviation of the agreement accepts this defect."""
 
     @property
     def statement(self) -> str:

@@ -19,6 +19,10 @@ def compose_folder() -> Path:
     return _folder("compose")
 
 
+def reference_agreement() -> Path:
+    return compose_folder() / "agreements" / "reference.yaml"
+
+
 def suites_folder() -> Path:
     return _folder("suites")
 

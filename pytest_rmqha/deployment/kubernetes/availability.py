@@ -31,7 +31,7 @@ from pytest_rmqha.deployment.kubernetes.values import Value
 from pytest_rmqha.deployment.kubernetes.volumes import find_mount
 from pytest_rmqha.deployment.kubernetes.workload import ERLANG_PORTS, STATEFUL_SET, BrokerWorkload
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.notes import KNOWN_RISK, Note
+from pytest_rmqha.model.notes import CONDITION, KNOWN_RISK, Note
 from pytest_rmqha.model.severity import Severity
 
 SEVERITIES = {KEEPS_DATA: Severity.LOSS, STARTS_AGAIN: Severity.OUTAGE}
@@ -269,7 +269,7 @@ def _list_risks(workload: BrokerWorkload, files: MemberFiles, node_names: Mappin
     if len(node_names) > 1 and not _is_spread(workload):
         yield Note(KNOWN_RISK, NOT_SPREAD, names)
     if _forces_boot(workload):
-        yield Note(KNOWN_RISK, FORCED_BOOT, names)
+        yield Note(CONDITION, FORCED_BOOT, names)
     if _has_high_watermark(workload, files):
         yield Note(KNOWN_RISK, HIGH_WATERMARK, names)
 
@@ -277,6 +277,6 @@ def _list_risks(workload: BrokerWorkload, files: MemberFiles, node_names: Mappin
         mount = find_mount(workload.container, folder)
         volume = workload.find_volume(mount.volume) if mount else None
         if volume is not None and volume["hostPath"]:
-            yield Note(KNOWN_RISK, HOST_PATH, names)
+            yield Note(CONDITION, HOST_PATH, names)
         if volume is not None and volume["persistentVolumeClaim"] and len(node_names) > 1:
-            yield Note(KNOWN_RISK, SHARED_CLAIM, names)
+            yield Note(CONDITION, SHARED_CLAIM, names)

@@ -7,24 +7,18 @@ proxies' servers. They are read in this order, and each name either matches a kn
 from __future__ import annotations
 
 import itertools
-import os
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import TypeVar
 
 from pytest_rmqha.config.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
 from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.source.config_file import MemberFiles
-from pytest_rmqha.config.source.deployment import UntestedPart
 from pytest_rmqha.deployment.accounting import describe_unserved_brokers
 from pytest_rmqha.deployment.discovery import find_peers
-from pytest_rmqha.deployment.listing import read_head
 from pytest_rmqha.deployment.overrides import StatedRole
 from pytest_rmqha.deployment.servers import cross_checks
-from pytest_rmqha.deployment.servers.layout import Layout
 from pytest_rmqha.deployment.servers.main_files import BROKER_KINDS
 from pytest_rmqha.deployment.servers.matching import add_broker, match_peers, match_servers
 from pytest_rmqha.deployment.servers.members import (
@@ -34,10 +28,8 @@ from pytest_rmqha.deployment.servers.members import (
     adds_domain,
 )
 from pytest_rmqha.deployment.servers.upstreams import UpstreamServer, list_amqp_servers, list_servers_on_ports
-from pytest_rmqha.model.notes import format_list
 
 DEFAULT_DOMAIN = "example.org"
-_COOKIE_FILE = "/var/lib/rabbitmq/.erlang.cookie"
 _Item = TypeVar("_Item")
 
 
@@ -70,7 +62,6 @@ def add_brokers(members: Members) -> None:
     members.brokers = [broker for broker in members.brokers if not members.check_ignored(broker)]
     _check_remaining_brokers(members, named)
     _note_unserved_brokers(members, named.amqp_servers)
-    _note_different_cookies(members)
 
     for broker in members.brokers:
         if _needs_domain(broker):
@@ -124,34 +115,6 @@ def _note_unserved_brokers(members: Members, servers: Sequence[UpstreamServer]) 
     unserved = [broker.name for broker in members.brokers if broker not in served]
     if servers and unserved:
         members.notes.assume(describe_unserved_brokers(unserved))
-
-
-def _note_different_cookies(members: Members) -> None:
-    """The files may have been made anonymous, or an option may override them, so this is not a defect."""
-    names_by_cookie: dict[str, list[str]] = {}
-    for broker in members.brokers:
-        if cookie := _read_cookie(members.layout, broker.name):
-            names_by_cookie.setdefault(cookie, []).append(broker.name)
-    if len(names_by_cookie) > 1 and members.is_copy:
-        groups = "; ".join(map(format_list, names_by_cookie.values()))
-        members.notes.assume(
-            UntestedPart(
-                f"The brokers have one Erlang cookie, although {_COOKIE_FILE} differs in their folders ({groups}). "
-                "With different ones, they cannot form a cluster. That is NOT TESTED, because the run generates one. "
-                f"To confirm it, compare 'sha256sum {_COOKIE_FILE}' on the servers."
-            )
-        )
-
-
-def _read_cookie(layout: Layout, host: str) -> str:
-    """Return the cookie in the host's own folder, or "". The listing has no hidden files."""
-    folder = layout.listing.folder
-    for root in layout.hosts[host].roots if host in layout.hosts else ():
-        path = Path(os.path.realpath(folder / root / _COOKIE_FILE.removeprefix("/")))
-        with suppress(OSError):  # often only its owner may enter the folder
-            if path.is_relative_to(folder) and path.is_file():
-                return read_head(path).strip()
-    return ""
 
 
 def _merge_distinct(groups: Iterable[Iterable[_Item]]) -> list[_Item]:

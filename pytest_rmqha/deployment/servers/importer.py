@@ -30,6 +30,7 @@ from pytest_rmqha.deployment.servers.additions import (
 )
 from pytest_rmqha.deployment.servers.archives import reject_archives
 from pytest_rmqha.deployment.servers.brokers import add_brokers
+from pytest_rmqha.deployment.servers.cookies import find_odd_cookies
 from pytest_rmqha.deployment.servers.exports import find_export
 from pytest_rmqha.deployment.servers.hosts import build_hosts
 from pytest_rmqha.deployment.servers.layout import read_layout
@@ -164,6 +165,7 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
         skipped_setup=() if export else _list_skipped_setup(members),
         software=BrokerSoftware.DEBIAN_PACKAGE if overrides.build == DEBIAN else BrokerSoftware.UPSTREAM_PACKAGE,
         ignored=listing.summarise_unused(used_paths),
+        odd_cookies=find_odd_cookies(members) if members.is_copy else {},
         unread_settings=_name_unread_settings(members, topology),
     )
 

@@ -164,6 +164,10 @@ class Series:
     store: str = ""
     may_mirror: bool = field(default=True, compare=False, repr=False)
     """False on a stack whose policies mirror nothing, so that scenarios treat it like a series without mirrors."""
+    release: str = field(default="", compare=False, repr=False)
+    """The patch release of the user's brokers, such as 4.0.5, if it is known. The copy may run another."""
+    is_assumed: bool = field(default=False, compare=False, repr=False)
+    """Whether nothing states that the user's brokers run this series."""
 
     has_mirrors = _FactValue[bool]()
     """Whether classic queues can be mirrored with the ``ha-*`` policy keys."""

@@ -8,6 +8,7 @@ from enum import Enum, auto
 from pytest_rmqha.procedures.fix.repairs import Basis, Repair
 from pytest_rmqha.procedures.fix.run_log import RunLog
 from pytest_rmqha.procedures.fix.trials import Failure, FailureStatus, find_latest_status
+from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 
 
 class Proof(Enum):
@@ -40,6 +41,8 @@ def judge_repair(applied: Repair, log: RunLog) -> JudgedRepair:
     for run in log.runs:
         if rule not in run.rules:
             failures += [failure for failure in run.trial.failures if rule in failure.rules]
+    # The promise that repeats the findings of the plan is no evidence beyond the files.
+    failures = [failure for failure in failures if find_ids(Trait.PROVEN_DEFECTS).isdisjoint(failure.ids)]
     if applied.basis is Basis.PREDICTION and applied.rule.predicts:
         promise = applied.rule.predicts.promise
         if not any(run.trial.has_decided(promise) for run in log.runs if rule not in run.rules):

@@ -11,8 +11,7 @@ import statistics
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY
-from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, Note
+from pytest_rmqha.model.notes import ASSUMPTION, CONDITION, KNOWN_RISK, LOSS_BY_DESIGN, Note
 from pytest_rmqha.report.causes import CauseText
 from pytest_rmqha.report.caveats import SENTENCES, count_caveats, describe_scope, list_assumptions, list_substitutions
 from pytest_rmqha.report.document import Document
@@ -257,17 +256,15 @@ def _build_lists(doc: Document) -> Iterator[CoverList]:
     accepted = _list_accepted(doc)
     yield CoverList(words("cover_accepted"), "conditions", accepted, count=len(accepted))
 
-    # The risks that a copy hides come first. No failure points to them, so failures must not push them off the page.
-    hidden_risks = [note for note in doc.list_notes(KNOWN_RISK) if note.text in HIDDEN_BY_COPY.values()]
-    risks = [summarise_risk(words, note) for note in doc.list_notes(KNOWN_RISK)]
-    yield CoverList(
-        label=words("notes_known_risk"),
-        section="conditions",
-        texts=risks,
-        count=len(risks),
-        least_entries=max(1, len(hidden_risks)),
-        full_texts=_format_notes(doc, KNOWN_RISK),
-    )
+    for kind in (CONDITION, KNOWN_RISK):
+        summaries = [summarise_risk(words, note) for note in doc.list_notes(kind)]
+        yield CoverList(
+            label=words(f"notes_{kind}"),
+            section="conditions",
+            texts=summaries,
+            count=len(summaries),
+            full_texts=_format_notes(doc, kind),
+        )
     lossy = _format_notes(doc, LOSS_BY_DESIGN)
     yield CoverList(words("cover_lossy"), "conditions", lossy, count=counts.get(LOSS_BY_DESIGN, 0))
 

@@ -21,6 +21,7 @@ _DELETE_GUEST = (
     "要在运行中的集群上取代它，请先在其中创建您的用户，让客户端改用该用户，然后才执行 'rabbitmqctl delete_user guest'。"
 )
 _LIST_NODES_IN_TERMS = "在 rabbit 列表的 {cluster_nodes, {[...], disc}} 中列出各节点的准确节点名。"
+_ACCEPT_LOSS = "在此之前，可以将计划起草的偏差写入协议，以接受这种丢失。"
 _JOINING_ERASES = "只有没有数据的节点才会使用该列表，而手动加入集群会清除节点的队列，因此请先让消费者消费完消息。"
 _CHANGE_BALANCERS_AT_ONCE = "请同时修改所有负载均衡器，因为配置不一致期间可能有多个负载均衡器同时持有 VIP。"
 _USE_BACKUP = (
@@ -399,6 +400,24 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         (
             '以 "x-queue-type": "quorum" 声明该队列；如有 reject-publish-dlx 则改为 reject-publish，'
             f"并去掉 auto_delete 以及 'rmqha verify --plan -v' 列为不支持的其他设置。{_REDECLARE}"
+        ),
+    ),
+    "definitions.mirrored-queues": (
+        "镜像队列可能丢失已确认的消息",
+        (
+            '改用带有 "x-queue-type": "quorum" 的新队列，并删除该策略。'
+            f"只有在发布者已迁移且消费者已消费完其中的消息后，才删除旧队列。{_ACCEPT_LOSS}"
+        ),
+    ),
+    "deployment.release-loses-messages": (
+        "该版本的 RabbitMQ 可能丢失仲裁队列中的消息",
+        f"将 RabbitMQ 升级到 4.0.7 或更高版本。如果节点已在运行这样的版本，请用 --version 指明。{_ACCEPT_LOSS}",
+    ),
+    "deployment.different-cookie-files": (
+        "各服务器的 Erlang cookie 不一致",
+        (
+            "在各服务器上比较 'sha256sum /var/lib/rabbitmq/.erlang.cookie' 的结果。如果一致，请更正该目录；"
+            "否则将其他服务器的 cookie 复制到这台服务器，并重启其节点。"
         ),
     ),
     "deployment.data-not-kept": (

@@ -8,13 +8,13 @@ TEXTS: Mapping[str, str] = {
     # The cover
     "title": "RabbitMQ high availability: sign-off",
     "verdict_safe": "SAFE",
-    "verdict_conditions": "SAFE, with conditions",
+    "verdict_conditions": "SAFE with conditions",
     "verdict_not_safe": "NOT SAFE",
     "verdict_undecided": "UNDECIDED",
     "verdict_incomplete": "INCOMPLETE",
     "summary_safe": "Every applicable promise of the profile “{profile}” was tested and has passed.",
     "summary_conditions": (
-        "Every promise of the profile “{profile}” was tested. Some failures are accepted: see the conditions."
+        "Every promise of the profile “{profile}” was tested. The result holds only under the conditions below."
     ),
     "summary_not_safe": "Do not rely on this stack until the failures are fixed.",
     "summary_upgrade_failed": "Fix the failures, and rehearse the upgrade again.",
@@ -39,6 +39,8 @@ TEXTS: Mapping[str, str] = {
     "n_repeated": "{n} experiments were repeated, because the harness failed before their first fault.",
     "n_repeated_one": "{n} experiment was repeated, because the harness failed before its first fault.",
     "caveats": "The report lists what was assumed or not tested: {counts}.",
+    "n_condition": "{n} conditions",
+    "n_condition_one": "{n} condition",
     "n_known_risk": "{n} known risks",
     "n_known_risk_one": "{n} known risk",
     "n_assumption": "{n} assumptions",
@@ -63,7 +65,7 @@ TEXTS: Mapping[str, str] = {
     "next_safe_with_mirrors": (
         "Replace the mirrored queues with quorum queues, or accept the known risks and sign the report."
     ),
-    "next_conditions": "Read the accepted failures and the known risks. If they are acceptable, sign the report.",
+    "next_conditions": "Read the accepted failures and the conditions. If they are acceptable, sign the report.",
     "next_not_safe": "Fix what has failed, beginning with the first cause, and repeat the run.",
     "next_undecided": "Remove what prevented a verdict, and repeat the run.",
     "next_incomplete": "For a verdict, test what this run has left open.",
@@ -327,6 +329,8 @@ TEXTS: Mapping[str, str] = {
     "owner": "Accepted by",
     "until": "Until",
     "costs": "What the settings cost",
+    "proven_by_files": "in the files; no failure under a fault was traced to it",
+    "notes_condition": "Conditions",
     "notes_known_risk": "Known risks",
     "notes_client_limit": "Limit on clients",
     "notes_assumption": "Assumptions",

@@ -94,6 +94,11 @@ class Words:
         return self.titles.get(name, "")
 
 
+def _translate_titles(causes: Mapping[str, tuple[str, str]]) -> dict[str, str]:
+    """Return the titles of the rules by their English text, which is what a condition stores."""
+    return {RULES_BY_ID[rule_id].title: title for rule_id, (title, _) in causes.items()}
+
+
 ENGLISH = Words(
     lang="en",
     texts=texts_en.TEXTS,
@@ -115,6 +120,6 @@ CHINESE = Words(
     fix_variants=causes_zh.FIX_VARIANTS_ZH,
     breaking_changes=breaking_changes_zh.TEXTS,
     untested=texts_zh.UNTESTED,
-    notes=texts_zh.NOTES,
+    notes={**texts_zh.NOTES, **_translate_titles(causes_zh.CAUSES_ZH)},
 )
 LANGUAGES: Mapping[str, Words] = {"en": ENGLISH, "zh": CHINESE}

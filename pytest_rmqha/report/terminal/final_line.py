@@ -14,28 +14,40 @@ from pathlib import PurePath
 from pytest_rmqha.base.location import REJECTED_DEFINITION, Location
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
+from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
 from pytest_rmqha.errors import GapInCopy
-from pytest_rmqha.model.notes import format_count, format_list
+from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN
+from pytest_rmqha.model.notes import Note, format_count, format_list
 from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.report.causes import describe_cause, omit_folder
 from pytest_rmqha.report.caveats import describe_audit, describe_caveat_counts, describe_caveats, describe_scope
 from pytest_rmqha.report.clauses import keep_first_clauses
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.ordinary import find_longest_ordinary_outage, format_wait
-from pytest_rmqha.report.overview import warn_of_mirrors
+from pytest_rmqha.report.overview import summarise_risk, warn_of_mirrors
 from pytest_rmqha.report.repeated_suspects import list_suspects
 from pytest_rmqha.report.upgrade import view_upgrade
 from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.fault_groups import is_zero_doubtful
-from pytest_rmqha.results.model import ACCEPTED, FAILED, SKIPPED, SUCCESSFUL, Manifest, RunProblem, ScenarioRecord
+from pytest_rmqha.results.model import (
+    ACCEPTED,
+    FAILED,
+    SKIPPED,
+    SUCCESSFUL,
+    Check,
+    Manifest,
+    RunProblem,
+    ScenarioRecord,
+)
 from pytest_rmqha.results.overall import (
     OpenItem,
     OpenReason,
     OverallResult,
     RunVerdict,
     describe_unexplained_exit,
+    list_conditions,
     overall_result,
 )
 from pytest_rmqha.results.problems import collect_problems, collect_test_problems
@@ -45,6 +57,7 @@ from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
 
 MAX_IDS = 8
+MAX_CONDITIONS = 2
 NOT_FORBIDDEN = "which no promise forbids"
 NONE_LOST = "No confirmed message was lost"
 MAX_REASON = 140
@@ -351,20 +364,43 @@ def _format_ids(ids: Sequence[str]) -> str:
 
 
 def _name_conditions(manifest: Manifest) -> tuple[str, str]:
-    """Return the sentence about what was accepted, and the words that excuse a loss."""
+    """Return the sentence about what was accepted and what the result depends on, and the words that excuse a loss."""
     accepted = [record for record in manifest.scenarios if record.outcome == ACCEPTED]
     losing_ids = list_ids(record for record in accepted if _uses_recovery_point(record))
     deviating_ids = list_ids(record for record in accepted if _uses_deviation(record))
 
-    failures = format_count(len(deviating_ids), "failure")
-    deviations = f"{failures} accepted as a deviation ({_format_ids(deviating_ids)})"
-    if not losing_ids:
-        return f"{deviations}.", NOT_FORBIDDEN
-
-    conditions = f"a power cut loses messages within the agreed recovery point ({_format_ids(losing_ids)})"
+    clauses = []
+    if defects := _list_accepted_defects(accepted):
+        clauses.append(f"the agreement accepts {format_count(len(defects), 'defect')} ({'; '.join(defects)})")
+    if losing_ids:
+        clauses.append(f"a power cut loses messages within the agreed recovery point ({_format_ids(losing_ids)})")
     if deviating_ids:
-        conditions += f"; {deviations}"
-    return f"{conditions}.", "as agreed"
+        failures = format_count(len(deviating_ids), "failure")
+        clauses.append(f"{failures} accepted as a deviation ({_format_ids(deviating_ids)})")
+    summaries = [summarise_risk(ENGLISH, Note(note.kind, note.text)) for note in list_conditions(manifest)]
+    if summaries:
+        clauses.append(format_list([_to_clause(summary) for summary in summaries], MAX_CONDITIONS, "; "))
+    return f"{'; '.join(clauses)}.", "as agreed" if losing_ids else NOT_FORBIDDEN
+
+
+def _list_accepted_defects(records: Sequence[ScenarioRecord]) -> list[str]:
+    """Return the titles of the accepted defects. A stored run may name a rule that no longer exists."""
+    rule_ids = []
+    for record in records:
+        rule_ids += [check.locations[0].rule for check in record.checks if check.accepted and _is_defect(check)]
+    return [_to_clause(RULES_BY_ID[name].title) if name in RULES_BY_ID else name for name in dict.fromkeys(rule_ids)]
+
+
+def _is_defect(check: Check) -> bool:
+    return check.name == NO_DEFECT_IS_PROVEN
+
+
+def _to_clause(sentence: str) -> str:
+    """Return a sentence without its full stop and its capital. A name such as HAProxy, or an id, keeps that."""
+    first_word = sentence.split()[0].rstrip(":,")
+    is_ordinary_word = first_word == "A" or first_word[1:].islower()
+    clause = sentence[0].lower() + sentence[1:] if is_ordinary_word else sentence
+    return clause.removesuffix(".")
 
 
 def _uses_recovery_point(record: ScenarioRecord) -> bool:
@@ -372,7 +408,9 @@ def _uses_recovery_point(record: ScenarioRecord) -> bool:
 
 
 def _uses_deviation(record: ScenarioRecord) -> bool:
-    """Return whether an accepted test relies on anything other than the recovery point."""
+    """Return whether an accepted test relies on anything other than the recovery point or an accepted defect."""
+    if any(map(_is_defect, record.checks)):
+        return False
     if not _uses_recovery_point(record):
         return True
     return any(check.accepted and not check.is_about_recovery_point for check in record.checks)

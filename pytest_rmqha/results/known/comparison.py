@@ -9,12 +9,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
-from pytest_rmqha.model.known_failures import Baseline
+from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN, Baseline
 from pytest_rmqha.results.known.defects import Defects, compare_size
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Entries, Standing, name_cause, normalise_key
 from pytest_rmqha.results.known.failures import Failures
 from pytest_rmqha.results.known.timers import KnownTimers
-from pytest_rmqha.results.model import Deselected, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, PASSED, Check, Deselected, Manifest, ScenarioRecord
 from pytest_rmqha.results.repairs import mark_starved_checks
 
 RANKS = {standing: rank for rank, standing in enumerate(Standing)}
@@ -48,6 +48,7 @@ def compare(
     entries = Entries(baseline)
     defects = Defects(baseline, entries)
     compared_defects = list(defects.compare())
+    records = [_omit_defects(record) for record in records]
     failures = Failures(baseline, entries, records, left_out, KnownTimers(baseline, compared_defects))
     missing = list(compare_size(baseline))
     items = [*missing, *compared_defects, *failures.compare()]
@@ -75,6 +76,16 @@ def compare(
             ComparedFailure(standing=standing, key=normalise_key(entry), entry=entry, causes=(name_cause(entry),))
         )
     return list(_omit_repaired_causes(_keep_most_serious(items)))
+
+
+def _omit_defects(record: ScenarioRecord) -> ScenarioRecord:
+    """Return the record as passed if it has failed only because it repeats the defects, which have their own items."""
+    repeats_defects = all(isinstance(item, Check) and item.name == NO_DEFECT_IS_PROVEN for item in record.problems)
+    if record.outcome != FAILED or not record.problems or not repeats_defects:
+        return record
+    if record.exception and record.exception.further_errors:
+        return record
+    return replace(record, outcome=PASSED, checks=(), exception=None)
 
 
 def has_new(items: Sequence[ComparedFailure]) -> bool:

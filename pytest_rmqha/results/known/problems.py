@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
+from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN
+from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing, find_cause
 from pytest_rmqha.results.known.observations import name_check, name_test
 from pytest_rmqha.results.known.subjects import normalise_subject
 from pytest_rmqha.results.model import RunProblem
@@ -13,6 +14,10 @@ from pytest_rmqha.scenarios.catalogue import PROMISE
 
 def find_standings(problem: RunProblem, compared: Sequence[ComparedFailure]) -> set[Standing]:
     """Return how the subjects of a problem compare. An exception takes the standings of its whole test."""
+    if problem.name == NO_DEFECT_IS_PROVEN:
+        causes = {find_cause(location.rule) for location in problem.locations}
+        return {item.standing for item in compared if item.key.rule and find_cause(item.key.rule) in causes}
+
     subjects = {normalise_subject(subject) for subject in problem.subjects}
     standings = set()
     for item in compared:

@@ -24,6 +24,7 @@ from pytest_rmqha.session.beginning import is_worker, take_charge
 from pytest_rmqha.session.collection import applicability, marker_errors, order, resumed_run, selection
 from pytest_rmqha.session.collection.capabilities import Lack
 from pytest_rmqha.session.collection.experiments import group_by_experiment
+from pytest_rmqha.session.harms import has_unaccepted_harm
 from pytest_rmqha.session.images import fetch_images
 from pytest_rmqha.session.inputs import SessionInputs, load_inputs
 from pytest_rmqha.session.markers import MARKS, Marks, read
@@ -215,6 +216,7 @@ def _choose_scenarios(
         collected.user_capabilities,
         resumed.settled,
         may_idle=is_worker(config),
+        has_proven_harm=bool(settings.scenario) and has_unaccepted_harm(config),
     )
 
     if chosen.selected:

@@ -16,6 +16,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.model import Reason
 from pytest_rmqha.results.runs.records import NOT_CHOSEN, Deselected
+from pytest_rmqha.scenarios.catalogue import Trait, find_only_id
 from pytest_rmqha.session.collection.applicability import NO_OBJECTION, Objection, explain_deselection
 from pytest_rmqha.session.collection.capabilities import Lack
 from pytest_rmqha.session.collection.sharding import explain_other_shards
@@ -56,12 +57,15 @@ def select(
     settled: Mapping[str, Reason] | None = None,
     *,
     may_idle: bool = False,
+    has_proven_harm: bool = False,
 ) -> Selection:
     """Select the tests that apply to the stack, belong to this shard and are not ``settled`` by an earlier run.
 
     Sharding comes before resuming, so that a resumed shard keeps the same tests. With ``may_idle``, a shard can be
-    empty.
+    empty. With ``has_proven_harm``, the promise that fails for it is selected whichever ids were named.
     """
+    if has_proven_harm and settings.scenario:
+        settings = replace(settings, scenario=f"{settings.scenario},{find_only_id(Trait.PROVEN_DEFECTS)}")
     selection = Selection(list(items))
     _deselect_unwanted(selection, settings, files, user_capabilities)
     selection.all_shards = tuple(item.nodeid for item in selection.selected)

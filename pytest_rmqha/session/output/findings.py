@@ -71,7 +71,10 @@ class PlanItem:
     @property
     def heading(self) -> str:
         rule_ids = ", ".join(dict.fromkeys(finding.rule for finding in self.findings))
-        return f"{self.cause.title} ({self.kind}) [{rule_ids}]"
+        defects = [finding for finding in self.findings if finding.kind is FindingKind.DEFECT]
+        is_accepted = bool(defects) and all(finding.is_accepted for finding in defects)
+        kind = f"accepted {self.kind}" if is_accepted else self.kind
+        return f"{self.cause.title} ({kind}) [{rule_ids}]"
 
 
 def group_by_cause(findings: Sequence[Finding]) -> list[PlanItem]:

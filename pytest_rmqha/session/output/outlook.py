@@ -12,6 +12,7 @@ from pytest_rmqha.backends.choice import is_disposable
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text_layout import get_width, wrap_all
+from pytest_rmqha.config.agreement.harms import format_deviation_decision
 from pytest_rmqha.config.agreement.stream_loss import format_stream_decision, list_unaccepted_streams
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -21,7 +22,7 @@ from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.model.queues.limit import MAX_QUEUES, describe_excess
 from pytest_rmqha.procedures.fix.outside_files import advise_enclosing_folder
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.session import redundancy
+from pytest_rmqha.session import harms, redundancy
 from pytest_rmqha.session.agreement import wants_only_answer
 from pytest_rmqha.session.collection.uncollected import list_collection_errors
 from pytest_rmqha.session.deployed import select_old_findings
@@ -50,7 +51,8 @@ def expect_verdict(config: pytest.Config) -> str | None:
     if _lacks_variable_of_clients(config):
         return UNDECIDED
     has_prediction = any(finding.promise for finding in config.stash.get(DEFECTS, []))
-    return NOT_SAFE if has_prediction or redundancy.is_failure_certain(config) else None
+    has_harm = harms.is_judged(config) and harms.has_unaccepted_harm(config)
+    return NOT_SAFE if has_prediction or has_harm or redundancy.is_failure_certain(config) else None
 
 
 def _lacks_variable_of_clients(config: pytest.Config) -> bool:
@@ -85,6 +87,7 @@ def format_outlook(config: pytest.Config) -> list[str]:
         lines.append(escape(f"For a tested patch, {advice}."))
     streams = list_unaccepted_streams(files, config.stash[SETTINGS].series, config.stash[AGREEMENT])
     decision = format_stream_decision(streams, get_width())
+    decision += format_deviation_decision(harms.draft_deviations(config), get_width())
     return [*decision, *wrap_all(lines, get_width()), NOTHING_STARTED, *format_plan_comparison(config)]
 
 

@@ -13,6 +13,7 @@ from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.short_paths import shorten_path
 from pytest_rmqha.base.text_layout import get_width, wrap
+from pytest_rmqha.config.agreement.harms import mark_accepted
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.config.agreement.stream_loss import list_unaccepted_streams, omit_accepted_streams
 from pytest_rmqha.config.diagnosis.stack_check import check_importable, check_stack
@@ -29,6 +30,7 @@ from pytest_rmqha.model.notes import format_count
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.estimates import Estimate, minutes
 from pytest_rmqha.scenarios.catalogue import Trait
+from pytest_rmqha.session.agreement import get_day
 from pytest_rmqha.session.collection.experiments import ExperimentGroup
 from pytest_rmqha.session.collection.sharding import preview_shards
 from pytest_rmqha.session.deployed import list_cut_routes, list_formerly_bound_routes
@@ -167,7 +169,7 @@ def list_defects(config: pytest.Config, findings: Sequence[Finding], items: Sequ
         further=[*findings, *list_cut_routes(config)],
         formerly_bound=list_formerly_bound_routes(config),
     )
-    return omit_accepted_streams(stated, unaccepted_streams)
+    return mark_accepted(omit_accepted_streams(stated, unaccepted_streams), terms, get_day(config))
 
 
 def predict_refusal(findings: Sequence[Finding], settings: Settings) -> str:

@@ -10,12 +10,9 @@ import pytest
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
-from pytest_rmqha.config.diagnosis.stack_check import match_configuration
 from pytest_rmqha.config.loading.certificate_chains import list_certificate_risks
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import list_untested_files
-from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy, iter_policies
 from pytest_rmqha.config.source.deployment import UntestedPart
 from pytest_rmqha.deployment.manual_setup import describe_skipped_setup
 from pytest_rmqha.model.expectations.series import Series
@@ -25,9 +22,7 @@ from pytest_rmqha.model.expectations.support import (
     describe_assumed_series,
     describe_ended_support,
 )
-from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY, RACES_OF_MIRRORS
-from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, REPEATED, Note, merge_notes
-from pytest_rmqha.model.queues.queue import describe
+from pytest_rmqha.model.notes import ASSUMPTION, CONDITION, KNOWN_RISK, NOT_TESTED, REPEATED, Note, merge_notes
 from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.results.model import CampaignResult, RunbookStep
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
@@ -55,8 +50,8 @@ def add_notes(item: pytest.Item, *notes: Note) -> None:
 
 
 def list_own_risks(item: pytest.Item) -> list[Note]:
-    """Return the known risks that this test has met, without those of the whole run."""
-    return [note for note in item.stash.get(_NOTES, []) if note.kind == KNOWN_RISK]
+    """Return the conditions and known risks that this test has met, without those of the whole run."""
+    return [note for note in item.stash.get(_NOTES, []) if note.kind in (CONDITION, KNOWN_RISK)]
 
 
 def add_run_notes(config: pytest.Config, *notes: Note) -> None:
@@ -115,7 +110,7 @@ def _list_run_notes(config: pytest.Config) -> list[Note]:
     gate_files = load_gate_files(settings, configuration)
     gate_series = derive_gate_settings(settings).series
     return [
-        *(list_deployment_risks(gate_files, gate_series) if is_disposable(settings) else ()),
+        *(list_certificate_risks(gate_files) if is_disposable(settings) else ()),
         *known_risks(gate_files, gate_series),
         *(list_member_user_assumptions(configuration) if is_disposable(settings) else ()),
         *list_series_notes(settings, datetime.now(UTC).date()),
@@ -188,32 +183,12 @@ def describe_series_assumptions(settings: Settings) -> list[str]:
     return []
 
 
-def list_deployment_risks(configuration: Configuration, series: Series) -> list[Note]:
-    """Return the defects that a copy hides, because it has queues, volumes, names and certificates of its own."""
-    risks = []
-    for match in match_configuration([rule for rule in ALL_RULES if rule.id in HIDDEN_BY_COPY], configuration, series):
-        names = (match.subject,) if match.subject in configuration.members else ()
-        if match.depends_on and names:
-            names = (f"{match.subject} (this depends on {match.depends_on})",)
-        risks.append(Note(KNOWN_RISK, HIDDEN_BY_COPY[match.rule.id], names))
-    risks += list_certificate_risks(configuration)
-    return merge_notes(risks)
-
-
 def known_risks(configuration: Configuration, series: Series) -> list[Note]:
-    """Return the risks that no scenario of the gate covers: an empty disk, skipped steps, and the races of mirrors."""
+    """Return the risks that no scenario of the gate covers. A rule's risk of a loss is the business of a promise."""
     risks = list_empty_disk_risks(configuration, series)
     if configuration.deployment.skipped_setup:
         consequence = describe_skipped_setup(configuration.deployment)
         risks.append(Note(KNOWN_RISK, consequence, configuration.deployment.skipped_setup))
     if configuration.deployment.orchestration:
-        risks += configuration.deployment.orchestration.risks
-    if not series.has_mirrors or len(configuration.brokers) < 3:  # both races take three brokers
-        return risks
-
-    for file in configuration.definitions:
-        for _, _, policy in iter_policies(file):
-            if is_mirroring_policy(policy):
-                name = describe("policy", str(policy.get("vhost")), str(policy.get("name")))
-                risks += [Note(KNOWN_RISK, race, (name,)) for race in RACES_OF_MIRRORS]
+        risks += [note for note in configuration.deployment.orchestration.risks if note.kind == KNOWN_RISK]
     return risks

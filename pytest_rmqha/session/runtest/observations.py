@@ -17,9 +17,9 @@ from pytest_rmqha.execution.observation import Observed
 from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.execution.presentation import list_performance_rows, list_properties, present
 from pytest_rmqha.execution.stated_load import judge_load
-from pytest_rmqha.model.notes import KNOWN_RISK, Note
+from pytest_rmqha.model.notes import CONDITION, Note
 from pytest_rmqha.report import allure
-from pytest_rmqha.report.ordinary import list_known_risks
+from pytest_rmqha.report.ordinary import list_client_notes
 from pytest_rmqha.results.repairs import add_waits
 from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.session.markers import MARKS
@@ -37,8 +37,8 @@ def report_observation(item: pytest.Item, observed: Observed) -> None:
     own_events = [event for event in observed.events if event.at >= observed.began]
     add_notes(item, *list_forced_stop_notes(own_events))
     for event in own_events:
-        if risk := event.data.get("known_risk"):
-            add_notes(item, Note(KNOWN_RISK, str(risk), (event.subject,)))
+        if condition := event.data.get("condition"):
+            add_notes(item, Note(CONDITION, str(condition), (event.subject,)))
     _report_ordinary_clients(item, observed)
 
     run = item.config.stash[RUN]
@@ -57,14 +57,14 @@ def report_observation(item: pytest.Item, observed: Observed) -> None:
 
 
 def _report_ordinary_clients(item: pytest.Item, observed: Observed) -> None:
-    """Keep the verdicts and known risks of the ordinary clients. A demonstration's settings are unsafe on purpose."""
+    """Keep the verdicts and notes of the ordinary clients. A demonstration's settings are unsafe on purpose."""
     marks = item.stash.get(MARKS, None)
     if observed.ordinary is None or marks is None or not marks.ordinary_clients or marks.kind != PROMISE:
         return
     verdicts = [excuse_time_limit(verdict, observed.overload) for verdict in observed.ordinary_verdicts]
     item.stash.setdefault(ORDINARY_VERDICTS, []).extend(verdicts)
     tuned_outage = measure(observed).outage if observed.histories else None
-    add_notes(item, *list_known_risks(observed.ordinary, tuned_outage or 0.0))
+    add_notes(item, *list_client_notes(observed.ordinary, tuned_outage or 0.0))
 
 
 def judge_stated_load(observed: Observed, error: BaseException | None) -> None:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from itertools import pairwise
 
-from pytest_rmqha.model.notes import KNOWN_RISK, NOT_TESTED, Note, NoteKind
+from pytest_rmqha.model.notes import CONDITION, KNOWN_RISK, NOT_TESTED, Note, NoteKind
 from pytest_rmqha.stack.applications.activity import (
     ACK,
     AUTO_ACK,
@@ -137,11 +137,12 @@ class Profile:
 
     def list_notes(self, judged: Collection[str]) -> Iterator[Note]:
         """Yield the risks that the brokers can see, and what cannot be checked."""
+        yield from _make_notes(CONDITION, self._find_ways_to_lose_messages())
         yield from _make_notes(KNOWN_RISK, self._find_risks())
         yield from _make_notes(NOT_TESTED, self._find_unchecked(judged))
 
-    def _find_risks(self) -> dict[str, set[str]]:
-        """Map the text of each risk to the services or queues that have it."""
+    def _find_ways_to_lose_messages(self) -> dict[str, set[str]]:
+        """Map the text of each way to the services that have it."""
         activity = self.activity
         confirming = {counter.channel for counter in activity.counters if counter.kind == CONFIRM}
         publishes = [counter for counter in activity.counters if counter.kind == PUBLISH]
@@ -149,12 +150,17 @@ class Profile:
 
         consumers = [consumer for consumer in activity.consumers if consumer.queue in self.queues]
         auto_acking = {consumer.connection.service for consumer in consumers if not consumer.acknowledges}
-
-        without_heartbeats = {connection.service for connection in activity.connections if not connection.heartbeat}
-        unreplicated = {f"queue {name}" for (_, name), replicas in self.queues.items() if replicas < 2}
         return {
             "publishes without confirms, so it cannot know whether a message arrived": unconfirmed & self.publishers,
             "consumes with automatic acknowledgement, so messages in transit are lost with the connection": auto_acking,
+        }
+
+    def _find_risks(self) -> dict[str, set[str]]:
+        """Map the text of each risk to the services or queues that have it."""
+        connections = self.activity.connections
+        without_heartbeats = {connection.service for connection in connections if not connection.heartbeat}
+        unreplicated = {f"queue {name}" for (_, name), replicas in self.queues.items() if replicas < 2}
+        return {
             "has a connection without heartbeats, so it may not notice a dead peer": without_heartbeats,
             "is not replicated, so it is down while its node is": unreplicated,
         }

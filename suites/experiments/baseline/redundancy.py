@@ -9,6 +9,7 @@ import pytest
 
 from pytest_rmqha.config.diagnosis.rules.deployment_pods import KEEPS_DATA, STARTS_AGAIN
 from pytest_rmqha.config.diagnosis.stack_check import locate_defect
+from pytest_rmqha.session.harms import check_defects
 from pytest_rmqha.session.redundancy import check_pods, check_session
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS, TOPOLOGY
 from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
@@ -32,6 +33,13 @@ def judge_brokers(config: pytest.Config, note: Callable[..., None]) -> None:
 def judge_pods(config: pytest.Config) -> None:
     """Check the volumes and the start order of the pods."""
     judge(*(_blame_rule(verdict, POD_RULES.get(verdict.checker), config) for verdict in check_pods(config)))
+
+
+def judge_defects(config: pytest.Config, note: Callable[..., None]) -> None:
+    """Check that the plan proves no loss and no outage, and note the risks of a loss as conditions."""
+    verdicts, conditions = check_defects(config)
+    note(*conditions)
+    judge(*verdicts)
 
 
 def diagnose_single_proxy(stack: LeasedStack) -> Diagnosis:

@@ -12,7 +12,7 @@ from pytest_rmqha.model.releases import EXCLUSIVE_QUEUES_OUTLAST_PARTITIONS
 from pytest_rmqha.stack.dead_ends import has_noticed_isolation
 from pytest_rmqha.stack.node import NODE_NAME
 from pytest_rmqha.testing import (
-    KNOWN_RISK,
+    CONDITION,
     Node,
     Note,
     Series,
@@ -57,7 +57,7 @@ class ExclusiveConsumer:
         """Return the risk of the published bug, if its symptom was observed on a release series that has it."""
         has_bug = EXCLUSIVE_QUEUES_OUTLAST_PARTITIONS.is_missing_from(series.name)
         if has_bug and self.is_stranded and not self.has_queue:
-            return [Note(KNOWN_RISK, SILENTLY_DELETED_QUEUE)]
+            return [Note(CONDITION, SILENTLY_DELETED_QUEUE)]
         return []
 
 

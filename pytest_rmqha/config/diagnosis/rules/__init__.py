@@ -32,6 +32,7 @@ from pytest_rmqha.config.diagnosis.rules import (  # noqa: F401
     keepalived_stopping,
     keepalived_takeover,
     keepalived_vrrp,
+    known_losses,
     quorum_size,
     rabbitmq,
     rabbitmq_boot,

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.deployment_examples import DATA_VOLUME, compose_project
-from pytest_rmqha.config.diagnosis.examples import Example, FileTexts, text_file
+from pytest_rmqha.config.diagnosis.examples import BROKERS as EXAMPLE_BROKERS
+from pytest_rmqha.config.diagnosis.examples import HARMLESS_SETTING, Example, FileTexts, text_file
 from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.whole_deployment import (
     BROKERS,
@@ -19,6 +20,7 @@ from pytest_rmqha.config.diagnosis.whole_deployment import (
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.data_folders import find_data_mount
 from pytest_rmqha.config.rabbitmq.plugins import read_enabled_plugins
+from pytest_rmqha.config.source.config_file import ConfigFile, SourceLine
 from pytest_rmqha.config.source.deployment import Storage
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.severity import Severity
@@ -153,3 +155,34 @@ def find_delayed_messages(files: Configuration, context: Context) -> Iterator[Pl
     if series is not None and releases.MNESIA_REMOVED.is_in(series.name):
         detail += f"; the original plugin also needs Mnesia, which RabbitMQ {series.name} lacks"
     yield make_place(locate_brokers(files), BROKERS, detail)
+
+
+def _servers_with_cookies(*cookies: str) -> FileTexts:
+    files = text_file("rmqha.yaml", 'version: "3.13"')
+    for broker, cookie in zip(EXAMPLE_BROKERS, cookies, strict=True):
+        files |= text_file(f"{broker}/etc/rabbitmq/rabbitmq.conf", HARMLESS_SETTING)
+        files |= text_file(f"{broker}/var/lib/rabbitmq/.erlang.cookie", cookie)
+    return files
+
+
+@finder_rule(
+    id="deployment.different-cookie-files",
+    title="The servers have different Erlang cookies",
+    severity=Severity.NO_START,
+    claims={Certainty.DEFECT: always},
+    message="brokers whose Erlang cookies differ cannot form a cluster",
+    fix=(
+        "Compare 'sha256sum /var/lib/rabbitmq/.erlang.cookie' on the servers. If they agree, correct the folder. "
+        "Otherwise give this server the cookie of the others, and restart its broker."
+    ),
+    example=Example(
+        before=_servers_with_cookies("example-one", "example-one", "example-two"),
+        after=_servers_with_cookies("example-one", "example-one", "example-one"),
+    ),
+)
+@once_per_deployment
+def find_different_cookie_files(files: Configuration, _: Context) -> Iterator[Place]:
+    for name, path in files.deployment.odd_cookies.items():
+        masked = ConfigFile(name=path.name, origin=path, target="", content=b"***", mode=0)
+        detail = f"{name} cannot join its peers, because their Erlang cookies differ"
+        yield make_place(SourceLine(masked, 1, masked.text), name, detail)

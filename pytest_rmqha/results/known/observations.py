@@ -132,7 +132,7 @@ def _observe_unread(record: ScenarioRecord, test: FailureKey, others: Sequence[O
         unread += record.measured.lost
 
     if unread or reasons:
-        message = reasons[0] if reasons else f"{format_count(unread, 'confirmed message')} could not be verified"
+        message = reasons[0] if reasons else f"nothing accounts for {format_count(unread, 'confirmed message')}"
         yield Observation(Seen.UNREAD, key, message, extent=Extent(messages=unread))
 
 

@@ -4,7 +4,7 @@
 - An attempt without a verdict is replaced by another run's verdict or later attempt, if that was on the same stack.
 - Nothing replaces an attempt whose messages are missing or unverified: a second attempt has other messages. The
   exception is a test that loses messages on purpose, which a pass with a loss of that order shows.
-- The worst attempt that counts is the test's record. It also gets the others' losses and failed checks.
+- The worst attempt that counts is the test's record. It also gets the others' losses, failed checks and notes.
 """
 
 from __future__ import annotations
@@ -89,6 +89,8 @@ def _combine(attempts: Sequence[ScenarioRecord]) -> ScenarioRecord:
     record = worst
     for other in others:
         record = _add_failed_checks(_add_counts(record, other), other)
+        further_notes = [note for note in other.notes if note not in record.notes]  # one may be a condition
+        record = replace(record, notes=(*record.notes, *further_notes))
     return worst if record == worst else replace(record, is_combined=True)
 
 

@@ -15,6 +15,7 @@ from pytest_rmqha.base.location import Location
 from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, LOSS
 from pytest_rmqha.checkers.verdict import FINISHES, SAFETY_IS_CHECKED
 from pytest_rmqha.model.known_failures import Extent
+from pytest_rmqha.model.notes import KNOWN_RISK, Note
 from pytest_rmqha.report.terminal.final_line import NONE_LOST, format_last_line
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import matrix
@@ -213,13 +214,14 @@ def test_retry_decides_an_attempt_unless_it_lacks_messages(retry):
     assert get_exit_code(merge_with_retry(lacks_messages("G4"))) == NO_VERDICT
 
 
-def test_record_of_a_merge_has_the_failed_checks_of_every_attempt():
+def test_record_of_a_merge_has_the_failed_checks_and_the_notes_of_every_attempt():
     held = make_result("G4", check("known"), check("new", "passed"))
-    failed = make_result("G4", check("new"))
+    failed = make_result("G4", check("new"), notes=(Note(KNOWN_RISK, "a client has hung"),))
 
     [combined] = merge([make_run([held], 1), make_run([failed], 2)], "merged").scenarios
 
     assert [(check.name, check.outcome) for check in combined.checks] == [("known", "failed"), ("new", "failed")]
+    assert combined.notes == failed.notes
 
 
 @pytest.mark.slow

@@ -42,6 +42,8 @@ _KIND_BY_NAME = {
 }
 _PACKED_EXPORT = re.compile(r"(?:definitions|export)\.json\.(?:gz|xz|zip|gpg|age|enc)")
 """Matches ``export.json.gz``, which no importer unpacks."""
+_OPERATOR_RESOURCE = re.compile(r'"apiVersion"\s*:\s*"rabbitmq\.com/')
+"""Matches in a resource that kubectl has printed as JSON, which no importer reads."""
 _CONFIG_NAME = re.compile(r".*\.(?:cfg|conf|config)(?:[-_.].*)?|.*(?:rabbit|haproxy|keepalived).*\.(?:j2|erb|te?mpl)")
 """Matches ``edge.cfg``, ``lb.conf.standby`` or ``haproxy.j2``: the files whose content is worth a look."""
 _BROKER_SETTING = re.compile(
@@ -128,7 +130,11 @@ def _recognise(path: Path) -> _Kind | None:
     if _PACKED_EXPORT.fullmatch(path.name):
         return _Kind.DEFINITIONS
     if path.suffix == ".json":
-        return _Kind.DEFINITIONS if _is_broker_export(path) else None
+        has_definitions = _is_broker_export(path) or _OPERATOR_RESOURCE.search(read_head(path))
+        return _Kind.DEFINITIONS if has_definitions else None
+    if path.name in ("definitions.yaml", "definitions.yml"):
+        head = read_head(path)
+        return _Kind.DEFINITIONS if "vhost" in head and "apiVersion" not in head else None
     if not _CONFIG_NAME.fullmatch(path.name):
         return None
     head = read_head(path)

@@ -136,13 +136,16 @@ def draft_roles(names: Iterable[str], role: StatedRole) -> Draft:
 def read_overrides(folder: Path) -> Overrides:
     """Read the folder's ``rmqha.yaml``, if it has one. Raise UserInputError with all of its mistakes."""
     path = folder / FILE_NAME
-    if path.exists() or path.is_symlink():
-        return _OverridesReader(path).read()
-    for name in MISSPELT_FILE_NAMES:
-        if (folder / name).exists():
-            command = Command(f"mv {quote_path(folder / name)} {quote_path(path)}")
-            raise UserInputError(f"file in {folder}", name, FILE_NAME, [advise(command, when="to rename it")])
-    return Overrides()
+    has_file = path.exists() or path.is_symlink()
+    for misspelt in folder.glob("*"):  # on macOS, RMQHA.yaml exists wherever rmqha.yaml does
+        if misspelt.name not in MISSPELT_FILE_NAMES:
+            continue
+        if has_file:
+            remedy = f"move its keys into {FILE_NAME}, and remove it"
+            raise UserInputError(f"file in {folder}", f"{misspelt.name} as well", f"only {FILE_NAME}", remedy)
+        command = Command(f"mv {quote_path(misspelt)} {quote_path(path)}")
+        raise UserInputError(f"file in {folder}", misspelt.name, FILE_NAME, [advise(command, when="to rename it")])
+    return _OverridesReader(path).read() if has_file else Overrides()
 
 
 def _parse(path: Path) -> yaml.Node | None:

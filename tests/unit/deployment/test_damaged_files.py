@@ -134,6 +134,11 @@ def test_unreadable_input_is_refused(load, monkeypatch, name, cause):
         load(SERVERS, {})
 
 
+def test_second_file_of_overrides_is_refused(load):
+    with pytest.raises(UserInputError, match=r"got rmqha\.yml as well; expected only rmqha\.yaml"):
+        load(SERVERS, {"rmqha.yml": "version: '4.2'"})
+
+
 def test_refusal_of_a_folder_names_its_damaged_yaml(load):
     with pytest.raises(UserInputError, match=r"Note that cluster\.yaml is a link that leads nowhere"):
         load(KUBERNETES, {"cluster.yaml": LINK})
@@ -144,6 +149,8 @@ def test_refusal_of_a_folder_names_its_damaged_yaml(load):
     [
         (SERVERS, "prod.json", REFUSAL),
         (SERVERS, "export.json.gz", "compressed"),
+        (SERVERS, "definitions.yaml", "vhosts: [{name: shop}]"),
+        (KUBERNETES, "queue.json", '{"apiVersion": "rabbitmq.com/v1beta1", "kind": "Queue"}'),
         (COMPOSE, "export.json", ""),
         (COMPOSE, "ansible/hosts", LINK),
         (COMPOSE, ".env", LINK),

@@ -15,7 +15,7 @@ from pathlib import Path
 from pytest_rmqha.commands.examples import add_examples
 from pytest_rmqha.commands.output.refusal import describe_refusal
 from pytest_rmqha.commands.output.spelling import UPGRADE, VERIFY, print_remark
-from pytest_rmqha.commands.parser import HELP_ALL, RunParser, add_unparsed_command, asks_for_help
+from pytest_rmqha.commands.parser import CHECK_VARIABLE, HELP_ALL, RunParser, add_unparsed_command, asks_for_help
 from pytest_rmqha.commands.words import (
     PLUGIN,
     expand_short_options,
@@ -186,6 +186,8 @@ def _prepare_pytest(typed_words: Sequence[str], command: str) -> list[str] | int
         settings = parse_settings(words)
         if _tests_reference_by_default(settings):
             refuse_swallowed_deployment([word for word in typed_words if word != JSON])
+            if not may_add_tests(words):
+                _refuse_change_without_files(settings)
         runs_scenarios = not settings.plan and INFO_OPTIONS.isdisjoint(words)
         if runs_scenarios:
             _prepare_run(words, settings, log, install_engine=INSTALL in typed_words)
@@ -209,6 +211,14 @@ def _prepare_pytest(typed_words: Sequence[str], command: str) -> list[str] | int
 
 def _tests_reference_by_default(settings: Settings) -> bool:
     return settings.is_reference and settings.sources["topology"] == DEFAULT
+
+
+def _refuse_change_without_files(settings: Settings) -> None:
+    """Raise UserInputError if the check of a change would judge the reference, as after ``rmqha verify $UNSET``."""
+    for option, value in (("--rmq-fail-on-new", settings.fail_on_new), ("--rmq-config-base", settings.config_base)):
+        if value:
+            remedy = f"name your folder; {CHECK_VARIABLE}. To test the reference stack, add --rmq-topology=3node"
+            raise UserInputError(option, "no deployment", "the files whose change is to be judged", remedy)
 
 
 def _lacks_consent(settings: Settings) -> bool:

@@ -155,7 +155,7 @@ def test_exitfirst_stops_at_the_first_new_failure_and_says_that_its_draft_is_par
     entry = "{scenario: R9, check: first, owner: ops, reason: later, expires: 2099-01-01}"
     (tmp_path / "agreement.yaml").write_text(f"known_failures: [{entry}]")
 
-    result = rmqha(["verify", *LISTED, "-x"], PLANTED=fail("first"))
+    result = rmqha(["verify", "--topology=3node", *LISTED, "-x"], PLANTED=fail("first"))
 
     assert result.code == UNSAFE, result.text
     run = find_run(tmp_path / "reports")
@@ -199,7 +199,7 @@ def test_known_failure_passes_a_merge_only_if_the_rest_of_its_test_was_judged(rm
     suite.write_text(suite.read_text().replace("def test_one()", marked))
     entry = "{scenario: R9, check: first, owner: ops, reason: later, expires: 2099-01-01}"
     (tmp_path / "agreement.yaml").write_text(f"known_failures: [{entry}]")
-    rmqha(["verify", *LISTED], PLANTED=planted)
+    rmqha(["verify", "--topology=3node", *LISTED], PLANTED=planted)
 
     merged = rmqha(["report", "merge", str(find_run(tmp_path / "reports")), "--into=merged", "--fail-on-new"])
 
@@ -216,7 +216,9 @@ def test_known_failure_that_ends_a_test_excuses_only_what_it_kept_from_being_rea
     entry = "{scenario: R9, check: the_test_finishes, owner: ops, reason: later, expires: 2099-01-01}"
     (tmp_path / "agreement.yaml").write_text(f"known_failures: [{entry}]")
 
-    result = rmqha(["verify", "-v", *LISTED], PLANTED=plant_safety_check(check, "UNDECIDED") + "assert False")
+    result = rmqha(
+        ["verify", "--topology=3node", "-v", *LISTED], PLANTED=plant_safety_check(check, "UNDECIDED") + "assert False"
+    )
 
     assert result.code == code, result.text
     assert "seen by the lease" in unwrap(result)
@@ -234,6 +236,6 @@ def test_listed_failure_on_a_starved_machine_passes_if_the_rest_of_its_test_does
     entry = f"{{cause: R9, owner: ops, reason: later, expires: 2099-01-01, effects: [{effect}]}}"
     (tmp_path / "agreement.yaml").write_text(f"known_failures: [{{made_for: {{brokers: 3}}}}, {entry}]")
 
-    result = rmqha(["verify", *LISTED], PLANTED=STARVED + rest)
+    result = rmqha(["verify", "--topology=3node", *LISTED], PLANTED=STARVED + rest)
 
     assert result.code == code, result.text

@@ -68,6 +68,8 @@ def test_words_become_pytest_arguments(started, words, expected):
         ("--deployment ''", "an empty value"),
         ("stack --version", "--version: got no value"),
         ("--version stack", "--version: got stack"),
+        ("--fail-on-new", "--fail-on-new: got no deployment"),
+        ("--config-base=other", "--config-base: got no deployment"),
         ("--reports stack", "--reports: got the deployment stack as its value"),
         ("--junitxml stack/compose.yaml", "write --junitxml=stack/compose.yaml"),
         *((f"--rmq-{name.replace('_', '-')}=", "an empty value") for name in NEVER_EMPTY),

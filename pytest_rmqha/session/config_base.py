@@ -19,10 +19,13 @@ from pytest_rmqha.results.compare.files import CHANGED, deployed_changes
 from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.scenarios.catalogue import BALANCERS
+from pytest_rmqha.session.collection.capabilities import explain_missing
 from pytest_rmqha.session.collection.experiments import ExperimentGroup
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 from pytest_rmqha.settings.inputs import replace_own_files
 from pytest_rmqha.settings.settings import Settings
+
+ROLLOUT_NEEDS = ("majority", "all_disc")
 
 CHANGES: pytest.StashKey[list[FileChange]] = pytest.StashKey()
 MAX_LINES = 200
@@ -84,6 +87,8 @@ def explain_untested_rollout(settings: Settings, files: Configuration) -> str:
     """Return why a running test stack cannot follow the change, or "" if it can or no rollout was requested."""
     if not settings.rollout:
         return ""
+    if lack := explain_missing(ROLLOUT_NEEDS, files.topology, settings.series):
+        return f"it {lack}"
     try:
         obstacles = list_obstacles(read_deployed(settings, files), files)
     except UserInputError:  # the rollout itself reports unusable files

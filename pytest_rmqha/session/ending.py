@@ -16,6 +16,7 @@ from pytest_rmqha.report.known_draft import write_draft
 from pytest_rmqha.results.exit_code import SAFE
 from pytest_rmqha.results.known.comparison import compare_run, has_new
 from pytest_rmqha.results.model import SUCCESSFUL, WITHHELD, Manifest
+from pytest_rmqha.results.overall import OpenReason, overall_result
 from pytest_rmqha.results.runs import manifest
 from pytest_rmqha.results.runs.digests import compute_config_digest
 from pytest_rmqha.results.runs.estimates import Estimates
@@ -43,6 +44,20 @@ from pytest_rmqha.session.stash import (
     is_dry_run,
 )
 from pytest_rmqha.session.upgrade_script import complete_script
+
+SELECTED_BY_USER = frozenset(
+    {
+        OpenReason.NO_PROMISES,
+        OpenReason.NOT_CHOSEN,
+        OpenReason.NOT_COLLECTED,
+        OpenReason.NARROWED,
+        OpenReason.OTHER_SHARD,
+        OpenReason.PASSED_EARLIER,
+        OpenReason.CAMPAIGN,
+        OpenReason.WITHHELD,  # by an option; a selected test that is withheld fails the session
+    }
+)
+"""With only these, a session passes as in any use of pytest: the tests that were asked for have passed."""
 
 
 def load_estimates(config: pytest.Config, items: Sequence[pytest.Item]) -> Durations:
@@ -116,6 +131,13 @@ def _finish_run(session: pytest.Session, selected_nodeids: list[str]) -> None:
     _write_allure_verdict(config)
     if config.stash[SETTINGS].fail_on_new and _has_new_or_unconfirmed(config.stash[MANIFEST]):
         fail_if_successful(session)  # neither need fail any test
+    if _is_open_unasked(config.stash[MANIFEST]):
+        fail_if_successful(session)
+
+
+def _is_open_unasked(result: Manifest) -> bool:
+    """Return whether the run lacks a verdict for another reason than that the user has selected only some tests."""
+    return any(item.why not in SELECTED_BY_USER for item in overall_result(result).open)
 
 
 def _has_new_or_unconfirmed(result: Manifest) -> bool:

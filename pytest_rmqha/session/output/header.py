@@ -16,10 +16,20 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import UsualSubstitution
 from pytest_rmqha.deployment.describe import describe, format_description
 from pytest_rmqha.model.expectations.support import describe_asked_patch
+from pytest_rmqha.results.requests import list_requested_ids, list_unmet_requests
 from pytest_rmqha.session import config_base, new_config
 from pytest_rmqha.session.agreement import wants_only_answer
+from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.runtest.notes import describe_series_assumptions, greets_ports
-from pytest_rmqha.session.stash import ACCEPTED, CONFIGURATION, ENGINE, SETTINGS, get_verbosity, is_command_output
+from pytest_rmqha.session.stash import (
+    ACCEPTED,
+    CONFIGURATION,
+    DESELECTED,
+    ENGINE,
+    SETTINGS,
+    get_verbosity,
+    is_command_output,
+)
 from pytest_rmqha.session.upgrade import format_steps
 from pytest_rmqha.settings.settings import Settings, list_compose_images
 
@@ -30,8 +40,10 @@ def describe_tested_stack(config: pytest.Config, selected: Sequence[pytest.Item]
     if CONFIGURATION not in config.stash:
         return []
     files = config.stash[CONFIGURATION]
+    unmet_requests = _describe_unmet_requests(config, selected)
     if files.own and is_command_output(config) and wants_only_answer(config):
-        return _describe_engine(config) + [escape(line) for line in config_base.format_header(config)]
+        lines = [*config_base.format_header(config), *unmet_requests]
+        return _describe_engine(config) + [escape(line) for line in lines]
     lines = _describe_images(settings, files)
     lines += _describe_files(config, files, selected)
     lines += format_steps(config)
@@ -39,7 +51,18 @@ def describe_tested_stack(config: pytest.Config, selected: Sequence[pytest.Item]
     lines += describe_two_node_cluster(files.brokers, settings.series)
     if settings.own_files is not None:
         lines += config_base.format_header(config)
-    return _describe_engine(config) + [escape(line) for line in lines]
+    return _describe_engine(config) + [escape(line) for line in [*lines, *unmet_requests]]
+
+
+def _describe_unmet_requests(config: pytest.Config, selected: Sequence[pytest.Item]) -> list[str]:
+    """Return a line for each scenario that was asked for, but will not run."""
+    if ACCEPTED not in config.stash:  # no scenario was collected, or the selection was refused
+        return []
+    settings = config.stash[SETTINGS]
+    requested_ids = list_requested_ids(scenario=settings.scenario, upgrade_to=settings.upgrade_to)
+    selected_ids = {name for item in selected for name in item.stash[MARKS].ids}
+    requests = list_unmet_requests(requested_ids, selected_ids, config.stash[DESELECTED])
+    return [f"{request.id} was asked for, but will not run: {request.reason}" for request in requests]
 
 
 def _describe_engine(config: pytest.Config) -> list[str]:

@@ -32,6 +32,14 @@ def test_rollout_is_deselected_without_a_change(session):
     result.stdout.fnmatch_lines(["*R7*the tested files equal the deployed ones*"])
 
 
+def test_plan_says_that_the_stack_does_not_suit_a_rollout(session, pytester):
+    (pytester.path / "conftest.py").unlink()  # it supplies a topology
+
+    result = session(ROLLOUT_SCENARIOS, *FOLDERS, "--rmq-topology=2disc1ram", "--rmq-rollout", "--rmq-plan")
+
+    result.stdout.fnmatch_lines(["not tested: the rollout and the rollback, because it requires *"])
+
+
 def test_rollout_needs_the_deployed_files(session):
     result = session(ROLLOUT_SCENARIOS, FOLDERS[0], "--rmq-rollout")
 

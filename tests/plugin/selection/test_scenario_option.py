@@ -22,6 +22,10 @@ def test_two_ids(): holds()
 @pytest.mark.rmq_scenario("N13")
 @pytest.mark.rmq_profile("weekly")
 def test_weekly(): holds()
+
+@pytest.mark.rmq_scenario("R9")
+@pytest.mark.rmq_requires("upgrade", "majority")
+def test_upgrade(): holds()
 """
 
 
@@ -52,7 +56,9 @@ def test_named_scenarios_run_and_the_run_is_incomplete(session, pytester, argume
 @pytest.mark.slow
 def test_shards_divide_the_named_scenarios(session, pytester):
     for shard in ("1/2", "2/2"):
-        session(BODY, "--rmq-scenario=V1,N13", f"--rmq-shard={shard}")
+        result = session(BODY, "--rmq-scenario=V1,N13", f"--rmq-shard={shard}")
+        result.stdout.no_fnmatch_line("*asked for*")
+        assert result.ret == pytest.ExitCode.OK
 
     assert sorted(map(list_tests, pytester.path.glob("reports/*/manifest.json"))) == [["test_two_ids"], ["test_weekly"]]
 
@@ -62,7 +68,23 @@ def test_resume_runs_the_remaining_scenarios(session, pytester):
     session(BODY, "--rmq-scenario=N1")
     (first,) = pytester.path.glob("reports/*")
 
-    session(BODY, "--rmq-scenario=N1,N13", f"--rmq-resume={first.name}").assert_outcomes(passed=1, deselected=3)
+    session(BODY, "--rmq-scenario=N1,N13", f"--rmq-resume={first.name}").assert_outcomes(passed=1, deselected=4)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "reason"),
+    [
+        (["--rmq-scenario=N1,r9"], "requires --rmq-upgrade-to"),
+        (["--rmq-topology=1node", "--rmq-version=4.2", "--rmq-upgrade-to=4.3"], "requires at least 3 brokers*"),
+    ],
+)
+def test_plan_names_a_requested_scenario_that_will_not_run(session, pytester, arguments, reason):
+    (pytester.path / "conftest.py").unlink()  # it supplies a topology
+
+    result = session(BODY, "--rmq-plan", *arguments)
+
+    result.stdout.fnmatch_lines([f"R9 was asked for, but will not run: {reason}"])
+    result.stdout.no_fnmatch_line("N1 was asked for*")
 
 
 @pytest.mark.parametrize("ids", ["N1,N99", "G4", "N1,"])

@@ -48,7 +48,7 @@ class Gate:
     @property
     def has_passed(self) -> bool:
         """Whether every test ran, and the gate would not have blocked a merge."""
-        if self.kind == Kind.SOUND and self.verdict != "SAFE":
+        if self.kind == Kind.SOUND and self.verdict not in ("SAFE", "SAFE with conditions"):
             return False
         return self.is_complete and self.exit_code == 0
 

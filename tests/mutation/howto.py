@@ -218,7 +218,8 @@ def main(arguments: Sequence[str]) -> int:
     if mistake.shown_by:
         tests = build_selection(mistake.shown_by, index_tests())
         ids = " and ".join(mistake.shown_by)
-        print(f"howto: {ids} should be red: pytest suites/ --rmq-config={folder} -k '{tests}'")
+        options = f"--rmq-config={folder} --rmq-agreement={EXAMPLE / 'agreement.yaml'}"
+        print(f"howto: {ids} should be red: pytest suites/ {options} -k '{tests}'")
     return 0
 
 

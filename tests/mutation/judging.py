@@ -14,6 +14,7 @@ from pytest_rmqha.report.terminal.final_line import format_final_lines, name_res
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, ScenarioRecord
 from pytest_rmqha.results.overall import OpenReason, RunVerdict, overall_result
 from pytest_rmqha.results.runs.manifest import parse_manifest
+from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 
 # The outcomes, as stored in results.json.
 CAUGHT = "caught"
@@ -124,7 +125,9 @@ def judge_mutant(change: str, expected_failure: str, manifest: Mapping[str, Any]
     """
     if manifest is None or not manifest["scenarios"]:
         return _judge_early_exit(change, output)
-    records = parse_manifest(manifest).scenarios
+    # The benchmark counts what faults show, and not the promise that repeats the plan.
+    of_plan = find_ids(Trait.PROVEN_DEFECTS)
+    records = [record for record in parse_manifest(manifest).scenarios if of_plan.isdisjoint(record.ids)]
     ids: list[str] = []
     failures = []
     for record in records:
@@ -150,14 +153,14 @@ def judge_mutant(change: str, expected_failure: str, manifest: Mapping[str, Any]
 
 
 def judge_sound(change: str, manifest: Mapping[str, Any] | None, output: str, required: Iterable[str] = ()) -> Result:
-    """Classify a whole gate on a sound stack. It passes only if it is SAFE, and the ``required`` scenarios ran."""
+    """Classify a whole gate on a sound stack. It must be SAFE, with or without conditions, and run ``required``."""
     if manifest is None or not manifest["scenarios"]:
         result = _judge_early_exit(change, output)
         return replace(result, outcome=FALSE_ALARM) if result.outcome == REFUSED else result
 
     run = parse_manifest(manifest)
     overall = overall_result(run)
-    outcomes = {RunVerdict.SAFE: PASSED_GATE, RunVerdict.NOT_SAFE: FALSE_ALARM}
+    outcomes = {RunVerdict.SAFE: PASSED_GATE, RunVerdict.CONDITIONS: PASSED_GATE, RunVerdict.NOT_SAFE: FALSE_ALARM}
     undecided = overall.find_open(OpenReason.UNDECIDED)
     ids: list[str] = []
     for record in run.scenarios:

@@ -24,6 +24,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from pytest_rmqha.config.source.shipped import reference_agreement
 from tests.mutation import fixing, judging, table
 from tests.mutation.counted_gates import Kind, StartedGate
 from tests.mutation.harmless import CONTROLS, HARMLESS
@@ -78,7 +79,7 @@ def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
     command = [
         sys.executable, "-m", "pytest", "suites/", "--rmq-topology=3node", f"--rmq-config={folder}",
         f"--rmq-reports={reports}", "-q", "--tb=line", "-p", "no:cacheprovider",
-        f"--rmq-version={change.series}", "--rmq-profile=gate", *options,
+        f"--rmq-version={change.series}", "--rmq-profile=gate", f"--rmq-agreement={reference_agreement()}", *options,
     ]  # fmt: skip
     counted_gate = StartedGate(Kind.SOUND, change.id, change.series) if isinstance(change, Harmless) else None
     exit_code = None

@@ -13,6 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
+from pytest_rmqha.config.source.shipped import reference_agreement
 from tests.live import imitation
 from tests.mutation import judging
 from tests.mutation.counted_gates import Kind, StartedGate
@@ -41,7 +42,7 @@ def run_shape(shape: Shape, *, budget_scale: str, evidence: Path | None = None) 
 
 def _run_in(folder: Path, shape: Shape, budget_scale: str) -> Result:
     shape.write(folder / shape.id)
-    command = [*RMQHA, "verify", shape.id, f"--budget-scale={budget_scale}"]
+    command = [*RMQHA, "verify", shape.id, f"--budget-scale={budget_scale}", f"--agreement={reference_agreement()}"]
     log = folder / "output.txt"
     with log.open("w", encoding="utf-8") as output:
         if shape.is_compose:  # it names official images, and the benchmark must not need a registry

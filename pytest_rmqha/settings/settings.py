@@ -95,7 +95,6 @@ WITH_SERVERS = (
     "version",
     "store",
     "agreement",
-    "profile",
     "scenario",
     "seed",
     "deadline",

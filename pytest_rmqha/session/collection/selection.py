@@ -15,6 +15,7 @@ import pytest
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.model import Reason
+from pytest_rmqha.results.requests import parse_named_ids
 from pytest_rmqha.results.runs.records import NOT_CHOSEN, Deselected
 from pytest_rmqha.scenarios.catalogue import Trait, find_only_id
 from pytest_rmqha.session.collection.applicability import NO_OBJECTION, Objection, explain_deselection
@@ -77,13 +78,6 @@ def select(
     return selection
 
 
-def _parse_named_ids(settings: Settings) -> set[str]:
-    """Return the ids in ``--rmq-scenario``, in upper case."""
-    if not settings.scenario:
-        return set()
-    return {name.strip().upper() for name in settings.scenario.split(",")}
-
-
 def _get_upper_ids(item: pytest.Item) -> set[str]:
     return {name.upper() for name in item.stash[MARKS].ids}
 
@@ -91,7 +85,7 @@ def _get_upper_ids(item: pytest.Item) -> set[str]:
 def refuse_unknown_ids(settings: Settings, collected: Collection[str]) -> None:
     """Raise UserInputError if ``--rmq-scenario`` names an id that no collected test has."""
     known = {name.upper() for name in collected}
-    if unknown := sorted(_parse_named_ids(settings) - known):
+    if unknown := sorted(parse_named_ids(settings.scenario) - known):
         close = difflib.get_close_matches(unknown[0], known, n=3)
         remedy = f"write {' or '.join(close)}" if close else "copy the ids from a report, separated by commas"
         got = ", ".join(map(repr, unknown))
@@ -113,7 +107,7 @@ def _deselect_unwanted(
         if not objections[item]:
             runnable_ids |= _get_upper_ids(item)
 
-    if named_ids := _parse_named_ids(settings):
+    if named_ids := parse_named_ids(settings.scenario):
         ids_without_test = named_ids - runnable_ids
         largest_profile = replace(settings, profile=PROFILES[-1])
         for item in selection.selected:

@@ -71,6 +71,7 @@ def test_file_cannot_replace_the_consent_that_was_typed(session):
         ([CONFIRM], "no --rmq-servers"),
         ([SERVERS, "--rmq-confirm="], "--rmq-confirm"),
         ([SERVERS, "--rmq-keep=always"], "no option that needs a copy"),
+        ([SERVERS, "--rmq-profile=weekly"], "no option that needs a copy"),
         ([SERVERS, "-n1"], "omit -n"),
     ],
 )

@@ -110,7 +110,7 @@ def format_occasions(rule: Rule) -> str:
     if rule.predicts:
         sentences.append(format_prediction(rule.predicts))
     if tested_by:
-        sentences.append(f"[{tested_by}](scenarios.md#{tested_by}) tests it, outside the gate.")
+        sentences.append(f"[{tested_by}](scenarios.md#{tested_by}) joins the gate to test it.")
     return " ".join(sentences)
 
 

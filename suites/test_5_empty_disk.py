@@ -61,7 +61,9 @@ OTHER_PROTOCOLS = "HAProxy sends their clients to a broker that has returned wit
     "C17",
     title="a broker that returns with an empty disk rejoins with its replicas, or gets no clients",
     situation="broker returning with an empty disk",
+    traits=["empty_disk"],
 )
+@pytest.mark.rmq_fresh_cluster  # it discards the stack, so it comes after the tests that judge the whole run
 @pytest.mark.rmq_requires("majority", "quorum", "disposable")
 @pytest.mark.rmq_allows_log(
     r"the broker ended with \d+ by itself|Crash dump is being written",

@@ -13,9 +13,8 @@ from enum import Enum, auto
 from pathlib import Path
 
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.config.source.config_file import AmendedFile, MemberFiles
 from pytest_rmqha.config.source.deployment import Deployment, UntestedPart
-from pytest_rmqha.deployment.generated import AmendedFile
 from pytest_rmqha.deployment.kubernetes.search import list_cluster_files
 from pytest_rmqha.deployment.listing import list_near_top, read_head, search_folder
 from pytest_rmqha.deployment.manual_setup import is_export

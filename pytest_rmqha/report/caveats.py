@@ -101,7 +101,8 @@ def describe_scope(words: Words, manifest: Manifest) -> list[str]:
         if item.code in SENTENCES:
             sentences.append(words(SENTENCES[item.code], **item.details))
         elif item.code == "power_cuts" and _has_left_out_power_cuts(manifest):
-            sentences.append(words("power_cuts_untested"))
+            is_waived = manifest.setting("disks") == "off"
+            sentences.append(words("power_cuts_waived" if is_waived else "power_cuts_untested"))
     repeated = [note for note in merge_notes(collect_notes(manifest)) if note.kind == REPEATED]
     if repeated:
         sentences.append(words.count("n_repeated", sum(len(note.names) for note in repeated)))
@@ -109,7 +110,7 @@ def describe_scope(words: Words, manifest: Manifest) -> list[str]:
 
 
 def _has_left_out_power_cuts(manifest: Manifest) -> bool:
-    """Return whether a copy could not have its power cut. Such a run can be SAFE all the same."""
+    """Return whether the power cuts were waived, or do not apply to the stack. Such a run can be SAFE."""
     left_out = [test for test in manifest.left_out if test.code == "not_applicable"]
     return not manifest.cluster and any(find_ids(Trait.POWER_CUT).intersection(test.ids) for test in left_out)
 

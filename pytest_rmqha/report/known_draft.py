@@ -56,12 +56,17 @@ def format_draft(baseline: Baseline, items: Sequence[ComparedFailure]) -> str:
         if baseline.made_for:
             comment += f" (replaces the earlier {MADE_FOR})"
         entries.insert(0, _format_entry(comment, {MADE_FOR: baseline.size}))
-    confirmable = [assumption for assumption in baseline.unconfirmed if not assumption.remedy]
-    entries += map(_format_confirmation, group_assumptions(confirmable))
+    entries += draft_confirmations(baseline.unconfirmed)
     has_list = baseline.entries or baseline.made_for or baseline.has_confirmations
     if entries and not has_list:
         entries.insert(0, f"{KNOWN_FAILURES}:\n")
     return "".join(entries)
+
+
+def draft_confirmations(assumptions: Sequence[Assumption]) -> list[str]:
+    """Return the entries of ``known_failures`` for those of the assumptions that a command can confirm."""
+    confirmable = [assumption for assumption in assumptions if not assumption.remedy]
+    return [_format_confirmation(group) for group in group_assumptions(confirmable)]
 
 
 def _format_confirmation(group: Sequence[Assumption]) -> str:

@@ -34,7 +34,7 @@ def get_exit_code(manifest: Manifest) -> int:
         compared = compare_run(manifest)
         if has_new(compared):
             return UNSAFE
-        open_reasons.discard(OpenReason.UNDECIDED)
+        open_reasons -= {OpenReason.UNDECIDED, OpenReason.UNCONFIRMED}  # the deployed files may vouch for these
         if manifest.baseline.unconfirmed or any(item.standing is Standing.UNDECIDED for item in compared):
             open_reasons.add(OpenReason.UNDECIDED)
     elif result.state == RunState.FAILED:

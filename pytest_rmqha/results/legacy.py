@@ -24,6 +24,7 @@ from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.results.model import (
     FAILED,
     FORMAT,
+    NO_DISKS,
     PASSED,
     SUCCESSFUL,
     AgreedDeviation,
@@ -200,6 +201,15 @@ def _fail_unjudged_loss(record: ScenarioRecord) -> ScenarioRecord:
     check = Check(checker=LOSS, outcome="failed", message=message, value=lost, unit="messages", limit=0)
     verdicts = (f"BROKEN {LOSS}: {message}", *record.verdicts)
     return replace(record, outcome=FAILED, checks=(check, *record.checks), verdicts=verdicts)
+
+
+def mark_missing_disks(manifest: Manifest) -> Manifest:
+    """Give their own code to the tests that lacked disks. Earlier runs stored them as not applicable."""
+    left_out = []
+    for test in manifest.left_out:
+        lacked_disks = test.code == "not_applicable" and test.reason.startswith("requires disks: ")
+        left_out.append(replace(test, code=NO_DISKS) if lacked_disks else test)
+    return manifest.model_copy(update={"left_out": left_out})
 
 
 def rate_problems(manifest: Manifest) -> Manifest:

@@ -18,6 +18,7 @@ from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema, model_validat
 
 from pytest_rmqha.base.location import Location, format_locations
 from pytest_rmqha.deployment.describe import Description
+from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.model.leads import Lead
 from pytest_rmqha.model.notes import Note
@@ -80,9 +81,12 @@ ReasonCode = Literal[
     "failed_earlier",
     "withheld",
     "not_upgraded",
+    "no_disks",
 ]
 WITHHELD: Final = "withheld"
 """On servers, the test's fault could have harmed something that is not the run's."""
+NO_DISKS: Final = "no_disks"
+"""The test applies to the stack, but the machine or the copy could not give the brokers the disks that it needs."""
 
 
 @dataclass(frozen=True)
@@ -741,6 +745,7 @@ class Manifest(StackIdentity):
     deployment: Description | None = Field(None, description="What was understood of --rmq-deployment")
     servers: ServersReport | None = Field(None, description="Set if the servers themselves were tested, not a copy")
     missing_parts: list[MissingPart] = Field([], description="What the brokers or balancers need, and the copy lacked")
+    unconfirmed: list[Assumption] = Field([], description="What the copy made up, and the user has yet to confirm")
     config_digest: str = Field("", description="SHA-256 of the Compose file, configuration, variants and agreement")
     config_sha256: dict[str, dict[str, str]] = Field({}, description="Member -> file -> SHA-256")
     imported_sha256: dict[str, str] = Field({}, description="Definitions imported after the start: file -> SHA-256")
@@ -816,8 +821,8 @@ class Manifest(StackIdentity):
 
     @property
     def has_withheld(self) -> bool:
-        """Whether a test was left out to protect the servers."""
-        return any(test.code == WITHHELD for test in self.left_out)
+        """Whether a test that applies was left out, to protect the servers or for want of disks."""
+        return any(test.code in (WITHHELD, NO_DISKS) for test in self.left_out)
 
     @property
     def has_audit_findings(self) -> bool:

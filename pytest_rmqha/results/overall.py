@@ -59,7 +59,9 @@ class OpenReason(StrEnum):
     BLIND_DEMONSTRATION = "blind"
     UNSAFE_DEMONSTRATION = "unsafe_demonstration"
 
+    UNCONFIRMED = "unconfirmed"
     MISSING_PART = "missing_part"
+    NO_DISKS = "no_disks"
 
     NOT_CHOSEN = "not_chosen"
     OTHER_SHARD = "shard"
@@ -87,6 +89,7 @@ UNDECIDING = frozenset(
         OpenReason.UNDECIDED,
         OpenReason.BLIND_DEMONSTRATION,
         OpenReason.UNSAFE_DEMONSTRATION,
+        OpenReason.UNCONFIRMED,
         OpenReason.AUDIT,
         OpenReason.SERVERS_CHANGED,
     }
@@ -99,6 +102,7 @@ OPEN_BY_REASON: dict[ReasonCode, OpenReason] = {
     "campaign": OpenReason.CAMPAIGN,
     "withheld": OpenReason.WITHHELD,
     "not_upgraded": OpenReason.NOT_UPGRADED,
+    "no_disks": OpenReason.NO_DISKS,
 }
 """The deselection reasons that leave a promise open. With any other, the test does not apply."""
 
@@ -190,6 +194,9 @@ def _find_open_on_servers(manifest: Manifest) -> Iterator[OpenItem]:
 def _find_missing_parts(manifest: Manifest) -> Iterator[OpenItem]:
     if manifest.missing_parts:
         yield OpenItem(OpenReason.MISSING_PART, detail=format_parts(manifest.missing_parts))
+    if manifest.unconfirmed:
+        names = dict.fromkeys(assumption.name for assumption in manifest.unconfirmed)
+        yield OpenItem(OpenReason.UNCONFIRMED, detail=", ".join(names))
 
 
 def _find_undecided(promises: list[ScenarioRecord]) -> Iterator[OpenItem]:
@@ -271,7 +278,7 @@ def describe_unexplained_exit(manifest: Manifest) -> str:
 def _has_reason_to_fail(manifest: Manifest) -> bool:
     if manifest.gaps or manifest.missing_parts or manifest.has_audit_findings or manifest.has_withheld:
         return True
-    if manifest.ended_by and manifest.not_reached:
+    if manifest.unconfirmed or (manifest.ended_by and manifest.not_reached):
         return True
     if any(record.outcome not in SUCCESSFUL for record in manifest.scenarios):
         return True

@@ -109,11 +109,12 @@ def _list_relevant_tests(manifest: Manifest) -> list[Deselected]:
     """Return the deselected tests of promises that concern this stack. One that failed earlier is a problem instead.
 
     A further test of a scenario that has a result is not among them if it only belongs to a larger profile.
+    Nor is one that lacked disks, for which the run has a note.
     """
     tested_ids = set(list_ids(record for record in manifest.scenarios if record.kind == PROMISE))
     tests = []
     for test in manifest.left_out:
-        concerns_stack = test.kind == PROMISE and test.code != "not_applicable" and test.suits_stack
+        concerns_stack = test.kind == PROMISE and test.code not in ("not_applicable", "no_disks") and test.suits_stack
         is_further_test = test.code == "profile" and tested_ids.issuperset(test.ids)
         if concerns_stack and not is_further_test and not test.has_failed:
             tests.append(test)

@@ -62,6 +62,8 @@ class Trait(StrEnum):
     """It ends every connection, so it first waits for idle clients whose time is nearly over."""
     ALARM_CHECKS = auto()
     """It joins the gate if a proxy's health check may see alarms."""
+    EMPTY_DISK = auto()
+    """It joins the gate if a broker with an empty disk is expected to serve clients as a second cluster."""
     REHEARSAL = auto()
     """It performs the steps of an upgrade. One scenario has this trait."""
     REDUNDANCY = auto()

@@ -26,6 +26,7 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.session.config_base import read_deployed
+from pytest_rmqha.session.inventions import list_inventions
 from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, SETTINGS
 
 DEPLOYED: pytest.StashKey[Configuration | None] = pytest.StashKey()
@@ -55,10 +56,13 @@ def list_queue_changes(config: pytest.Config) -> tuple[QueueChange, ...]:
 
 
 def list_new_assumptions(config: pytest.Config) -> tuple[Assumption, ...]:
-    """Return what the copy assumes only for the changed files, with the agreement's confirmations."""
+    """Return what the copy assumes only for the changed files, with the agreement's confirmations.
+
+    Without deployed files, these are the ones that keep every run from a verdict.
+    """
     settings = config.stash[SETTINGS]
     if settings.config_base is None:
-        return ()
+        return tuple(invention for invention in list_inventions(config) if invention.is_blocking)
     backend = get_backend(settings)
     files = config.stash[CONFIGURATION]
     tested = AssumedStack(files.topology, backend.list_assumptions(files, settings))

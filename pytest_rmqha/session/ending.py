@@ -137,7 +137,10 @@ def _finish_run(session: pytest.Session, selected_nodeids: list[str]) -> None:
 
 def _is_open_unasked(result: Manifest) -> bool:
     """Return whether the run lacks a verdict for another reason than that the user has selected only some tests."""
-    return any(item.why not in SELECTED_BY_USER for item in overall_result(result).open)
+    reasons = {item.why for item in overall_result(result).open}
+    if result.setting("fail_on_new"):  # the comparison decides, because the deployed files may vouch for these
+        reasons.discard(OpenReason.UNCONFIRMED)
+    return bool(reasons - SELECTED_BY_USER)
 
 
 def _has_new_or_unconfirmed(result: Manifest) -> bool:

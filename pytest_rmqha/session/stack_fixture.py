@@ -28,6 +28,7 @@ from pytest_rmqha.session import plain_tests, signals
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.collection import resumed_run
 from pytest_rmqha.session.images import fetch_images
+from pytest_rmqha.session.inventions import record_inventions
 from pytest_rmqha.session.output import allure_view, failure_evidence, live
 from pytest_rmqha.session.output.status import LoadRates
 from pytest_rmqha.session.runtest.notes import add_notes, follow_stack_notes, note_untested_power_cuts
@@ -146,6 +147,7 @@ def _bring_up(config: pytest.Config, stack: ManagedStack, settings: Settings, be
 
     run = config.stash[RUN]
     run.facts |= stack.describe_files()
+    record_inventions(config)
     follow_stack_notes(config, stack.notes)
     lifecycle.start(stack, settings, lambda warnings: run.facts.update({"preflight": warnings}))
     run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)

@@ -190,7 +190,7 @@ OPTIONS: tuple[Option, ...] = (
         default="auto",
         read=_parser("one_of", "auto", "off"),
         metavar="WHEN",
-        help="give each broker a disk for power cuts, on a loop device: auto (if the engine allows it) or off",
+        help="give each broker a disk on a loop device: auto, or off, which waives the power cuts",
     ),
     Option(
         name="config",

@@ -226,7 +226,10 @@ CHECKS: tuple[MachineRequirement, ...] = (
         "nftables", _check_nftables, "use a kernel with nf_tables and nft_nat (network faults require them)"
     ),
     MachineRequirement(
-        "power cuts", _check_power_cuts, "use an engine that runs as root, on Linux 5.8 or later", stops=False
+        "power cuts",
+        _check_power_cuts,
+        "use an engine that runs as root, on Linux 5.8 or later, or waive them with --disks=off",
+        stops=False,
     ),
     MachineRequirement("memory", _check_memory, "give the engine's host more memory", stops=False),
     MachineRequirement("disk", _check_disk, "free some disk space", stops=False),

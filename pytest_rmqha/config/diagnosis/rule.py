@@ -172,7 +172,7 @@ class Edit:
     make: MakeChanges
     caution: str = ""  # what it needs or does in production that a run on a copy cannot show
     question: str = ""  # if set, only the user can decide on the change, so it is drafted and never applied
-    tested_by: str = ""  # a promise outside the gate. No gate fails without the edit, so it is drafted for a mere risk
+    tested_by: str = ""  # a promise that joins the gate for this risk. The edit is then drafted without a failure
 
 
 def edit(purpose: str, *, caution: str = "", question: str = "", tested_by: str = "") -> Callable[[MakeChanges], Edit]:

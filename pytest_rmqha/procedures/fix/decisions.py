@@ -87,7 +87,7 @@ def try_decisions(
     if not gate.has_started or not gate.is_finished:  # its result does not list all of its promises
         risks = ()
     elif risks:
-        ids = (*gate.list_ids(), *risks)
+        ids = tuple(dict.fromkeys([*gate.list_ids(), *risks]))
 
     revision = workspace.revision
     workspace.check_out(decisions[-1].after)

@@ -108,6 +108,14 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "节点发现未列出任何节点",
         f"在 cluster_formation.classic_config.nodes 中列出各节点的节点名。{_JOINING_ERASES}",
     ),
+    "haproxy.check-plugin-missing": (
+        "HAProxy 的健康检查所访问的插件未启用",
+        "在每个节点上运行 'rabbitmq-plugins enable rabbitmq_management'，它会把该插件加入 enabled_plugins。",
+    ),
+    "haproxy.check-user-missing": (
+        "HAProxy 健康检查所用的用户不存在",
+        "用 'rabbitmqctl add_user' 和 'rabbitmqctl set_user_tags' 创建该用户，然后重新导出定义。",
+    ),
     "haproxy.check-without-login": (
         "HAProxy 的健康检查没有登录",
         "发送 Authorization 头，所用的用户须带有 monitoring 标签。",

@@ -34,6 +34,7 @@ TEXTS: Mapping[str, str] = {
     "n_demonstrations": "{n} demonstrations",
     "n_demonstrations_one": "{n} demonstration",
     "single_broker": "High availability was not tested, because the stack has one broker.",
+    "power_cuts_waived": "Power cuts are waived by --rmq-disks=off, and not tested.",
     "power_cuts_untested": "Power cuts were not tested.",
     "orchestrator_untested": "{name} itself (scheduling, volumes, the Service) was not tested.",
     "n_repeated": "{n} experiments were repeated, because the harness failed before their first fault.",
@@ -122,6 +123,14 @@ TEXTS: Mapping[str, str] = {
     "open_unfinished_upgrade": "Step {detail} of the upgrade is not complete.",
     "open_changed": "The servers are not as they were before the run: {detail}",
     "open_missing_part": "The copy lacks these parts of your stack, so they were not tested: {detail}",
+    "open_unconfirmed": (
+        "The copy made up what the files do not show, and nobody has confirmed it: {detail}. "
+        "“rmqha verify --plan” says what to do."
+    ),
+    "open_no_disks": (
+        "Not run, because the brokers could not be given disks: {ids}. "
+        "Repeat the run where “rmqha doctor” allows power cuts, or waive them with --disks=off."
+    ),
     "open_unexplained": "No file explains these addresses, so their failover was not tested: {detail}",
     "open_shard": "In another shard: {ids}. Merge the shards with “rmqha report merge”.",
     "open_elsewhere": (

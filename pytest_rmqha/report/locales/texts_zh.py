@@ -32,6 +32,7 @@ TEXTS: Mapping[str, str] = {
     "n_demonstrations": "{n} 个演示",
     "n_demonstrations_one": "{n} 个演示",
     "single_broker": "该系统只有一个节点，因此未测试高可用性。",
+    "power_cuts_waived": "已用 --rmq-disks=off 放弃断电测试。",
     "power_cuts_untested": "未测试断电。",
     "orchestrator_untested": "{name} 本身（调度、存储卷、Service）未经测试。",
     "n_repeated": "有 {n} 个实验因测试工具在首次注入故障之前出错而重新执行。",
@@ -115,6 +116,10 @@ TEXTS: Mapping[str, str] = {
     "open_unfinished_upgrade": "升级的第 {detail} 步未完成。",
     "open_changed": "服务器的状态与运行前不同：{detail}",
     "open_missing_part": "副本缺少您的系统的以下部分，因此未对其进行检验：{detail}",
+    "open_unconfirmed": "副本补上了文件中没有的内容，且无人确认：{detail}。“rmqha verify --plan”会说明该怎么做。",
+    "open_no_disks": (
+        "因无法为节点提供磁盘而未执行：{ids}。请在“rmqha doctor”允许断电测试的机器上重新运行，或用 --disks=off 放弃。"
+    ),
     "open_unexplained": "没有任何文件说明以下地址，因此未检验其故障切换：{detail}",
     "open_shard": "属于本次运行的其他分片：{ids}。请用“rmqha report merge”合并各分片。",
     "open_elsewhere": "已在先前的运行 {detail} 中通过，但其证据不在此处：{ids}。请用“rmqha report merge”合并两次运行。",

@@ -62,6 +62,7 @@ NOT_FORBIDDEN = "which no promise forbids"
 NONE_LOST = "No confirmed message was lost"
 MAX_REASON = 140
 """A longer failure message loses its last clauses. The report has all of it."""
+WAIVE_DISKS = ", which --rmq-disks=off waives"
 
 
 def name_result(result: OverallResult) -> str:
@@ -259,6 +260,9 @@ def _explain_undecided(manifest: Manifest, result: OverallResult) -> list[str]:
     if undecided := result.find_open(OpenReason.UNDECIDED):
         promises = _count_promises(undecided.ids, "undecided")
         return [f"{promises}.", *_quote_first_reason(manifest), *_suggest_resume(manifest, result)]
+    if unconfirmed := result.find_open(OpenReason.UNCONFIRMED):
+        reason = f"the copy made up what the files do not show: {unconfirmed.detail}."
+        return [reason, "The plan (--rmq-plan) says what to do."]
     if changed := result.find_open(OpenReason.SERVERS_CHANGED):
         return [f"the servers are not as they were: {changed.detail}."]
     if blind := result.find_open(OpenReason.BLIND_DEMONSTRATION):
@@ -302,7 +306,9 @@ def _can_resume_help(manifest: Manifest) -> bool:
     needs_edit = manifest.untestable or manifest.uncollected or manifest.refused or manifest.exit_status == WRONG_USE
     if needs_edit:
         return False
-    if manifest.missing_parts or any(record.outcome == SKIPPED for record in manifest.scenarios):
+    if manifest.missing_parts or manifest.unconfirmed:
+        return False
+    if any(record.outcome == SKIPPED for record in manifest.scenarios):
         return False
     if manifest.merged or manifest.cluster or manifest.setting("upgrade_first"):
         return False
@@ -332,6 +338,7 @@ def _describe_gap(item: OpenItem) -> str:
         OpenReason.MISSING_PART: f"the copy lacks {item.detail}",
         OpenReason.NOT_CHOSEN: _count_promises(item.ids, "deselected on the command line"),
         OpenReason.WITHHELD: _count_promises(item.ids, "left out to protect the servers"),
+        OpenReason.NO_DISKS: _count_promises(item.ids, "not run for want of disks") + WAIVE_DISKS,
         OpenReason.NOT_UPGRADED: _count_promises(item.ids, "not tested because the upgrade did not succeed"),
         OpenReason.UNFINISHED_UPGRADE: f"step {item.detail} of the upgrade is not complete",
         OpenReason.OTHER_SHARD: _count_promises(item.ids, "left to other shards"),

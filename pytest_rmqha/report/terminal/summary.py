@@ -64,6 +64,7 @@ DESELECTED = {
     "profile": "by profile",
     "not_selected": "on the command line",
     "withheld": "to protect the servers",
+    "no_disks": "for want of disks",
     "not_upgraded": "because the upgrade did not succeed",
     "shard": "by shard",
     "campaign": "by --rmq-campaign or --rmq-replay",

@@ -213,6 +213,7 @@ def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manif
     is_legacy = data.get("format", 1) in LEGACY_FORMATS  # format 1 had no number
     manifest = legacy.upgrade(data, folder) if is_legacy else Manifest.model_validate(data)
     manifest = legacy.fail_unjudged_losses(manifest)
+    manifest = legacy.mark_missing_disks(manifest)
     manifest = late_waits.remove_late_waits(manifest)
     manifest = legacy.rate_problems(former_names.rename(manifest))
     return repairs.mark_run(manifest)

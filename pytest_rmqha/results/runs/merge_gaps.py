@@ -134,8 +134,8 @@ class MergedRuns:
                 continue
             reached = self._tests_by_stack[_get_run_stack(manifest)]
             for nodeid in sorted(set(manifest.not_reached) - reached):
-                # Some tests turn out not to apply only when a run reaches them.
-                if not any(test.code == "not_applicable" for test in self._list_deselections(nodeid)):
+                # Some tests turn out not to apply, or to lack disks, only when a run reaches them.
+                if not any(test.code in ("not_applicable", "no_disks") for test in self._list_deselections(nodeid)):
                     yield _build_not_reached_gap(manifest, nodeid)
 
     def _find_unfinished(self) -> Iterator[Gap]:

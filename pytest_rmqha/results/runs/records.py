@@ -9,6 +9,7 @@ from typing import TypedDict
 
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.deployment.describe import Description
+from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.results import model
 from pytest_rmqha.results.missing_part import MissingPart
@@ -33,6 +34,7 @@ class Facts(TypedDict, total=False):
     deployment: Description
     servers: model.ServersReport
     missing_parts: list[MissingPart]
+    unconfirmed: list[Assumption]
     config_digest: str
     config_sha256: dict[str, dict[str, str]]
     imported_sha256: dict[str, str]

@@ -18,6 +18,7 @@ from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.session.collection.capabilities import Lack, explain_missing, explain_unsupported
 from pytest_rmqha.session.config_base import explain_untested_rollout, has_nothing_to_roll_out
+from pytest_rmqha.session.empty_disk_notes import gate_tests_empty_disk
 from pytest_rmqha.session.markers import SEVERAL, Marks
 from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE
 from pytest_rmqha.session.upgrade import derive_gate_settings
@@ -125,6 +126,8 @@ def _check_profile(
     if not is_disposable(settings):
         return NO_OBJECTION if marks.on_servers else _check_backend(marks, settings)
     if marks.has(Trait.ALARM_CHECKS) and find_alarm_checks(files.topology, files.members):
+        return NO_OBJECTION
+    if marks.has(Trait.EMPTY_DISK) and gate_tests_empty_disk(files, settings):
         return NO_OBJECTION
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):
         suits_stack = not _check_stack(marks, settings, files, user_capabilities)

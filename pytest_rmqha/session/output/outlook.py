@@ -26,15 +26,21 @@ from pytest_rmqha.session import harms, redundancy
 from pytest_rmqha.session.agreement import wants_only_answer
 from pytest_rmqha.session.collection.uncollected import list_collection_errors
 from pytest_rmqha.session.deployed import select_old_findings
+from pytest_rmqha.session.inventions import format_inventions, list_inventions
 from pytest_rmqha.session.known_failures import format_plan_answer, format_plan_comparison
+from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output.findings import PlanItem, group_by_cause
 from pytest_rmqha.session.output.plan import predict_refusal
 from pytest_rmqha.session.output.upgrade_blockers import list_blockers
-from pytest_rmqha.session.stash import AGREEMENT, CONFIGURATION, DEFECTS, FINDINGS, SETTINGS
+from pytest_rmqha.session.stash import AGREEMENT, CHOSEN, CONFIGURATION, DEFECTS, FINDINGS, SETTINGS
 
 NOT_SAFE = "NOT SAFE"
 UNDECIDED = "UNDECIDED"
 NOTHING_STARTED = "Nothing was started. To test the stack, run the same command without --rmq-plan."
+NEEDS_DISKS = (
+    "The power cuts need loop devices and free disk ('rmqha doctor' checks). Without those the run is INCOMPLETE, "
+    "unless --rmq-disks=off waives them."
+)
 TRY_FIX = "run 'rmqha fix' on the same files"
 
 
@@ -52,7 +58,9 @@ def expect_verdict(config: pytest.Config) -> str | None:
         return UNDECIDED
     has_prediction = any(finding.promise for finding in config.stash.get(DEFECTS, []))
     has_harm = harms.is_judged(config) and harms.has_unaccepted_harm(config)
-    return NOT_SAFE if has_prediction or has_harm or redundancy.is_failure_certain(config) else None
+    if has_prediction or has_harm or redundancy.is_failure_certain(config):
+        return NOT_SAFE
+    return UNDECIDED if any(invention.is_blocking for invention in list_inventions(config)) else None
 
 
 def _lacks_variable_of_clients(config: pytest.Config) -> bool:
@@ -77,7 +85,7 @@ def format_outlook(config: pytest.Config) -> list[str]:
         expectation = "The rehearsal is expected to fail."
     else:
         expectation = f"Expected verdict: {expect_verdict(config) or 'unknown until a run'}."
-    lines = format_unread(files)
+    lines = [*_format_need_of_disks(config), *format_unread(files)]
     lines.append(f"The files show {counts}. {expectation}")
     if files.queue_count > MAX_QUEUES:  # either command would be refused
         return [*wrap_all(lines, get_width()), *format_plan_comparison(config)]
@@ -86,9 +94,19 @@ def format_outlook(config: pytest.Config) -> list[str]:
         advice = advise_enclosing_folder(files.deployment) or TRY_FIX
         lines.append(escape(f"For a tested patch, {advice}."))
     streams = list_unaccepted_streams(files, config.stash[SETTINGS].series, config.stash[AGREEMENT])
-    decision = format_stream_decision(streams, get_width())
+    decision = format_inventions(config, get_width())
+    decision += format_stream_decision(streams, get_width())
     decision += format_deviation_decision(harms.draft_deviations(config), get_width())
     return [*decision, *wrap_all(lines, get_width()), NOTHING_STARTED, *format_plan_comparison(config)]
+
+
+def _format_need_of_disks(config: pytest.Config) -> list[str]:
+    """Say beforehand what the machine must offer. Only a run or ``rmqha doctor`` can find out whether it does."""
+    settings = config.stash[SETTINGS]
+    if settings.disks == "off" and is_disposable(settings):
+        return [ENGLISH("power_cuts_waived")]
+    needs_disks = any("disks" in item.stash[MARKS].requires for item in config.stash.get(CHOSEN, []))
+    return [NEEDS_DISKS] if needs_disks else []
 
 
 def is_short_answer(config: pytest.Config) -> bool:

@@ -410,10 +410,10 @@ class Controller:
         return differences
 
     def _merge_inapplicable_tests(self, manifests: Sequence[Manifest]) -> None:
-        """List as deselected, once each, the tests that turned out not to apply when a worker reached them."""
+        """List as deselected, once each, the tests that a worker found not to apply, or to lack disks."""
         deselected = self._config.stash[DESELECTED].copy()
         for manifest in manifests:
             for test in manifest.left_out:
-                if test.nodeid in self._scenario_nodeids and test.code == "not_applicable":
+                if test.nodeid in self._scenario_nodeids and test.code in ("not_applicable", "no_disks"):
                     deselected.append(test)
         self._config.stash[DESELECTED][:] = dict.fromkeys(deselected)

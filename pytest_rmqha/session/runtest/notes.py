@@ -15,7 +15,6 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.origin import list_untested_files
 from pytest_rmqha.config.source.deployment import UntestedPart
 from pytest_rmqha.deployment.manual_setup import describe_skipped_setup
-from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.expectations.support import (
     describe_asked_patch,
     describe_assumed_expectations,
@@ -28,7 +27,7 @@ from pytest_rmqha.results.model import CampaignResult, RunbookStep
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 from pytest_rmqha.session.capacity import state_client_limit
 from pytest_rmqha.session.config_base import list_rollout_notes
-from pytest_rmqha.session.empty_disk_notes import list_empty_disk_risks, list_member_user_assumptions
+from pytest_rmqha.session.empty_disk_notes import gate_tests_empty_disk, list_empty_disk_risks
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import CHOSEN, CONFIGURATION, DESELECTED, RUN, SETTINGS
 from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
@@ -111,8 +110,8 @@ def _list_run_notes(config: pytest.Config) -> list[Note]:
     gate_series = derive_gate_settings(settings).series
     return [
         *(list_certificate_risks(gate_files) if is_disposable(settings) else ()),
-        *known_risks(gate_files, gate_series),
-        *(list_member_user_assumptions(configuration) if is_disposable(settings) else ()),
+        *(() if gate_tests_empty_disk(configuration, settings) else list_empty_disk_risks(gate_files, gate_series)),
+        *known_risks(gate_files),
         *list_series_notes(settings, datetime.now(UTC).date()),
         *list_image_notes(settings, configuration),
         *list_rollout_notes(settings, configuration),
@@ -183,9 +182,9 @@ def describe_series_assumptions(settings: Settings) -> list[str]:
     return []
 
 
-def known_risks(configuration: Configuration, series: Series) -> list[Note]:
+def known_risks(configuration: Configuration) -> list[Note]:
     """Return the risks that no scenario of the gate covers. A rule's risk of a loss is the business of a promise."""
-    risks = list_empty_disk_risks(configuration, series)
+    risks = []
     if configuration.deployment.skipped_setup:
         consequence = describe_skipped_setup(configuration.deployment)
         risks.append(Note(KNOWN_RISK, consequence, configuration.deployment.skipped_setup))

@@ -36,7 +36,7 @@ from pytest_rmqha.execution.stated_load import carry_load
 from pytest_rmqha.faults.client import require_use
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.notes import NOT_TESTED, Note
-from pytest_rmqha.results.model import WITHHELD, Reason
+from pytest_rmqha.results.model import NO_DISKS, WITHHELD, Reason
 from pytest_rmqha.results.runs.records import Measured
 from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.scenarios.experiment import get_declaration
@@ -142,12 +142,12 @@ def _require_use_of_shared_links(config: pytest.Config, stage: Stage) -> None:
 
 
 def _require_disks(item: pytest.Item, stack: ManagedStack) -> None:
-    """Deselect a test that needs disks if the stack has none, which is known only once it runs."""
+    """Leave a test that needs disks open if the stack has none, which is known only once it runs."""
     if "disks" not in item.stash[MARKS].requires:
         return
     if obstacle := stack.cluster.nodes[0].without_disk:
         note_untested_power_cuts(item.config, obstacle)
-        deselect(item, f"requires disks: {obstacle}")
+        deselect(item, Reason(f"requires disks: {obstacle}", NO_DISKS))
 
 
 def _get_load(item: pytest.Item, function: object) -> Load | None:

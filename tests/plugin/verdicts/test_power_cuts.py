@@ -10,8 +10,11 @@ from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.comparison import format_comparison
+from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
-from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest
+from pytest_rmqha.results.exit_code import NO_VERDICT, get_exit_code
+from pytest_rmqha.results.runs.manifest import DOCUMENT, parse_manifest, read_manifest
+from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.session.output.allure_view import render_scenario
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 
@@ -85,7 +88,7 @@ def test_accepted_recovery_point_is_a_condition_of_its_own_and_no_outage(run):
 
     assert result.ret == pytest.ExitCode.OK
     final = (
-        "SAFE, with conditions: a power cut loses messages within the agreed recovery point (G20). "
+        "SAFE with conditions: a power cut loses messages within the agreed recovery point (G20). "
         "40 confirmed messages were lost, as agreed. Longest outage: 12.0 s. *"
     )
     result.stdout.fnmatch_lines(
@@ -110,7 +113,7 @@ def test_recovery_point_and_deviation_are_named_apart(run):
 
     result, _ = run(CUT.format(age=2, more=slow))
 
-    final = "SAFE, with conditions: * recovery point (G20); 1 failure accepted as a deviation (G20). *"
+    final = "SAFE with conditions: * recovery point (G20); 1 failure accepted as a deviation (G20). *"
     result.stdout.fnmatch_lines(["accepted recovery point: G20: *", "accepted deviation: G20: slow*", final])
 
 
@@ -126,18 +129,26 @@ def test_only_a_power_cut_with_a_result_counts_as_tested(run, body, limit):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("option", "obstacle", "reason"),
-    [
-        ("off", "disks are turned off", "requires disks, which --rmq-disks=off turns off"),
-        ("auto", "no loop devices", "requires disks: no loop devices"),
-    ],
-)
-def test_run_without_disks_continues_and_lists_power_cuts_as_untested(run, option, obstacle, reason):
-    result, stored = run(WITH_STACK.format(obstacle=obstacle), f"--rmq-disks={option}")
+def test_waived_power_cuts_leave_the_run_safe_and_are_named(run):
+    result, stored = run(WITH_STACK.format(obstacle="disks are turned off"), "--rmq-disks=off")
 
     assert result.ret == pytest.ExitCode.OK
     assert [entry.ids for entry in stored.manifest.scenarios] == [("G3",)]
-    assert [(entry.ids, entry.reason) for entry in stored.manifest.left_out] == [(("G20",), reason)]
-    result.stdout.fnmatch_lines([f"not tested: power cuts, because {obstacle}*", "*1 untested item*", "SAFE: *"])
+    assert format_final_lines(stored.manifest)[-1].startswith("SAFE: ")
+    assert "Power cuts are waived by --rmq-disks=off" in format_final_lines(stored.manifest)[-1]
+    assert "Power cuts are waived" in read_document(stored)
     assert list_limits(stored) == ["limit_no_power"] * 2
+
+
+@pytest.mark.slow
+def test_machine_without_disks_leaves_the_run_incomplete_also_when_merged_or_stored_earlier(run):
+    result, stored = run(WITH_STACK.format(obstacle="no loop devices"))
+    as_stored_earlier = stored.manifest.model_dump(mode="json")
+    as_stored_earlier["left_out"][0]["code"] = "not_applicable"
+
+    assert result.ret == pytest.ExitCode.TESTS_FAILED
+    result.stdout.fnmatch_lines(["not tested: power cuts, because no loop devices*", "INCOMPLETE: *"])
+    assert "waive them with --disks=off" in read_document(stored)
+    for manifest in (stored.manifest, merge([stored.manifest], "merged"), parse_manifest(as_stored_earlier)):
+        assert get_exit_code(manifest) == NO_VERDICT
+        assert "want of disks (G20), which --rmq-disks=off waives" in format_final_lines(manifest)[-1]

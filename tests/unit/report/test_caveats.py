@@ -14,7 +14,7 @@ from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, get_exit_code
-from pytest_rmqha.results.model import Deselected, Error
+from pytest_rmqha.results.model import Deselected, Error, Setting
 from tests.support.manifests import manifest, parse, scenario
 
 NOTES = (
@@ -96,10 +96,11 @@ def test_resume_is_advised_only_where_the_same_input_can_become_safe(fields, is_
 
 
 @pytest.mark.parametrize(("code", "is_said"), [("not_applicable", True), ("shard", False)])
-def test_verdict_says_that_the_machine_could_not_cut_the_power(code, is_said):
-    power_cut = Deselected(nodeid="t.py::c", ids=("G20",), reason="requires disks", code=code)
+def test_verdict_says_that_power_cuts_do_not_apply(code, is_said):
+    power_cut = Deselected(nodeid="t.py::c", ids=("G20",), reason="requires disc nodes only", code=code)
+    settings = {"disks": Setting(value="auto", source="default")}
 
-    line = format_final_lines(run_of().model_copy(update={"left_out": [power_cut]}))[-1]
+    line = format_final_lines(run_of().model_copy(update={"left_out": [power_cut], "settings": settings}))[-1]
 
     assert ("Power cuts were not tested." in line) is is_said
     assert line.startswith("SAFE") is is_said

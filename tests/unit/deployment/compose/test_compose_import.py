@@ -16,7 +16,7 @@ from pytest_rmqha.deployment.compose.selection.search import find_compose_files
 from pytest_rmqha.deployment.describe import describe
 from pytest_rmqha.deployment.overrides import Overrides
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.expectations.series import SERIES, Series
+from pytest_rmqha.model.expectations.series import SERIES
 from pytest_rmqha.model.notes import summarise_notes
 from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT, HAPROXY
 from pytest_rmqha.session.runtest.notes import known_risks
@@ -119,8 +119,7 @@ def test_policies_that_no_broker_sets_are_named(
 
 def test_missing_policies_qualify_the_plan_and_the_verdict_until_they_are_imported(tmp_path: Path) -> None:
     deployment = load(tmp_path, brokers(), {"ha.sh": POLICY})
-    empty_disk, line = summarise_notes(known_risks(Configuration.of_deployment(deployment), Series("3.12")))
-    assert "empty disk" in empty_disk  # these brokers are joined by hand
+    (line,) = summarise_notes(known_risks(Configuration.of_deployment(deployment)))
     assert line.startswith("known risk: ha.sh: the policies or definitions set there are MISSING")
     assert describe(deployment).assumptions[0].startswith("ha.sh: the policies")
     assert not load(tmp_path, brokers(), {"d.json": EXPORT}, definitions="d.json").skipped_setup

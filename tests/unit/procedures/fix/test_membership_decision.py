@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.backends.containers.inventions import list_inventions
 from pytest_rmqha.config.editing.changes import NotEditable
 from pytest_rmqha.config.loading.alarm_checks import find_alarm_checks
 from pytest_rmqha.model.expectations.series import Series
@@ -11,7 +12,8 @@ from pytest_rmqha.procedures.fix.search import Search
 from pytest_rmqha.procedures.fix.trials import Failure, OpenTest, Trial
 from pytest_rmqha.report.terminal.deploy_commands import format_deployment
 from pytest_rmqha.report.terminal.fix import describe_decision, describe_decisions
-from pytest_rmqha.session.empty_disk_notes import list_empty_disk_risks, list_member_user_assumptions
+from pytest_rmqha.session.empty_disk_notes import list_empty_disk_risks
+from tests.support.inputs.balancer_copies import SHIPPED_IMAGE
 from tests.support.inputs.fix_folders import EXAMPLES, apply_rules, copy_example, open_workspace, plan_fix, replace_text
 
 RULE = "haproxy.no-membership-check"
@@ -117,13 +119,13 @@ def test_decision_covers_a_further_port_through_the_backend_that_it_tracks(stack
 
 def test_decision_removes_the_risk_and_adds_an_assumption(open_stack):
     workspace = open_stack()
-    assert list_member_user_assumptions(workspace.files) == []
+    assert list_inventions(workspace.files, SHIPPED_IMAGE) == []
 
     (decision,) = apply_rules(workspace, RULE)
 
     files = decision.files_after
     assert list_empty_disk_risks(files, Series("3.13")) == []
-    assert len(list_member_user_assumptions(files)) == 1
+    assert {invention.subject for invention in list_inventions(files, SHIPPED_IMAGE)} == {"cluster-member"}
     assert len(files.undeclared_member_login.password) == 32
     assert list(decision.after) == ["haproxy.cfg"], "the user must be in no file of the brokers"
     assert find_alarm_checks(files.topology, files.members) == []

@@ -1,0 +1,60 @@
+"""A run is undecided until the user confirms the login that the copy makes up for a health check."""
+
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.report.terminal.final_line import format_final_lines
+from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, get_exit_code
+from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest
+from pytest_rmqha.results.runs.merge import merge
+from tests.plugin.conftest import REQUIRE_NO_PROMISES
+from tests.plugin.verdicts.test_power_cuts import WITH_STACK
+from tests.support.inputs.balancer_pair import HAPROXY, write_pair
+
+WITH_LOGIN = (HAPROXY, "option tcp-check", 'option tcp-check\n    tcp-check send "Basic ${BROKER_CHECK}"')
+CHANGES = [WITH_LOGIN, ("rmqha.yaml", "3.13", "4.3")]
+WITHOUT_POWER_CUT, _, _ = WITH_STACK.format(obstacle="").partition('@pytest.mark.rmq_scenario("G20")')
+BODY = f"{REQUIRE_NO_PROMISES}\n{WITHOUT_POWER_CUT}"
+
+
+@pytest.fixture
+def run(session):
+    write_pair(Path("stack"), CHANGES)
+
+    def run(*options):
+        before = {*Path("reports").glob("*")}
+        result = session(BODY, "--rmq-deployment=stack", *options)
+        [folder] = {*Path("reports").glob("*")} - before
+        return result, read_manifest(folder, asked_by="the test"), folder
+
+    return run
+
+
+@pytest.mark.slow
+def test_run_is_undecided_until_the_draft_of_the_plan_is_in_the_agreement(session, run):
+    result, manifest, folder = run()
+    plan = session(BODY, "--rmq-deployment=stack", "--rmq-plan").stdout.str()
+
+    assert result.ret == pytest.ExitCode.TESTS_FAILED
+    assert get_exit_code(manifest) == get_exit_code(merge([manifest], "merged")) == NO_VERDICT
+    assert format_final_lines(manifest)[-1].startswith("UNDECIDED: no promise failed, but the copy made up")
+    assert "user balancer-check on mq1, variable BROKER_CHECK on east" in (folder / DOCUMENT).read_text()
+    assert "Expected verdict: UNDECIDED." in plan
+
+    draft = plan[plan.index("known_failures:") :].partition("\n\n")[0]
+    Path("agreement.yaml").write_text(draft.replace("TODO", "Network team"))
+    result, manifest, folder = run("--rmq-agreement=agreement.yaml")
+
+    assert (result.ret, get_exit_code(manifest)) == (pytest.ExitCode.OK, SAFE)
+    assert "Confirmed by Network team" in (folder / DOCUMENT).read_text()
+
+
+@pytest.mark.slow
+def test_only_deployed_files_vouch_for_it_in_a_pull_request(run):
+    _, alone, _ = run("--rmq-fail-on-new")
+    result, with_base, _ = run("--rmq-fail-on-new", f"--rmq-config-base={write_pair(Path('deployed'), CHANGES)}")
+
+    assert (get_exit_code(alone), get_exit_code(with_base)) == (NO_VERDICT, SAFE)
+    assert result.ret == pytest.ExitCode.OK
+    assert format_final_lines(with_base)[-1].startswith("UNDECIDED")

@@ -27,6 +27,7 @@ def format_comparison(comparison: Comparison) -> list[str]:
     """Return the changes, the worst first."""
     changes = [
         *_format_section("promises and demonstrations", _list_results(comparison)),
+        *_format_section("further failures", _list_new_harms(comparison)),
         *_format_section("confirmed messages", _list_losses(comparison)),
         *_format_section("times", _list_times(comparison)),
         *_format_section("versions, images and settings", _list_setup(comparison)),
@@ -67,8 +68,8 @@ def _conclude(comparison: Comparison) -> str:
     if comparison.worse_losses:
         losing_ids = dict.fromkeys(name for loss in comparison.worse_losses for name in loss.ids)
         return f"WORSE: more confirmed messages were lost in {' '.join(losing_ids)}"
-    if comparison.has_become_unsafe:
-        return "WORSE: only the later run is NOT SAFE"
+    if comparison.new_harms:
+        return f"WORSE: {' '.join(comparison.new_harms)} failed for a further reason"
     open_ids = " ".join(change.id for change in comparison.results if change.is_worse)
     if open_ids:
         return f"OPEN: {open_ids} passed before, but there is no result now"
@@ -77,6 +78,12 @@ def _conclude(comparison: Comparison) -> str:
     if comparison.is_open:
         return "OPEN: nothing is seen to be worse, but the later run has not judged everything"
     return "no promise is worse than before"
+
+
+def _list_new_harms(comparison: Comparison) -> Iterator[str]:
+    for name, messages in comparison.new_harms.items():
+        for message in messages:
+            yield f"{name}: {message}"
 
 
 def _list_losses(comparison: Comparison) -> Iterator[str]:

@@ -6,13 +6,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.results.compare import files, times
 from pytest_rmqha.results.compare.losses import Loss, find_changed_losses
 from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Result, collect_ids, collect_results
 from pytest_rmqha.results.compare.times import PhaseChange, Time
 from pytest_rmqha.results.exit_code import IN_ANOTHER_RUN, NO_VERDICT, SAFE, UNSAFE
-from pytest_rmqha.results.model import FAILED, SUCCESSFUL, FileChange, Manifest
-from pytest_rmqha.results.overall import OpenReason, OverallResult, RunState, overall_result
+from pytest_rmqha.results.model import FAILED, SAFETY_CHECKS, SUCCESSFUL, Check, FileChange, Manifest, ScenarioRecord
+from pytest_rmqha.results.overall import OpenReason, OverallResult, overall_result
 from pytest_rmqha.results.runs import identity
 from pytest_rmqha.results.runs.identity import SAME_SETTINGS, Aspect, compare_stacks
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
@@ -70,6 +71,8 @@ class Comparison:
     now: RunFolder
     results: tuple[ResultChange, ...]
     losses: tuple[Loss, ...]
+    new_harms: Mapping[str, tuple[str, ...]]
+    """For each promise that had failed already, the safety checks and the defects for which it fails only now."""
     times: Mapping[Time, tuple[PhaseChange, ...]]
     within_noise: int
     setup: tuple[Aspect, ...]
@@ -87,11 +90,6 @@ class Comparison:
         return tuple(loss for loss in certain if loss.is_worse)
 
     @property
-    def has_become_unsafe(self) -> bool:
-        """Whether only the later run is NOT SAFE. Its files can prove that without a failed promise."""
-        return self.now.overall.state is RunState.FAILED and self.before.overall.state is not RunState.FAILED
-
-    @property
     def is_open(self) -> bool:
         """Whether something could be worse unseen. Two runs may leave out the same scenarios, however."""
         if self.before.manifest.altered or any(loss.is_worse for loss in self.losses):
@@ -102,7 +100,7 @@ class Comparison:
 
     @property
     def exit_code(self) -> int:
-        if self.newly_failed or self.worse_losses or self.has_become_unsafe:
+        if self.newly_failed or self.worse_losses or self.new_harms:
             return UNSAFE
         return NO_VERDICT if self.is_open else SAFE
 
@@ -117,6 +115,7 @@ def compare(before: RunFolder, now: RunFolder) -> Comparison:
         now=now,
         results=(*_find_changes(earlier, later, PROMISE), *_find_changes(earlier, later, DEMONSTRATION)),
         losses=tuple(find_changed_losses(earlier, later)),
+        new_harms=_find_new_harms(earlier, later),
         times={time: times.find_changed_phases(time, earlier.outages, later.outages) for time in changed_times},
         within_noise=len(measured_times) - len(changed_times),
         setup=tuple(compare_setups(earlier, later)),
@@ -141,6 +140,26 @@ def compare_setups(first: Manifest, other: Manifest) -> list[Aspect]:
         if name in other.versions:
             rows.append(Aspect(name, version, other.versions[name]))
     return [row for row in rows if row.differs]
+
+
+def _find_new_harms(earlier: Manifest, later: Manifest) -> dict[str, tuple[str, ...]]:
+    failed_before = {record.nodeid: record for record in earlier.scenarios if record.outcome == FAILED}
+    harms: dict[str, tuple[str, ...]] = {}
+    for record in later.scenarios:
+        if record.kind != PROMISE or record.nodeid not in failed_before:
+            continue
+        known = {check.checker for check in _list_harms(failed_before[record.nodeid])}
+        if messages := [check.message for check in _list_harms(record) if check.checker not in known]:
+            name = record.ids[0]
+            harms[name] = (*harms.get(name, ()), *messages)
+    return harms
+
+
+def _list_harms(record: ScenarioRecord) -> list[Check]:
+    """Return the failures that no chance explains. Losses are left to ``losses``, which compares their numbers."""
+    failed = [check for check in record.checks if check.outcome == FAILED and not check.accepted]
+    harms = [check for check in failed if check.name in (*SAFETY_CHECKS, NO_DEFECT_IS_PROVEN)]
+    return [check for check in harms if not check.counts_lost]
 
 
 def _find_changes(earlier: Manifest, later: Manifest, kind: str) -> list[ResultChange]:

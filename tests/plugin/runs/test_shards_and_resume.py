@@ -30,7 +30,7 @@ def test_shards_partition_the_tests_and_keep_an_experiment_together(
 
     runs = [str(path.parent) for path in list_manifests(pytester)]
     merged = machine.run("rmqha", ["report", "merge", *runs, "--into", "whole"], pytester.path, os.environ)
-    assert merged.code == 0
+    assert merged.code == 3
     pytest.LineMatcher(merged.out.splitlines()).fnmatch_lines(
         [
             "merged: 3 runs",

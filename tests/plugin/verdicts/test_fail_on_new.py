@@ -208,8 +208,8 @@ def test_known_failure_passes_a_merge_only_if_the_rest_of_its_test_was_judged(rm
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("check", "code"), [(LOSS, SAFE), (ACCOUNTED_FOR, NO_VERDICT)])
-def test_known_failure_that_ends_a_test_excuses_only_what_it_kept_from_being_read(rmqha, tmp_path, check, code):
+@pytest.mark.parametrize(("check", "code"), [(LOSS, UNSAFE), (ACCOUNTED_FOR, NO_VERDICT)])
+def test_known_failure_that_ends_a_test_does_not_excuse_its_unread_messages(rmqha, tmp_path, check, code):
     suite = tmp_path / "suites/test_one.py"
     marked = "@pytest.mark.rmq_safety_checks\ndef test_one(request)"
     suite.write_text(suite.read_text().replace("def test_one()", marked))

@@ -14,8 +14,9 @@ from pytest_rmqha import cli
 from pytest_rmqha.base.location import Location
 from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, LOSS
 from pytest_rmqha.checkers.verdict import FINISHES, SAFETY_IS_CHECKED
-from pytest_rmqha.model.known_failures import Extent
+from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN, Extent
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
+from pytest_rmqha.report.terminal.comparison import format_comparison
 from pytest_rmqha.report.terminal.final_line import NONE_LOST, format_last_line
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import matrix
@@ -222,6 +223,21 @@ def test_record_of_a_merge_has_the_failed_checks_and_the_notes_of_every_attempt(
 
     assert [(check.name, check.outcome) for check in combined.checks] == [("known", "failed"), ("new", "failed")]
     assert combined.notes == failed.notes
+
+
+@pytest.mark.parametrize(
+    ("further", "code"),
+    [(f"{NO_DEFECT_IS_PROVEN}(second)", UNSAFE), ("one_holder_outside_transitions", UNSAFE), ("a_wait", SAFE)],
+)
+def test_failed_promise_does_not_hide_a_further_harm_from_a_comparison(further, code):
+    first = check(f"{NO_DEFECT_IS_PROVEN}(first)")
+    earlier = make_run([make_result("G4", first)], 1)
+    later = make_run([make_result("G4", first, check(further))], 2)
+
+    comparison = compare(in_folder(earlier), in_folder(later))
+
+    assert comparison.exit_code == code
+    assert ("  G4: what was seen" in format_comparison(comparison)) == (code == UNSAFE)
 
 
 @pytest.mark.slow

@@ -178,7 +178,7 @@ def test_reports_derived_from_runs_contain_no_secret(place: Place) -> None:
     codes = [place.rmqha("report", "verdict", *runs).code, place.rmqha("report", "matrix", *runs[:1]).code]
     codes.append(place.rmqha("report", "merge", *runs[1:], "--into", "merged").code)
 
-    assert (compared.code, codes) == (1, [0, 0, 1])
+    assert (compared.code, codes) == (1, [0, 3, 1])
     assert "rabbitmq.conf of rmq1, rmq2, rmq3: only in passwords" in compared.text
     assert place.leaks() == []
 

@@ -22,6 +22,7 @@ from pytest_rmqha.results.model import (
     ReasonCode,
     ScenarioRecord,
 )
+from pytest_rmqha.results.requests import list_requested_ids, list_unmet_requests
 from pytest_rmqha.results.upgrade import assemble_upgrade
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE, place
 
@@ -63,6 +64,7 @@ class OpenReason(StrEnum):
     MISSING_PART = "missing_part"
     NO_DISKS = "no_disks"
 
+    UNMET_REQUEST = "unmet_request"
     NOT_CHOSEN = "not_chosen"
     OTHER_SHARD = "shard"
     PASSED_EARLIER = "elsewhere"
@@ -156,6 +158,7 @@ def overall_result(manifest: Manifest) -> OverallResult:
         *_find_undecided(promises),
         *_find_failed_demonstrations(manifest),
         *_find_unfinished_upgrade(manifest),
+        *_find_unmet_requests(manifest),
         *_find_deselected(manifest, promises),
         *_find_missing(manifest, promises),
         *_find_session_problems(manifest),
@@ -228,6 +231,17 @@ def _find_unfinished_upgrade(manifest: Manifest) -> Iterator[OpenItem]:
     if manifest.setting("upgrade_first") and upgrade and not upgrade.is_complete:
         numbers = [str(step.report.number) for step in upgrade.steps if not step.report.is_complete]
         yield OpenItem(OpenReason.UNFINISHED_UPGRADE, detail=numbers[0])
+
+
+def _find_unmet_requests(manifest: Manifest) -> Iterator[OpenItem]:
+    """Yield the scenarios that were asked for but do not apply. Those that are left open are reported as such."""
+    if manifest.not_reached or manifest.unfinished:  # another test of the scenario may be among those
+        return
+    requested_ids = list_requested_ids(scenario=manifest.setting("scenario"), upgrade_to=manifest.setting("upgrade_to"))
+    left_open = [test for test in manifest.left_out if test.code in OPEN_BY_REASON]
+    reported_ids = _collect_ids([*manifest.scenarios, *left_open])
+    for request in list_unmet_requests(requested_ids, reported_ids, manifest.left_out):
+        yield OpenItem(OpenReason.UNMET_REQUEST, (request.id,), request.reason)
 
 
 def _find_deselected(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterator[OpenItem]:

@@ -118,6 +118,7 @@ TEXTS: Mapping[str, str] = {
         "These demonstrations failed a safety check, beyond the damage that they intend: {ids}"
     ),
     "open_not_chosen": "Deselected on the command line: {ids}",
+    "open_unmet_request": "Asked for, but not run: {ids} ({detail})",
     "open_withheld": "Left out to protect the servers: {ids}",
     "open_not_upgraded": "Not run, because the upgrade did not succeed: {ids}",
     "open_unfinished_upgrade": "Step {detail} of the upgrade is not complete.",

@@ -111,6 +111,7 @@ TEXTS: Mapping[str, str] = {
     "open_blind": "以下演示未通过，因此丢失可能未被发现：{ids}",
     "open_unsafe_demonstration": "以下演示造成了预期之外的损害，未通过安全检查：{ids}",
     "open_not_chosen": "在命令行中被排除：{ids}",
+    "open_unmet_request": "已指定但未执行：{ids}（{detail}）",
     "open_withheld": "为保护服务器而未执行：{ids}",
     "open_not_upgraded": "因升级未成功而未执行：{ids}",
     "open_unfinished_upgrade": "升级的第 {detail} 步未完成。",

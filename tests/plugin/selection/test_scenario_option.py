@@ -87,6 +87,17 @@ def test_plan_names_a_requested_scenario_that_will_not_run(session, pytester, ar
     result.stdout.no_fnmatch_line("N1 was asked for*")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", [[], ["-n", "2"]])
+def test_run_without_a_requested_scenario_does_not_pass(session, pytester, workers):
+    result = session(BODY, "--rmq-scenario=N1,N2,R9", *workers)
+
+    result.stdout.fnmatch_lines(["INCOMPLETE: *R9 was asked for, but did not run (requires --rmq-upgrade-to)*"])
+    assert result.ret == pytest.ExitCode.TESTS_FAILED
+    (page,) = pytester.path.glob("reports/*/verdict.html")
+    assert "Asked for, but not run: R9" in page.read_text()
+
+
 @pytest.mark.parametrize("ids", ["N1,N99", "G4", "N1,"])
 def test_id_without_a_test_is_a_usage_error(session, ids):
     result = session(BODY, f"--rmq-scenario={ids}")

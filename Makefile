@@ -32,10 +32,10 @@ help:
 ##@ Verify a stack
 
 verify: environment  ## verify the reference stack and write the reports (stops after DEADLINE=120 minutes)
-	@rm -rf $(RESULTS)
-	@status=0; .venv/bin/rmqha verify --install-engine --rmq-topology=$(TOPOLOGY) --rmq-profile=$(PROFILE) --rmq-deadline=$(DEADLINE) \
-	   --alluredir=$(RESULTS) --junitxml=reports/junit.xml || status=$$?; \
-	 [ ! -d $(RESULTS) ] || $(MAKE) --no-print-directory report || echo "verify: the Allure report was not built; the result is unaffected"; \
+	@status=0; started=$$(mktemp); trap 'rm -f "$$started"' EXIT; \
+	 .venv/bin/rmqha verify --install-engine --rmq-topology=$(TOPOLOGY) --rmq-profile=$(PROFILE) --rmq-deadline=$(DEADLINE) \
+	   --alluredir=$(RESULTS) --clean-alluredir --junitxml=reports/junit.xml || status=$$?; \
+	 [ ! $(RESULTS) -nt "$$started" ] || $(MAKE) --no-print-directory report || echo "verify: the Allure report was not built; the result is unaffected"; \
 	 exit $$status
 
 nightly:  ## run `make verify` with the nightly profile

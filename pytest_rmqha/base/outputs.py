@@ -22,6 +22,7 @@ from pytest_rmqha.errors import UserInputError
 
 PRIVATE = 0o600
 """The mode of a file that only its owner can read."""
+_MOVE_IT = "move it away, or name another place"
 
 
 @dataclass(frozen=True)
@@ -53,6 +54,8 @@ class OutputKind:
         if not self.may_replace(path):
             expected = f"a new file, or an earlier {self.name}"
             raise UserInputError(option, f"{path}, which would be overwritten", expected, _MOVE_IT)
+        if path.exists() and not os.access(path, os.W_OK):
+            raise UserInputError(option, f"{path}, which is read-only", "a file that can be replaced", _MOVE_IT)
         require_writable(Path(os.path.realpath(path)).parent, option)
 
     def write(self, path: Path, content: str | bytes, option: str, *, mode: int | None = None) -> None:
@@ -65,9 +68,6 @@ class OutputKind:
         """Remove the file if it is of this kind. We make no links, so a link stays."""
         if self.is_at(path) and not path.is_symlink():
             path.unlink(missing_ok=True)
-
-
-_MOVE_IT = "move it away, or name another place"
 
 
 def write_file(path: Path, content: str | bytes, *, mode: int | None = None) -> None:

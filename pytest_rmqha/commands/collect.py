@@ -12,6 +12,7 @@ from pathlib import Path
 
 from pytest_rmqha.backends.servers import collect, survey
 from pytest_rmqha.backends.servers.inventory import list_hosts
+from pytest_rmqha.base import outputs
 from pytest_rmqha.commands.output.spelling import quote_operand
 from pytest_rmqha.deployment.collected import SshAccess, require_collected
 from pytest_rmqha.errors import HarnessError, UserInputError
@@ -59,7 +60,7 @@ def parse_ssh_config(text: str | None) -> Path | None:
 
 def _collect(arguments: argparse.Namespace) -> int:
     ssh_config = parse_ssh_config(arguments.ssh_config)
-    collect.require_empty(arguments.into)
+    outputs.require_empty(arguments.into, "--into")
     reading = _read(list_hosts(arguments.hosts, arguments.inventory), str(ssh_config or ""), with_usage=True)
     collect.write_folder(reading, arguments.into)
     if reading.record.deprecated_features:

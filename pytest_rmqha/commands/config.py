@@ -20,6 +20,7 @@ from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.preflight import preflight
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
+from pytest_rmqha.base import outputs
 from pytest_rmqha.base.advice import end_sentence
 from pytest_rmqha.base.escaping import join_lines
 from pytest_rmqha.base.masking.known import clean
@@ -91,32 +92,20 @@ def run_export(arguments: argparse.Namespace) -> int:
         expected = f"a release series with reference files: {', '.join(SERIES)}"
         raise UserInputError("--version", settings.unknown_series, expected, f"export those of {settings.version}")
     target = Path(arguments.folder).expanduser()
-    if target.exists() and (not target.is_dir() or any(target.iterdir())):
-        raise UserInputError(
-            "DIR", target, "a new or an empty folder", "choose another folder; existing files are never overwritten"
-        )
+    outputs.require_empty(target, "DIR")
 
     topology = declared_topology(settings, with_docker=False)
     sources = plan_export(load_configuration(settings, topology))
-    try:
+    with outputs.build_folder(target, "DIR") as new_folder:
         for name, source in sources.items():
-            _copy_file(source, target / name)
-        exported.write_marker(target, settings.version, settings.store)
-    except OSError as error:
-        got = f"{target}, which is not writable ({error.strerror})"
-        raise UserInputError("DIR", got, "a writable folder", "grant write access, or choose another folder") from None
+            is_executable = source.stat().st_mode & stat.S_IXUSR
+            outputs.write_file(new_folder / name, source.read_bytes(), mode=0o755 if is_executable else 0o644)
+        exported.write_marker(new_folder, settings.version, settings.store)
 
     for name in sources:
         print(target / name)
     print(f"next: rmqha config check {quote_operand(target)}")
     return 0
-
-
-def _copy_file(source: Path, target: Path) -> None:
-    target.parent.mkdir(parents=True, exist_ok=True)
-    target.write_bytes(source.read_bytes())
-    is_executable = source.stat().st_mode & stat.S_IXUSR
-    target.chmod(0o755 if is_executable else 0o644)
 
 
 def plan_export(files: Configuration) -> dict[str, Path]:

@@ -17,7 +17,8 @@ from pytest_rmqha.base.outputs import OutputKind
 from pytest_rmqha.base.text_layout import get_width
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.model.notes import format_count
-from pytest_rmqha.report.allure import ENVIRONMENT_FILE, RESULTS_FOLDER
+from pytest_rmqha.report.allure import RESULTS_FOLDER
+from pytest_rmqha.report.allure_files import ENVIRONMENT_FILE
 from pytest_rmqha.report.allure_verdict import has_results_of, write_verdict
 from pytest_rmqha.report.ci.annotations import FORMATS, Checkout, build_annotations
 from pytest_rmqha.report.ci.markdown import format_markdown, format_plan_markdown

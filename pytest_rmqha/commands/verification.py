@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 import sys
 import warnings
 from collections.abc import Generator, Sequence
@@ -14,14 +13,22 @@ from types import ModuleType
 
 import pytest
 
+from pytest_rmqha.base.outputs import OutputKind, require_writable
 from pytest_rmqha.commands.output.spelling import format_message, shorten_options
 from pytest_rmqha.commands.words import recover_command
 from pytest_rmqha.errors import ConsentRequired, UserInputError
+from pytest_rmqha.report import allure_files
 from pytest_rmqha.results.exit_code import NO_VERDICT, WRONG_USE, get_exit_code, get_exit_code_without_run
 from pytest_rmqha.session import pytest_internals
 from pytest_rmqha.session.collection.uncollected import list_collection_errors
+from pytest_rmqha.session.output.server_reports import find_junit_report
 from pytest_rmqha.session.stash import ACCEPTED, ENGINE, MANIFEST, RUN, SETTINGS, get_verbosity, is_dry_run
 
+JUNIT_REPORT = OutputKind(
+    "JUnit report of rmqha",
+    rb'\A<\?xml[^>]*>(?:<testsuites[^>]*>)?<testsuite (?:name="rmqha"|[^>]* tests="0"|.*classname="suites\.test_\d_)',
+)
+"""It has the name from our ini file, no test at all, or the shipped scenarios."""
 ALLURE_TO_CLEAN: pytest.StashKey[Path] = pytest.StashKey()
 """The results of the previous run, which are removed only once the servers have accepted this one."""
 IS_PREVIEW: pytest.StashKey[bool] = pytest.StashKey()
@@ -33,8 +40,6 @@ pytest_plugins = ("pytest_rmqha.commands.output.console",)
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
     """Print the preview of a run on servers as output, and a refusal in the words of the command."""
-    if config.getoption("rmq_servers", None) or os.environ.get("RMQ_SERVERS"):
-        _spare_previous_reports(config)
     try:
         return (yield)
     except pytest.UsageError as error:
@@ -44,6 +49,50 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
             for message in error.args:
                 print(format_message(config.getoption("rmqha_command"), str(message)), file=sys.stderr)
         return WRONG_USE
+
+
+@pytest.hookimpl(specname="pytest_cmdline_main", tryfirst=True)
+def pytest_prepare_reports(config: pytest.Config) -> None:
+    """Check the places of the reports before JUnit and Allure use them. Allure would empty its whole folder."""
+    option = config.option
+    must_clean = option.clean_alluredir and not option.collectonly
+    option.clean_alluredir = False
+    if hasattr(config, "workerinput"):
+        return
+
+    is_on_servers = bool(config.getoption("rmq_servers", None) or os.environ.get("RMQ_SERVERS"))
+    only_lists = option.collectonly or config.getoption("rmq_plan") or os.environ.get("RMQ_PLAN")
+    if is_on_servers and not config.getoption("rmq_confirm") and not only_lists:
+        config.stash[IS_PREVIEW] = True
+        option.allure_report_dir = None
+        return
+
+    results = Path(option.allure_report_dir).absolute() if option.allure_report_dir else None
+    try:
+        _require_places(find_junit_report(config), results)
+    except UserInputError as error:
+        raise pytest.UsageError(str(error)) from error
+    if results and is_on_servers:
+        _protect_allure_folder(config, results)
+        if must_clean:
+            config.stash[ALLURE_TO_CLEAN] = results
+    elif results and must_clean:
+        allure_files.remove_own(results)
+
+
+def _require_places(junit: Path | None, results: Path | None) -> None:
+    if junit and not junit.is_char_device() and not junit.is_fifo():  # such as /dev/null or /dev/stdout
+        JUNIT_REPORT.require_place(junit, "--junitxml")
+    if results:
+        require_writable(results, "--alluredir")
+
+
+@pytest.hookimpl(specname="pytest_configure")
+def pytest_label_allure_results(config: pytest.Config) -> None:
+    if config.option.allure_report_dir:
+        from pytest_rmqha.report.allure import label_results  # slow to import, and not needed for a plan
+
+        config.add_cleanup(label_results(config.getoption("rmqha_command")))
 
 
 @pytest.hookimpl(specname="pytest_configure", tryfirst=True)
@@ -65,22 +114,8 @@ def pytest_ignore_warnings_of_unrelated_plugins(config: pytest.Config) -> None:
         warnings.filterwarnings("ignore", module=modules)  # for the plugins that pytest configures next
 
 
-def _spare_previous_reports(config: pytest.Config) -> None:
-    """Change the options before Allure reads them, because it empties its folder at the start of a session."""
-    option = config.option
-    only_lists = option.collectonly or config.getoption("rmq_plan") or os.environ.get("RMQ_PLAN")
-    if not config.getoption("rmq_confirm") and not only_lists:
-        config.stash[IS_PREVIEW] = True
-        option.allure_report_dir = None
-    elif option.allure_report_dir:
-        _protect_allure_folder(config, Path(option.allure_report_dir).absolute())
-    option.clean_alluredir = False
-
-
 def _protect_allure_folder(config: pytest.Config, folder: Path) -> None:
-    """Postpone emptying the folder until the run is accepted, and make what Allure creates private to this user."""
-    if config.option.clean_alluredir:
-        config.stash[ALLURE_TO_CLEAN] = folder
+    """Make what Allure creates private to this user."""
     new_folders = [path for path in (folder, *folder.parents) if not path.exists()]
     previous_umask = os.umask(0o077)  # Allure may create the reports folder before the plugin is configured
     config.add_cleanup(lambda: _clean_up(new_folders, previous_umask))
@@ -106,8 +141,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         remedy = "select other scenarios, or add --rmq-confirm to run these"
         raise pytest.UsageError(str(UserInputError("consent", got, "a run that can be previewed", remedy)))
     if folder := config.stash.get(ALLURE_TO_CLEAN, None):
-        shutil.rmtree(folder, ignore_errors=True)
-        folder.mkdir(parents=True, exist_ok=True)
+        allure_files.remove_own(folder)
 
 
 @pytest.hookimpl(trylast=True)

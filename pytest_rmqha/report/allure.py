@@ -9,8 +9,7 @@ import contextlib
 import json
 import re
 import threading
-import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
@@ -19,14 +18,13 @@ import allure
 import allure_commons
 from allure_commons.model2 import Label, StatusDetails
 
+from pytest_rmqha.base import outputs
 from pytest_rmqha.base.masking.known import mask_file, mask_within
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed
+from pytest_rmqha.report.allure_files import CATEGORIES_FILE, COMMAND_LABEL, END_OF_VERDICT, ENVIRONMENT_FILE, may_write
 
 RESULTS_FOLDER = "allure-results"
 """Where the ``rmqha`` commands put the results, within the reports folder."""
-CATEGORIES_FILE = "categories.json"
-ENVIRONMENT_FILE = "environment.properties"
-END_OF_VERDICT = "# The rows above are replaced with each verdict.\n"
 VERDICT_PREFIX = "Verdict: "
 """Begins the title and the message of the result that stands for the whole run."""
 EPICS = {"promise": "Tests of promises", "demonstration": "Demonstrations of unsafe settings and client behaviour"}
@@ -41,7 +39,7 @@ MEDIA_TYPES = {
 """The media type of each suffix. Older versions of Allure have the wrong type for SVG."""
 STEPS = {"inject": "inject “{}” and confirm its effect", "heal": "heal “{}” and confirm that it is gone"}
 PASSED = (None, "passed")  # a successful fixture teardown has no status
-SHOWN_LABELS = frozenset({"epic", "feature", "story", "tag", "severity"})
+SHOWN_LABELS = frozenset({"epic", "feature", "story", "tag", "severity", COMMAND_LABEL})
 MARKER_PREFIX = "rmq_"
 """Begins the names of the plugin's markers, which Allure turns into tags."""
 UNCOUNTED_SUITE = "Skipped: deselected or interrupted"
@@ -79,6 +77,17 @@ class SecretFilter:
         mask_file(self._folder / file_name)
 
 
+class CommandFilter:
+    """Labels every result, so that the next command knows which ones it may remove."""
+
+    def __init__(self, command: str) -> None:
+        self._command = command
+
+    @allure_commons.hookimpl(tryfirst=True)
+    def report_result(self, result: Any) -> None:
+        result.labels.append(Label(COMMAND_LABEL, self._command))
+
+
 class ScenarioFilter:
     """Gives each scenario a suite, and removes the harness's labels and uneventful fixtures from it."""
 
@@ -113,6 +122,13 @@ def mask_results(folder: str | None) -> None:
         manager.unregister(name=SecretFilter.__name__)
     if folder:
         manager.register(SecretFilter(folder), SecretFilter.__name__)
+
+
+def label_results(command: str) -> Callable[[], object]:
+    """Start labelling the results as those of a command. Return a function that stops it."""
+    plugin = CommandFilter(command)
+    allure_commons.plugin_manager.register(plugin)
+    return lambda: allure_commons.plugin_manager.unregister(plugin)
 
 
 def step(act: str, title: str) -> AbstractContextManager[Any]:
@@ -222,8 +238,8 @@ def write_categories(folder: str | None, tests_by_cause: Mapping[str, Sequence[s
 def write_environment(folder: str | None, facts: Mapping[str, object]) -> None:
     """Replace the rows that follow those of the verdict."""
     if folder:
-        verdict_rows, separator, _ = _read_environment(Path(folder)).rpartition(END_OF_VERDICT)
-        write_file(folder, ENVIRONMENT_FILE, verdict_rows + separator + _format_properties(facts))
+        verdict_rows, _, _ = _read_environment(Path(folder)).rpartition(END_OF_VERDICT)
+        write_file(folder, ENVIRONMENT_FILE, verdict_rows + END_OF_VERDICT + _format_properties(facts))
 
 
 def write_verdict_rows(folder: Path, rows: Mapping[str, object]) -> None:
@@ -240,12 +256,10 @@ def write_performance(folder: str | None, name: str, rows: Sequence[Mapping[str,
 
 
 def write_file(folder: str | Path, name: str, text: str) -> None:
-    """Replace a file of the results atomically, so that neither a killed run nor another worker leaves half of it."""
-    directory = Path(folder)
-    directory.mkdir(parents=True, exist_ok=True)
-    part = directory / f"{uuid.uuid4()}.part"
-    part.write_text(text, encoding="utf-8", errors="backslashreplace")
-    part.replace(directory / name)
+    """Write a file of the results, unless another program has one of that name there."""
+    file = Path(folder, name)
+    if may_write(file):
+        outputs.write_file(file, text)
 
 
 def replay(fault_titles: Sequence[str], experiment: str) -> None:

@@ -14,8 +14,9 @@ from typing import Any
 
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.report import allure
+from pytest_rmqha.report.allure_files import ENVIRONMENT_FILE, KINDS, VERDICT
 from pytest_rmqha.report.document import Document, build_document
-from pytest_rmqha.report.html import content
+from pytest_rmqha.report.html import content, page
 from pytest_rmqha.report.html.cover import Cover, CoverList, build_cover
 from pytest_rmqha.report.html.rendering import render
 from pytest_rmqha.report.ordinary import list_client_rows
@@ -26,11 +27,9 @@ from pytest_rmqha.results.overall import RunVerdict
 from pytest_rmqha.results.runs.manifest import DOCUMENT
 from pytest_rmqha.results.runs.merge_gaps import list_merged_runs
 
-IDENTITY = "rmqha-verdict"
-"""Allure follows the verdict through its history by this name."""
-RESULT_FILE = f"{IDENTITY}-result.json"
-GLOBALS_FILE = f"{IDENTITY}-globals.json"
-DOCUMENT_FILE = f"{IDENTITY}-attachment.html"
+RESULT_FILE = f"{VERDICT}-result.json"
+GLOBALS_FILE = f"{VERDICT}-globals.json"
+DOCUMENT_FILE = f"{VERDICT}-attachment.html"
 RUN_LABEL = "run"
 FURTHER_RESULTS = "Allure also counts the verdict, any skipped tests, and those that each shard or worker repeats."
 STATUSES = {
@@ -47,7 +46,7 @@ def write_verdict(results: Path, manifest: Manifest, run_folder: Path) -> None:
     doc = build_document(manifest, run_folder, "en")
     cover = build_cover(doc)
     if _read_runs(results) and not has_results_of(results, manifest):
-        (results / allure.ENVIRONMENT_FILE).unlink(missing_ok=True)  # it describes the stack of another run
+        KINDS[ENVIRONMENT_FILE].remove(results / ENVIRONMENT_FILE)  # it describes the stack of another run
 
     attachments = _copy_document(run_folder / DOCUMENT, results)
     result = _build_result(doc, cover, attachments)
@@ -94,7 +93,7 @@ def _read_runs(results: Path) -> set[str]:
 def _copy_document(document: Path, results: Path) -> list[dict[str, str]]:
     """Return the attachments of the verdict. A run that has not ended has no document."""
     if not document.is_file():
-        (results / DOCUMENT_FILE).unlink(missing_ok=True)
+        page.KIND.remove(results / DOCUMENT_FILE)
         return []
     allure.write_file(results, DOCUMENT_FILE, document.read_text(encoding="utf-8"))
     return [{"name": DOCUMENT, "source": DOCUMENT_FILE, "type": "text/html"}]
@@ -111,9 +110,9 @@ def _build_result(doc: Document, cover: Cover, attachments: list[dict[str, str]]
     labels += [{"name": RUN_LABEL, "value": run} for run in _list_runs(doc.manifest)]
     return {
         "uuid": str(uuid.uuid4()),
-        "historyId": IDENTITY,
-        "testCaseId": IDENTITY,
-        "fullName": IDENTITY,
+        "historyId": VERDICT,
+        "testCaseId": VERDICT,
+        "fullName": VERDICT,
         "name": title,
         "status": STATUSES[doc.verdict],
         "statusDetails": {"message": f"{title}. {sanitise(cover.sentences[0])}"},

@@ -6,16 +6,16 @@ import json
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.report.allure_verdict import IDENTITY
+from pytest_rmqha.report.allure_files import VERDICT
 
 
 def read_test_results(folder: Path) -> list[dict[str, Any]]:
-    return [result for result in _read_results(folder) if result["fullName"] != IDENTITY]
+    return [result for result in _read_results(folder) if result["fullName"] != VERDICT]
 
 
 def read_verdict(folder: Path) -> dict[str, Any]:
     """Return the result that stands for the run, of which there must be exactly one."""
-    [verdict] = [result for result in _read_results(folder) if result["fullName"] == IDENTITY]
+    [verdict] = [result for result in _read_results(folder) if result["fullName"] == VERDICT]
     return verdict
 
 

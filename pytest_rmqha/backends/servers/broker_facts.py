@@ -1,5 +1,7 @@
 """Holds the Erlang with which ``survey`` asks a broker about itself and its cluster. It works on every series."""
 
+from pytest_rmqha.backends.common.accounts import ADMIN
+
 # ToBinaries converts a list of atoms and strings to binaries, which JSON can hold.
 # ListOrEmpty calls a function that returns a list, and gives an empty one if this release lacks the function.
 _HELPERS = """
@@ -50,6 +52,7 @@ EpmdNodes = case catch erl_epmd:names() of
   {ok, Registered} -> ToBinaries([NodeName || {NodeName, _} <- Registered]);
   _ -> null
 end,
+Accounts = rabbit_auth_backend_internal:list_users(),
 Subtract = fun(Left, Right) when is_integer(Left), is_integer(Right) -> Left - Right; (_, _) -> null end,
 """
 
@@ -84,9 +87,16 @@ _RESULT = """\
     AmqpClients ++ ["a shovel, a federation link or a client of another protocol" || _ <- OtherClients]
   ),
   vhosts => rabbit_vhost:list_names(),
-  users => [proplists:get_value(user, Account) || Account <- rabbit_auth_backend_internal:list_users()]
+  users => [proplists:get_value(user, Account) || Account <- Accounts],
+  user_tags => maps:from_list(
+    [{proplists:get_value(user, Account), ToBinaries(proplists:get_value(tags, Account, []))} || Account <- Accounts]
+  ),
+  admin_vhosts => [
+    proplists:get_value(vhost, Permission)
+    || Permission <- ListOrEmpty(rabbit_auth_backend_internal, list_user_permissions, [<<"ADMIN">>])
+  ]
 }
-"""
+""".replace("ADMIN", ADMIN)
 
 BROKER_FACTS = _HELPERS + _CONNECTIONS + _CLIENTS + _LOOKUPS + _RESULT
 """Erlang that returns the map in ``_RESULT``. The less obvious keys have values such as these::
@@ -96,4 +106,5 @@ BROKER_FACTS = _HELPERS + _CONNECTIONS + _CLIENTS + _LOOKUPS + _RESULT
     erlang_nodes   ["rabbit", "ejabberd"]                     every Erlang node on the host; null if epmd is silent
     enabled        ["quorum_queue"]                           the stable feature flags in that state
     clients        ["shop from 192.0.2.7"]                    one entry for each connection
+    admin_vhosts   ["rmqha.g4"]                               those in which a run's administrator has permissions
 """

@@ -12,15 +12,15 @@ from typing import Any
 
 from pytest_rmqha.backends.adapters import run_owner
 from pytest_rmqha.backends.servers import survey
-from pytest_rmqha.backends.servers.safety.own_objects import is_own_user
+from pytest_rmqha.backends.servers.safety.own_objects import find_created, find_namesakes
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
 from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.base import outputs
 from pytest_rmqha.base.waiting import await_match, matches_in_time, poll_until, seconds
 from pytest_rmqha.deployment.collected import Collected, require_collected
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
 from pytest_rmqha.model.protocols import UnitState
 from pytest_rmqha.results.model import ServerChange
-from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 TRACES_SCRIPT = f"""\
 set -e; nft list tables >/dev/null
@@ -39,8 +39,7 @@ def list_traces(servers: Sequence[Server]) -> list[str]:
         traces += host_traces
     broker_connections = [server.ssh for server in servers if server.survey.broker]
     for facts in survey.on_each(broker_connections, survey.read_broker_facts):
-        traces += [f"the user {user}" for user in facts["users"] if is_own_user(user)]
-        traces += [f"the virtual host {vhost}" for vhost in facts["vhosts"] if vhost.startswith(VHOST_PREFIX)]
+        traces += find_created(facts).describe()
     return list(dict.fromkeys(traces))
 
 
@@ -101,13 +100,21 @@ def remove_own_objects(brokers: Sequence[Server], cluster: str, members: Collect
 
 
 def _delete_vhosts_and_users(server: Server, facts: Mapping[str, Any]) -> None:
-    """Delete those of the broker's virtual hosts and users whose names mark them as a run's."""
-    for vhost in facts["vhosts"]:
-        if vhost.startswith(VHOST_PREFIX):
-            server.change(shlex.join(["rabbitmqctl", "delete_vhost", vhost]), within=60)
-    for user in facts["users"]:
-        if is_own_user(user):
-            server.change(shlex.join(["rabbitmqctl", "delete_user", user]), within=60)
+    """Delete what a run has created. The users come last, because one of them marks the virtual hosts."""
+    created = find_created(facts)
+    for vhost in created.vhosts:
+        server.change(shlex.join(["rabbitmqctl", "delete_vhost", vhost]), within=60)
+    for user in created.users:
+        server.change(shlex.join(["rabbitmqctl", "delete_user", user]), within=60)
+
+
+def list_namesakes(hosts: Sequence[survey.Survey]) -> list[str]:
+    """Return the users and virtual hosts that are named like those of a run, but lack its mark."""
+    namesakes = []
+    for host in hosts:
+        if host.broker:
+            namesakes += find_namesakes(host.broker).describe()
+    return list(dict.fromkeys(namesakes))
 
 
 def await_stops(servers: Sequence[Server]) -> None:
@@ -143,9 +150,8 @@ def get_marker(folder: Path) -> Path:
 
 def mark(folder: Path, run: str, ssh_config: Path | None = None) -> None:
     """Record that this process is testing the folder's servers."""
-    get_marker(folder).parent.mkdir(parents=True, exist_ok=True)
     labels = {**run_owner.build_owner_labels(run), "folder": str(folder), "ssh_config": str(ssh_config or "")}
-    get_marker(folder).write_text(json.dumps(labels))
+    outputs.write_file(get_marker(folder), json.dumps(labels))
 
 
 def _read_marked_ssh_config(folder: Path) -> str:
@@ -183,6 +189,8 @@ def clean(folder: Path, say: Callable[[str], None], ssh_config: Path | None = No
             _undo_run(record, connections, changes)
             surveys = _await_programs(record, connections)
             traces = audit([Server(host, changes) for host in surveys])
+            for namesake in list_namesakes(surveys):
+                say(f"kept {namesake}, which lacks the mark of a run")
         except HarnessError as error:
             traces = [str(error)]
         finally:

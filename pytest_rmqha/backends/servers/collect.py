@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
@@ -33,6 +32,7 @@ from pytest_rmqha.backends.servers.survey import (
     query_broker,
     require_one_cluster,
 )
+from pytest_rmqha.base import outputs
 from pytest_rmqha.deployment import collected, overrides
 from pytest_rmqha.deployment.collected import Collected, CollectedHost, SshAccess, TransientQueue
 from pytest_rmqha.deployment.loader import load_deployment
@@ -278,35 +278,19 @@ def _list_second_networks(
             yield f"{problem}. Brokers on two networks cannot be tested"
 
 
-def require_empty(folder: Path) -> None:
-    if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
-        raise UserInputError(
-            "--into", f"{folder}, which is not empty", "a new or empty folder", "remove it, or name another"
-        )
-
-
 def write_folder(reading: CollectedFolder, folder: Path) -> None:
     """Write every file for its owner alone: besides the password hashes, any of them may hold a secret."""
     header = "# Written by rmqha collect: how to reach each host, and what ran there. Keep this line.\n"
     record = header + yaml.safe_dump(reading.record.model_dump(exclude_defaults=True), sort_keys=False)
-    try:
-        _write_files({**reading.files, collected.FILE_NAME: RemoteFile(record.encode())}, folder)
-    except OSError as error:
-        raise UserInputError(
-            "--into", f"{error.filename}: {error.strerror}", "a writable folder", "name another"
-        ) from None
+    with outputs.build_folder(folder, "--into") as new_folder:
+        _write_files({**reading.files, collected.FILE_NAME: RemoteFile(record.encode())}, new_folder)
 
 
 def _write_files(files: Mapping[str, RemoteFile], folder: Path) -> None:
     for name, file in files.items():
-        if file.content is None:
-            continue
-        path = folder / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        mode = 0o700 if file.is_executable else 0o600
-        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
-        with os.fdopen(descriptor, "wb") as target:
-            target.write(substitutes.substitute(file.content))
+        if file.content is not None:
+            mode = 0o700 if file.is_executable else outputs.PRIVATE
+            outputs.write_file(folder / name, substitutes.substitute(file.content), mode=mode)
 
 
 def list_drift(reading: CollectedFolder, folder: Path) -> Iterator[str]:

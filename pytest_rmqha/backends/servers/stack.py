@@ -26,7 +26,7 @@ from pytest_rmqha.backends.servers.safety.comparison import compare
 from pytest_rmqha.backends.servers.safety.consent import Inspection
 from pytest_rmqha.backends.servers.safety.foreign_state import read_foreign_state
 from pytest_rmqha.backends.servers.safety.guard import ServerGuard
-from pytest_rmqha.backends.servers.safety.own_objects import RestrictedManagement
+from pytest_rmqha.backends.servers.safety.own_objects import RUN_TAG, RestrictedManagement
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.services import ServerBalancer, ServerClientHost, ServerNode, ServerServices
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
@@ -53,7 +53,7 @@ from pytest_rmqha.stack.vip import Vip
 
 ADD_ADMIN = Template(
     'rabbit_auth_backend_internal:put_user(#{name => <<"$name">>, password_hash => <<"$password_hash">>, '
-    'hashing_algorithm => rabbit_password_hashing_sha256, tags => <<"administrator">>}, <<"rmqha">>).'
+    'hashing_algorithm => rabbit_password_hashing_sha256, tags => <<"administrator,$tag">>}, <<"rmqha">>).'
 )
 """Erlang that adds an administrator. Unlike ``rabbitmqctl add_user``, it takes the password's hash."""
 ROUTE_TIMEOUT = 3  # seconds
@@ -264,7 +264,7 @@ class ServerStack(RunningStack):
 
     def _add_admin(self) -> None:
         server = self.engine.servers[self.nodes[0].service]
-        expression = ADD_ADMIN.substitute(name=ADMIN, password_hash=hash_password(self.secrets.admin))
+        expression = ADD_ADMIN.substitute(name=ADMIN, tag=RUN_TAG, password_hash=hash_password(self.secrets.admin))
         logged_as = f"rabbitmqctl eval (adds the administrator {ADMIN})"
         # A here-document keeps the password's hash out of every command line.
         server.change(f"rabbitmqctl eval <<'END'\n{expression}\nEND\n", logged_as=logged_as)

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import os
 import re
-import tempfile
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from difflib import SequenceMatcher
 from pathlib import Path, PurePosixPath
 
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.base.outputs import PRIVATE, OutputKind
 from pytest_rmqha.procedures.fix.workspace import FileState, Revision
 
 CONTEXT_LINES = 3
 FIRST_LINE = b"# Written by rmqha fix. It may contain secrets.\n"
+KIND = OutputKind("patch of rmqha fix", rb"\A" + re.escape(FIRST_LINE))
+OPTION = "--patch"
 _LINE = re.compile(rb"[^\n]*\n|[^\n]+")
 """Matches a line as Git delimits it."""
 _NEEDS_QUOTES = re.compile(rb'[^\x21-\x7e]|["\\]')
@@ -147,27 +148,15 @@ def _quote(path: str) -> bytes:
 
 
 def is_replaceable(path: Path) -> bool:
-    """Return whether nothing is at the path, or only a patch that this command has written."""
-    if not os.path.lexists(path):
-        return True
-    if path.is_symlink() or not path.is_file() or not os.access(path, os.R_OK):
-        return False
-    with path.open("rb") as file:
-        return file.readline(len(FIRST_LINE)) in (b"", FIRST_LINE)
+    """Return whether the path holds a patch that this command has written."""
+    return KIND.is_at(path) and not path.is_symlink()
 
 
 def refuse_unusable_path(path: Path) -> None:
     """Raise UserInputError unless a patch can be saved there without destroying anything."""
-    remedy = "name another file with --patch"
-    if not is_replaceable(path):
-        raise UserInputError("--patch", f"{path}, which exists", "a new file, or an earlier patch of rmqha fix", remedy)
-    if not path.parent.is_dir() or not os.access(path.parent, os.W_OK):
-        raise UserInputError("--patch", str(path), "a file in a writable folder", remedy)
+    KIND.require_place(path, OPTION)
 
 
 def save_patch(path: Path, patch: bytes) -> None:
     """Save a patch that only its owner can read, whatever the mode of an earlier one."""
-    refuse_unusable_path(path)
-    with tempfile.NamedTemporaryFile(dir=path.parent, prefix=f".{path.name}.", delete=False) as file:
-        file.write(patch)
-    Path(file.name).replace(path)
+    KIND.write(path, patch, OPTION, mode=PRIVATE)

@@ -7,6 +7,7 @@ import shutil
 import tempfile
 from pathlib import Path
 
+from pytest_rmqha.base.outputs import find_nearest_existing
 from pytest_rmqha.errors import UserInputError
 
 MIB = 2**20
@@ -30,7 +31,7 @@ def find_run_folder(run: str, reports: Path) -> Path:
 
 def refuse_unwritable(reports: Path) -> None:
     """Raise UserInputError unless a file can be written in the folder or its nearest existing parent."""
-    existing = _find_nearest_existing(reports)
+    existing = find_nearest_existing(reports)
     if not existing.is_dir():
         remedy = f"{existing} is a file: name another place"
         raise UserInputError(OPTION, str(reports), "a folder that can be made", remedy)
@@ -54,12 +55,6 @@ def refuse_unwritable(reports: Path) -> None:
             f"{REQUIRED_SPACE // MIB} MiB for the evidence of a run",
             "free some space, or name a place on another disk",
         )
-
-
-def _find_nearest_existing(path: Path) -> Path:
-    while not os.path.lexists(path) and path != path.parent:
-        path = path.parent
-    return path
 
 
 def _write_probe(folder: Path) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
@@ -66,16 +66,22 @@ class Sender:
 
 
 class Receiver:
-    """Writes plain files below ``folders``, which maps the first part of a path to a local folder."""
+    """Writes plain files below ``folders``, which maps the first part of a path to a local folder.
 
-    def __init__(self, folders: Mapping[str, Path]) -> None:
+    The ``spared`` files belong to another program, and stay as they are.
+    """
+
+    def __init__(self, folders: Mapping[str, Path], spared: Collection[Path] = ()) -> None:
         self._folders = folders
+        self._spared = spared
         self._sizes: dict[str, int] = {}
         self._total = 0
 
     def apply(self, name: str, offset: int, content: bytes | None) -> None:
         """Apply one change. Raise ValueError if it leads out of the folders or past the limits."""
         path = self._locate(name)
+        if path in self._spared:
+            return
         if content is None:
             if name in self._sizes:  # the sender may remove only what it has sent
                 path.unlink(missing_ok=True)

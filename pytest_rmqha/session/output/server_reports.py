@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.report import allure_files
 from pytest_rmqha.session.stash import ACCEPTED, is_dry_run
 
 ALLURE_FILES = (
@@ -20,6 +21,8 @@ ALLURE_FILES = (
     "environment.properties",
 )
 CACHE_PLUGINS = ("lfplugin", "nfplugin", "stepwiseplugin")
+FOREIGN_RESULTS: pytest.StashKey[set[Path]] = pytest.StashKey()
+"""What other programs had in Allure's folder before the run."""
 
 
 def begin_private_session(config: pytest.Config) -> None:
@@ -56,17 +59,25 @@ def _make_reports_private(config: pytest.Config) -> None:
     Allure's folder keeps its mode if it also has other files, because it may be the user's working directory.
     """
     files = []
-    if junit := config.getoption("xmlpath", None):
-        files.append(config.invocation_params.dir / Path(os.path.expandvars(junit)).expanduser())
+    if junit := find_junit_report(config):
+        files.append(junit)
     if results := config.getoption("allure_report_dir", None):
         folder = config.invocation_params.dir / results
+        if FOREIGN_RESULTS not in config.stash:
+            config.stash[FOREIGN_RESULTS] = allure_files.list_foreign(folder)
         for pattern in ALLURE_FILES:
-            files += folder.glob(pattern)
+            files += set(folder.glob(pattern)) - config.stash[FOREIGN_RESULTS]
         if folder.is_dir() and set(folder.iterdir()) <= set(files):
             folder.chmod(0o700)
     for file in files:
         if file.is_file():
             file.chmod(0o600)
+
+
+def find_junit_report(config: pytest.Config) -> Path | None:
+    """Return the file that pytest writes for ``--junitxml``."""
+    junit = config.getoption("xmlpath", None)
+    return config.invocation_params.dir / Path(os.path.expandvars(junit)).expanduser() if junit else None
 
 
 def keep_previous(config: pytest.Config) -> None:

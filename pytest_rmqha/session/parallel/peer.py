@@ -12,6 +12,7 @@ import pytest
 from pytest_rmqha.backends.choice import remove_worker_stack
 from pytest_rmqha.base.masking.known import clean, learn
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.report import allure_files
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs import mirror
 from pytest_rmqha.results.runs.manifest import parse_manifest, read_manifest
@@ -53,9 +54,11 @@ class Peer:
         self.problems: list[str] = []  # the ways in which its evidence is incomplete
 
         folders = {RESULTS: self.folder}
+        foreign_files: set[Path] = set()
         if allure_folder:
             folders[ALLURE] = Path(allure_folder).absolute()
-        self._receiver = mirror.Receiver(folders)
+            foreign_files = allure_files.list_foreign(folders[ALLURE])
+        self._receiver = mirror.Receiver(folders, spared=foreign_files)
         self.channel = node.gateway.newchannel()
         self.channel.setcallback(self._receive)
 

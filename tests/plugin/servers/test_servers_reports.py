@@ -42,6 +42,10 @@ def refuse(*_):
 from pytest_rmqha.session.collection import collecting
 collecting.settle = refuse
 """
+PREVIOUS_REPORTS = {
+    "junit.xml": '<?xml version="1.0"?><testsuites><testsuite name="pytest"><testcase classname="suites.test_1_kill">',
+    "allure-results/old-result.json": '{"labels": [{"name": "epic", "value": "Tests of promises"}]}',
+}
 PREVIEW = REFUSAL.format('ConsentRequired("A run would reboot 5 hosts.", "on mq1:")')
 DRIFT = REFUSAL.format('UserInputError("--rmq-servers", "drift", "none", "add --rmq-no-reboot")')
 
@@ -71,8 +75,8 @@ def accept(tmp_path, monkeypatch, request):
 
 def write_previous_reports():
     Path("reports/allure-results").mkdir(parents=True)
-    for name in ("junit.xml", "allure-results/old-result.json"):
-        Path("reports", name).write_text("previous")
+    for name, text in PREVIOUS_REPORTS.items():
+        Path("reports", name).write_text(text)
         Path("reports", name).chmod(0o644)
 
 

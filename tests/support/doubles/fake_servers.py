@@ -78,7 +78,8 @@ def make_facts(name="mq1", **changes):
     node = {"pid": 100, "erlang_nodes": ["rabbit"], "ports": [5672, 15672, 25672], "cluster_ports": [4369, 25672]}
     node["amqp_ports"] = [5672]
     room = {"memory_before_alarm": 10**9, "disk_before_alarm": 10**10}
-    return empty | cluster | node | room | changes
+    marks = {"user_tags": {}, "admin_vhosts": []}
+    return empty | cluster | node | room | marks | changes
 
 
 def format_facts(facts):

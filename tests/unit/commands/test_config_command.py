@@ -66,7 +66,7 @@ def test_export_for_an_unsupported_store_is_refused(tmp_path: Path, capsys: pyte
 def test_an_export_overwrites_nothing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "haproxy.cfg").write_text("mine")
     assert cli.main(["config", "export", str(tmp_path)]) == 2
-    assert "a new or an empty folder" in capsys.readouterr().err
+    assert "a new or empty folder" in capsys.readouterr().err
     assert (tmp_path / "haproxy.cfg").read_text() == "mine"
 
 

@@ -313,7 +313,7 @@ def test_plan_runs_and_writes_nothing(tmp_path, monkeypatch, script_runs, capsys
         ([], {}, "the files to correct"),
         (["missing"], {}, "missing"),
         (["stack", "--rounds", "0"], {}, "1 to 20"),
-        (["stack", "--patch", "stack/haproxy.cfg"], {}, "which exists"),
+        (["stack", "--patch", "stack/haproxy.cfg"], {}, "which would be overwritten"),
         (["stack", "--from", "nowhere"], {}, "nowhere"),
         (["stack"], {"RMQ_SCENARIO": "G1"}, "whole gate"),
         (["stack"], {"PYTEST_ADDOPTS": "-k G1"}, "PYTEST_ADDOPTS"),

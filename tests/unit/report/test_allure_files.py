@@ -167,7 +167,7 @@ def test_the_files_of_a_run_are_written_beside_the_results(tmp_path: Path) -> No
 
     assert json.loads((folder / "categories.json").read_text()) == allure.categories()
     lines = (folder / "environment.properties").read_text().splitlines()
-    assert lines == ["rabbitmq=3.10.25", "config_dir=C:\\\\x y", "a_b_c=1"]
+    assert lines[1:] == ["rabbitmq=3.10.25", "config_dir=C:\\\\x y", "a_b_c=1"]
 
 
 @pytest.mark.parametrize("folder", [None, ""])

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.backends.servers.cleaning import list_traces
+from pytest_rmqha.backends.servers.cleaning import list_namesakes, list_traces
 from pytest_rmqha.backends.servers.load_host import LoadHost
 from pytest_rmqha.backends.servers.safety.balancing import VirtualRouters
 from pytest_rmqha.backends.servers.safety.boot_definitions import BootFile, list_contradictions, read_boot_files
@@ -147,6 +147,14 @@ def _require_confirmed_cluster(policy: FaultPolicy) -> None:
 
 
 def _require_no_traces(hosts: Sequence[Server], settings: Settings) -> None:
+    if namesakes := list_namesakes([host.survey for host in hosts]):
+        got = f"{format_list(namesakes, 5)}, without the mark of a run"
+        expected = "no user or virtual host with a name that runs use"
+        remedy = (
+            "give yours other names. Remove what an older version of rmqha has left with rabbitmqctl delete_vhost "
+            f"and delete_user. {UNCHANGED}"
+        )
+        raise UserInputError("servers", got, expected, remedy)
     if traces := list_traces(hosts):
         remedy = f"wait for the other run, or run: rmqha clean --servers {shlex.quote(str(settings.servers))}"
         raise UserInputError("servers", format_list(traces, 5), "no trace of another run", remedy)

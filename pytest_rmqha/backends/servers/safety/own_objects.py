@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
 
 from pytest_rmqha.backends.adapters.management import JSON, Management
+from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 OWN_USER = r"rmqha-(?:admin|load|during\.\d+)"
 """Matches the users that a run creates, such as ``rmqha-load`` and ``rmqha-during.2``."""
+RUN_TAG = "rmqha-run"
+"""Every user that a run creates has this tag. A name alone does not prove whose a user is."""
 _OWN_VHOST = r"rmqha\.[^/]+"  # rmqha.1
 _PARAMETER_COLLECTION = r"parameters/[\w-]+"  # parameters/shovel
 _OTHER_COLLECTION = r"(?!users/|parameters/)[a-z-]+"  # queues; after the two excluded words comes no vhost
@@ -23,6 +28,31 @@ Examples are ``users/rmqha-load``, ``queues/rmqha.1/orders`` and ``parameters/sh
 
 def is_own_user(name: str) -> bool:
     return re.fullmatch(OWN_USER, name) is not None
+
+
+@dataclass(frozen=True)
+class BrokerObjects:
+    vhosts: list[str]
+    users: list[str]
+
+    def describe(self) -> list[str]:
+        users = [f"the user {user}" for user in self.users]
+        return users + [f"the virtual host {vhost}" for vhost in self.vhosts]
+
+
+def find_created(facts: Mapping[str, Any]) -> BrokerObjects:
+    """Return what a run has created on a broker, which gives the creator of a virtual host permissions in it."""
+    users = [user for user in facts["users"] if is_own_user(user) and RUN_TAG in facts["user_tags"][user]]
+    vhosts = facts["admin_vhosts"] if ADMIN in users else []
+    return BrokerObjects([vhost for vhost in vhosts if vhost.startswith(VHOST_PREFIX)], users)
+
+
+def find_namesakes(facts: Mapping[str, Any]) -> BrokerObjects:
+    """Return the objects that are named like those of a run, but lack its mark."""
+    created = find_created(facts)
+    vhosts = [vhost for vhost in facts["vhosts"] if vhost.startswith(VHOST_PREFIX) and vhost not in created.vhosts]
+    users = [user for user in facts["users"] if is_own_user(user) and user not in created.users]
+    return BrokerObjects(vhosts, users)
 
 
 class RestrictedManagement(Management):
@@ -40,6 +70,10 @@ class RestrictedManagement(Management):
             if path.startswith(("users/", "vhosts/")):
                 self.record(f"{method} {self.base}/{path}")
         return super().ask(method, path, body, timeout)
+
+    def put_user(self, user: str, password: str, tags: str = "") -> None:
+        __tracebackhide__ = True
+        super().put_user(user, password, f"{tags},{RUN_TAG}" if tags else RUN_TAG)
 
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:
         """Return the numbers of ready messages and of consumers.

@@ -25,7 +25,7 @@ def test_folder_loads_without_an_edit_and_is_private(folder):
     assert (folder / f"mq2{CONF}").read_text() == FILES[CONF]
     assert {path.stat().st_mode & 0o777 for path in folder.rglob("*") if path.is_file()} == {0o600}
     with pytest.raises(UserInputError, match="not empty"):
-        collect.require_empty(folder)
+        collect.write_folder(read_fake_servers(), folder)
 
 
 @pytest.mark.parametrize("path", ["/etc/../../x", "../x", "x", "/etc/a\nb"])

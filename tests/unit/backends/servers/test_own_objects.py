@@ -5,9 +5,10 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.backends.adapters.management import Management
-from pytest_rmqha.backends.servers.cleaning import is_same_cluster, remove_own_objects
-from pytest_rmqha.backends.servers.safety.own_objects import RestrictedManagement
-from pytest_rmqha.errors import HarnessError, ToolFailed
+from pytest_rmqha.backends.servers.cleaning import is_same_cluster, list_namesakes, remove_own_objects
+from pytest_rmqha.backends.servers.safety import consent
+from pytest_rmqha.backends.servers.safety.own_objects import RUN_TAG, RestrictedManagement
+from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
 from tests.support.doubles.fake_servers import NODES, make_broker, make_facts
 
 
@@ -49,11 +50,33 @@ def test_foreign_queue_is_counted_from_its_statistics(api):
 
 
 def test_cleaning_deletes_only_own_objects_of_the_confirmed_cluster():
-    server = make_broker(vhosts=["/", "rmqha", "rmqha.a b"], users=["guest", "rmqha-fan", "rmqha-admin"])
+    tags = {"guest": [], "rmqha-fan": [RUN_TAG], "rmqha-load": [], "rmqha-admin": ["administrator", RUN_TAG]}
+    vhosts = ["/", "rmqha", "rmqha.a b", "rmqha.x"]
+    server = make_broker(vhosts=vhosts, users=list(tags), user_tags=tags, admin_vhosts=["/", "rmqha.a b"])
     with pytest.raises(HarnessError, match="nothing was deleted"):
         remove_own_objects([server], "other")
     remove_own_objects([server], "orders")
     assert server.ssh.changes == ["rabbitmqctl delete_vhost 'rmqha.a b'", "rabbitmqctl delete_user rmqha-admin"]
+    assert list_namesakes([server.survey]) == ["the user rmqha-load", "the virtual host rmqha.x"]
+
+
+def test_administrator_of_the_user_with_our_name_marks_nothing():
+    tags = {"rmqha-admin": ["administrator"]}
+    server = make_broker(vhosts=["rmqha.x"], users=list(tags), user_tags=tags, admin_vhosts=["rmqha.x"])
+
+    remove_own_objects([server], "orders")
+
+    assert server.ssh.changes == []
+    with pytest.raises(UserInputError, match=r"the virtual host rmqha\.x, without the mark of a run"):
+        consent._require_no_traces([server], Mock())
+
+
+@pytest.mark.parametrize(("tags", "sent"), [("", "rmqha-run"), ("monitoring", "monitoring,rmqha-run")])
+def test_user_of_a_run_is_tagged(api, tags, sent):
+    api.put_user("rmqha-load", "password", tags)
+
+    _method, _path, body, _timeout = Management.ask.call_args.args
+    assert body["tags"] == sent
 
 
 @pytest.mark.parametrize(

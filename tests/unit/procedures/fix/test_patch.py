@@ -65,7 +65,7 @@ def test_file_of_the_user_is_not_overwritten(tmp_path):
     path = tmp_path / "fix.patch"
     path.write_text("my own work\n")
 
-    with pytest.raises(UserInputError, match="which exists"):
+    with pytest.raises(UserInputError, match="which would be overwritten"):
         save_patch(path, b"")
 
     assert path.read_text() == "my own work\n"

@@ -22,7 +22,7 @@ from experiments.membership.empty_disk import (
 )
 
 from pytest_rmqha.testing import (
-    KNOWN_RISK,
+    CONDITION,
     TESTED,
     Count,
     Diagnoser,
@@ -100,9 +100,9 @@ def test_broker_with_an_empty_disk_rejoins_or_gets_no_clients(rmq_stage, rmq_dia
 
     rmq_note(Note(TESTED, OUTCOMES[arrival], (str(victim),)))
     if arrival is Arrival.REJOINED and victim.has_start_script:
-        rmq_note(Note(KNOWN_RISK, ALONE_UNTIL_JOINED, (str(victim),)))
+        rmq_note(Note(CONDITION, ALONE_UNTIL_JOINED, (str(victim),)))
     if arrival is Arrival.ALONE and second_cluster.other_servers:
-        rmq_note(Note(KNOWN_RISK, OTHER_PROTOCOLS, second_cluster.other_servers))
+        rmq_note(Note(CONDITION, OTHER_PROTOCOLS, second_cluster.other_servers))
     if arrival is Arrival.ALONE and second_cluster.messages:
         rmq_stage.expect_loss(f"{NEW_CLIENT_PREFIX}*", reason="the scenario's own check reports it, with the cause")
     require_confirmed(count_confirmed(history, BACKLOG), BACKLOG_SIZE)

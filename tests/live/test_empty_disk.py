@@ -49,7 +49,7 @@ def declare_queues_at_boot(file):
 
 
 def list_risks(record):
-    return [note["text"] for note in record["notes"] if note["kind"] == "known_risk" and "empty disk" in note["text"]]
+    return [note["text"] for note in record["notes"] if note["kind"] == "condition" and "empty disk" in note["text"]]
 
 
 @pytest.mark.parametrize("series", ["3.10", "4.3"])
@@ -70,7 +70,7 @@ def test_broker_that_cannot_rejoin_gets_clients(tmp_path, series, is_joined_by_h
     record = run_suites(tmp_path, stack, "--rmq-scenario=C17")["C17"]
 
     assert "second_cluster_is_out_of_service" in list_failed_checks(record)
-    assert len(list_risks(record)) == 1
+    assert list_risks(record) == []  # the failure replaces the prediction
 
 
 @pytest.mark.parametrize(("series", "is_joined_by_hand"), CANNOT_REJOIN)

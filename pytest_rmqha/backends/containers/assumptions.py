@@ -340,6 +340,7 @@ def _list_supplied_variables(scripts: BalancerScripts) -> Iterator[Assumption]:
                     kind=AssumptionKind.VARIABLE,
                     subject=use.name,
                     text=f"the run sets {use.name}, and the files do not show that HAProxy has it on the server",
+                    is_invented=True,
                     command=f"grep -cz ^{use.name}= /proc/$(pgrep -o -x haproxy)/environ",
                     precondition="as root",
                 )

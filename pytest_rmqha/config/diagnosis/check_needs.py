@@ -87,7 +87,7 @@ def list_servers_without_management(stack: StackContext) -> list[str]:
         is_amended = isinstance(find_file(files, "enabled_plugins"), AmendedFile)
         lacks_plugin = is_amended or plugins.isdisjoint({*WITH_MANAGEMENT, "ALL"})
         if lacks_plugin and stack.find_container(files) is None:
-            hosts.append(get_member(files).host)
+            hosts.append(get_member(files).host or "a broker")
     return hosts
 
 

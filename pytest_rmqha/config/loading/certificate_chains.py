@@ -20,14 +20,14 @@ from pytest_rmqha.config.loading.certificates import (
 )
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.model.notes import KNOWN_RISK, Note
+from pytest_rmqha.model.notes import CONDITION, Note
 
 if TYPE_CHECKING:
     from cryptography import x509
 
 
 def list_certificate_risks(configuration: Configuration) -> list[Note]:
-    """Return a risk for each certificate that the copy issues again, and each file of CAs that would refuse it."""
+    """Return a condition for each certificate that the copy issues again, and each file of CAs that would refuse it."""
     authority_by_content: dict[bytes, ConfigFile] = {}
     for files in configuration.members.values():
         for file in list_peer_authorities(files):
@@ -38,7 +38,7 @@ def list_certificate_risks(configuration: Configuration) -> list[Note]:
         for authority in authority_by_content.values():
             if _is_refused(chain_files, authority):
                 position = original.file.position(original.line)
-                risks.append(Note(KNOWN_RISK, _describe_risk(chain_files, authority), (position,)))
+                risks.append(Note(CONDITION, _describe_risk(chain_files, authority), (position,)))
     return risks
 
 

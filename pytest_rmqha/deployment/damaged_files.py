@@ -22,6 +22,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile, convert_to_utf8
 from pytest_rmqha.config.source.damage import EMPTY, LFS_POINTER, START_BYTES, Damage, find_damage
 from pytest_rmqha.config.source.deployment import Deployment, UntestedPart
 from pytest_rmqha.config.source.limits import SETTINGS_SUFFIXES
+from pytest_rmqha.deployment import collected
 from pytest_rmqha.deployment.importer import Source
 from pytest_rmqha.deployment.kubernetes.resources import YAML_SUFFIXES
 from pytest_rmqha.deployment.listing import HEAD_BYTES, NEAR_TOP_DEPTH, NEAR_TOP_ENTRIES, is_searched, read_head
@@ -87,7 +88,9 @@ def _reject(damage_by_path: Mapping[Path, Damage], consequence: UserInputError |
 def _is_needed(path: Path, deployment: Deployment) -> bool:
     """Return whether the importer would have read the file. Compose and Kubernetes state which ones the hosts get."""
     if not deployment.project_files and not deployment.orchestration:
-        return True
+        is_collected = (deployment.folder / collected.FILE_NAME).exists()
+        is_on_server = is_collected and "etc" in path.relative_to(deployment.folder).parts
+        return not is_on_server  # removing such a file from the folder would be drift
     if has_definitions_name(path):
         return not _list_definitions(Configuration.of_deployment(deployment))
     return bool(deployment.project_files) and _COMPOSE_NAME.fullmatch(path.name) is not None

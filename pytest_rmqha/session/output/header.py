@@ -61,7 +61,8 @@ def _describe_unmet_requests(config: pytest.Config, selected: Sequence[pytest.It
     settings = config.stash[SETTINGS]
     requested_ids = list_requested_ids(scenario=settings.scenario, upgrade_to=settings.upgrade_to)
     selected_ids = {name for item in selected for name in item.stash[MARKS].ids}
-    requests = list_unmet_requests(requested_ids, selected_ids, config.stash[DESELECTED])
+    deselected = config.stash[DESELECTED]
+    requests = list_unmet_requests(requested_ids, selected_ids, deselected)
     return [f"{request.id} was asked for, but will not run: {request.reason}" for request in requests]
 
 

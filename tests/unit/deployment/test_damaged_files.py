@@ -134,6 +134,14 @@ def test_unreadable_input_is_refused(load, monkeypatch, name, cause):
         load(SERVERS, {})
 
 
+def test_empty_file_that_a_server_really_has_is_only_named(load):
+    name = "bus1/etc/rabbitmq/old-definitions.json"
+
+    deployment = load(SERVERS, {"servers.yaml": "# collected\n", name: ""})
+
+    assert f"{name} is an empty file" in deployment.assumptions[0]
+
+
 def test_second_file_of_overrides_is_refused(load):
     with pytest.raises(UserInputError, match=r"got rmqha\.yml as well; expected only rmqha\.yaml"):
         load(SERVERS, {"rmqha.yml": "version: '4.2'"})

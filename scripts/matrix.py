@@ -16,6 +16,7 @@ from pathlib import Path
 from pytest_rmqha.commands.report import show
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.report.html import matrix_page
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.matrix import matrix, name_series
 from pytest_rmqha.results.runs.folder import MANIFEST
@@ -119,10 +120,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     options, pytest_arguments = parser.parse_known_args(argv)
     try:
         all_series = list(dict.fromkeys(map(parse_series, options.series)))
+        page_file = options.reports / "matrix.html"
+        matrix_page.KIND.require_place(page_file, matrix_page.OPTION)
         results = run_all(
             all_series, options.reports.resolve(), [f"--rmq-profile={options.profile}", *pytest_arguments]
         )
-        return write_comparison(results, options.reports / "matrix.html")
+        return write_comparison(results, page_file)
     except UserInputError as error:
         parser.error(str(error))
 

@@ -11,6 +11,7 @@ import re
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -124,11 +125,11 @@ def mask_results(folder: str | None) -> None:
         manager.register(SecretFilter(folder), SecretFilter.__name__)
 
 
-def label_results(command: str) -> Callable[[], object]:
+def label_results(command: str) -> Callable[[], None]:
     """Start labelling the results as those of a command. Return a function that stops it."""
     plugin = CommandFilter(command)
     allure_commons.plugin_manager.register(plugin)
-    return lambda: allure_commons.plugin_manager.unregister(plugin)
+    return partial(allure_commons.plugin_manager.unregister, plugin)
 
 
 def step(act: str, title: str) -> AbstractContextManager[Any]:

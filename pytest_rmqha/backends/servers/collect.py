@@ -14,6 +14,7 @@ import yaml
 
 from pytest_rmqha.backends.servers import drift, host_files, substitutes
 from pytest_rmqha.backends.servers.addresses import find_address
+from pytest_rmqha.backends.servers.cleaning import list_namesakes
 from pytest_rmqha.backends.servers.definitions import (
     Definitions,
     export_definitions,
@@ -140,7 +141,7 @@ def _add_host_files(reading: CollectedFolder, hosts: Sequence[Survey]) -> list[s
 def _add_warnings(
     reading: CollectedFolder, hosts: Sequence[Survey], brokers: Sequence[Survey], addresses: Mapping[str, str]
 ) -> None:
-    """Warn of files that may not be in effect, of brokers on two networks, and of stopped programs."""
+    """Warn of files that may not be in effect, of brokers on two networks, of stopped programs, and of omissions."""
     for host in hosts:
         reading.unloaded += describe_unloaded_files(host, reading.files)
     reading.warnings += reading.unloaded
@@ -149,6 +150,8 @@ def _add_warnings(
         reading.is_testable = False
     for host in hosts:
         reading.warnings += [f"{program} is configured on {host.name}, but not running" for program in host.stopped]
+    for namesake in list_namesakes(brokers):
+        reading.warnings.append(f"{namesake} has a name that runs use, so {EXPORT} lacks it. Give it another name")
 
 
 def _build_record(hosts: Sequence[Survey], broker: Survey, addresses: Mapping[str, str], ssh_config: str) -> Collected:

@@ -65,8 +65,9 @@ def _make_reports_private(config: pytest.Config) -> None:
         folder = config.invocation_params.dir / results
         if FOREIGN_RESULTS not in config.stash:
             config.stash[FOREIGN_RESULTS] = allure_files.list_foreign(folder)
+        foreign_files = config.stash[FOREIGN_RESULTS]
         for pattern in ALLURE_FILES:
-            files += set(folder.glob(pattern)) - config.stash[FOREIGN_RESULTS]
+            files += [file for file in folder.glob(pattern) if file not in foreign_files]
         if folder.is_dir() and set(folder.iterdir()) <= set(files):
             folder.chmod(0o700)
     for file in files:

@@ -234,3 +234,9 @@ def test_erlang_version_of_an_older_folder_is_compared_by_its_first_number(store
         return Collected(cluster="a", hosts={"mq1": {"ssh": "mq1", "address": "", "versions": {"erlang": erlang}}})
 
     assert any(drift.compare_records(make_record(stored), make_record("25.2.3"))) == differs
+
+
+def test_vhost_that_is_named_like_a_runs_is_not_omitted_in_silence():
+    [warning] = [text for text in read_fake_servers(vhosts=["/", "rmqha.x"]).warnings if "rmqha.x" in text]
+
+    assert "definitions.json lacks it" in warning

@@ -55,7 +55,7 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
 def pytest_prepare_reports(config: pytest.Config) -> None:
     """Check the places of the reports before JUnit and Allure use them. Allure would empty its whole folder."""
     option = config.option
-    must_clean = option.clean_alluredir and not option.collectonly
+    must_clean = config.getoption("clean_alluredir", False) and not option.collectonly
     option.clean_alluredir = False
     if hasattr(config, "workerinput"):
         return
@@ -67,7 +67,8 @@ def pytest_prepare_reports(config: pytest.Config) -> None:
         option.allure_report_dir = None
         return
 
-    results = Path(option.allure_report_dir).absolute() if option.allure_report_dir else None
+    allure_dir = config.getoption("allure_report_dir", None)
+    results = Path(allure_dir).absolute() if allure_dir else None
     try:
         _require_places(find_junit_report(config), results)
     except UserInputError as error:
@@ -89,7 +90,7 @@ def _require_places(junit: Path | None, results: Path | None) -> None:
 
 @pytest.hookimpl(specname="pytest_configure")
 def pytest_label_allure_results(config: pytest.Config) -> None:
-    if config.option.allure_report_dir:
+    if config.getoption("allure_report_dir", None):
         from pytest_rmqha.report.allure import label_results  # slow to import, and not needed for a plan
 
         config.add_cleanup(label_results(config.getoption("rmqha_command")))

@@ -13,11 +13,11 @@ from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
 from pytest_rmqha.config.diagnosis.replication import find_replication_rule
 from pytest_rmqha.config.rabbitmq.dead_letter_routes import EXCHANGE
 from pytest_rmqha.model import releases
-from pytest_rmqha.model.notes import LOSS_BY_DESIGN
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
 from pytest_rmqha.model.queues.plan import ABSENCE, Target, list_represented
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import (
+    CONDITION,
     Diagnosis,
     History,
     LeasedStack,
@@ -38,9 +38,13 @@ from pytest_rmqha.workload.load import Load
 
 
 def list_dropping_queues(targets: Sequence[Target], load: Load | None) -> list[Note]:
-    """Return how long the limit lasts for each queue that is defined to drop messages."""
+    """Return a condition for each queue that drops messages, because no run knows how long its consumers stay away."""
     dropping = (target.queue for target in targets if drops_by_definition(target))
-    return [Note(LOSS_BY_DESIGN, describe_headroom(queue, load or Load()), (str(queue),)) for queue in dropping]
+    notes = []
+    for queue in dropping:
+        text = f"{describe_headroom(queue, load or Load())}. {IF_INTENDED}"
+        notes.append(Note(CONDITION, text, (str(queue),)))
+    return notes
 
 
 def describe_headroom(queue: Queue, load: Load) -> str:
@@ -197,7 +201,8 @@ class QueueChecks:
             problems = [_describe_expiry(target, absence) for target in expiring]
             reason = f"{format_list(problems, SHOWN, '; ')}, but {away}. {IF_INTENDED}"
         else:
-            reason = f"{away}: no message or queue expires in that time"
+            queues = format_count(len(targets), "queue")
+            reason = f"{away}: in {queues}, no timer of {ABSENCE:g} s or more drops a message in that time"
 
         diagnosis = Diagnosis(self._loss.locate_limits(expiring, absence))
         return check(

@@ -229,7 +229,8 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
     lost = count_lost(pinned)
     reason = f"{format_count(lost, 'confirmed message')} lost (limit 0)"
     if not lost:  # a leader that loses messages goes on confirming until it restarts, long after this count
-        reason += f"; while isolated, the leader gave {format_count(isolation.confirmed_while_cut, 'confirm')}"
+        confirms = format_count(isolation.confirmed_while_cut, "confirm")
+        reason += f"; the leader gave {confirms} while the cut was being made or in effect"
     diagnosis = diagnose(Symptom.LOSS)
     return check("what_a_minority_confirms_survives", not lost, reason, diagnosis, Count(lost, "messages"))
 

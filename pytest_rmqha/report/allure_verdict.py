@@ -143,7 +143,8 @@ def _build_environment(doc: Document, cover: Cover) -> dict[str, str]:
         "summary": " | ".join(cover.sentences),
     }
     for number, cause in enumerate(doc.describe_causes(), 1):
-        rows[f"cause {number}/{len(doc.causes)}"] = " | ".join(filter(None, [cause.title, cause.seen[0], cause.fix]))
+        evidence, *_ = [*cause.seen, *cause.computed]
+        rows[f"cause {number}/{len(doc.causes)}"] = " | ".join(filter(None, [cause.title, evidence, cause.fix]))
     for cover_list in cover.lists:
         if not cover_list.is_routine:
             rows |= _build_list_rows(cover_list)

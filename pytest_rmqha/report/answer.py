@@ -23,11 +23,11 @@ from pytest_rmqha.report.known_failures import (
     name_answer,
     state_answer,
     state_result,
-    state_run_result,
 )
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.report.queue_changes import describe_queue_changes
 from pytest_rmqha.results.causes import collect_causes
+from pytest_rmqha.results.exit_code import get_exit_code
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing
 from pytest_rmqha.results.known.problems import is_covered
@@ -83,10 +83,13 @@ def answer_run(words: Words, manifest: Manifest) -> Answer:
     causes = [cause for cause in causes if cause.rule not in known_only] or causes
 
     texts = []
+    undecided = 0
     for cause in causes:
         own_items = worse.pop(cause.rule, [])
         if not cause.rule:
             own_items = [item for scenario in cause.ids for item in worse.pop(scenario, [])]
+        if not cause.breaks_promise and not own_items:
+            undecided += 1
         text = describe_cause(words, manifest, cause)
         comparisons = [describe_item(words, item) for item in own_items if item.entry or item.key.rule]
         texts.append(replace(text, seen=[*text.seen, *_limit(words, comparisons)]))
@@ -95,13 +98,16 @@ def answer_run(words: Words, manifest: Manifest) -> Answer:
     for cause_id, its_items in worse.items():
         if remaining := [item for item in its_items if item.entry or item.key.scenario not in explained_ids]:
             texts.append(_describe_items(words, cause_id, remaining))
+
+    exit_code = get_exit_code(manifest) if manifest.setting("fail_on_new") else None
+    listed = {Standing.NEW: len(texts) - undecided, Standing.UNDECIDED: undecided}
     return Answer(
         headline=state_answer(words, manifest),
         causes=texts,
         assumptions=describe_assumptions(words, list_new_assumptions(manifest)),
         queue_changes=describe_queue_changes(words, manifest.baseline.queue_changes if manifest.baseline else ()),
         to_remove=_list_to_remove(words, items),
-        result=state_run_result(words, manifest),
+        result=state_result(words, items, exit_code, list_new_assumptions(manifest), listed=listed),
     )
 
 

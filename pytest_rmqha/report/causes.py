@@ -40,12 +40,15 @@ class CauseText:
     state: list[str]
     fix: str
     leads: list[str] = field(default_factory=list)
+    computed: list[str] = field(default_factory=list)
+    """The failures for a time that follows from the timers, at the worst moment of a fault. No client has seen it."""
 
     @property
     def rows(self) -> list[tuple[str, list[str]]]:
         """The key of each label that has texts, with those texts."""
         rows = {
             "label_seen": self.seen,
+            "label_computed": self.computed,
             "label_state": self.state,
             "label_leads": self.leads,
             "label_fix": [self.fix] if self.fix else [],
@@ -60,7 +63,8 @@ def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
         title=_find_title(words, manifest, cause),
         lines=lines[:MAX_SHOWN],
         more_lines=words.count("n_more_lines", omitted) if omitted > 0 else "",
-        seen=list(dict.fromkeys(_list_seen(words, manifest, cause))),
+        seen=list(dict.fromkeys(_list_seen(words, manifest, _omit_worst_cases(cause)))),
+        computed=list(dict.fromkeys(_list_computed(words, cause))),
         state=list(cause.observed),
         fix=_add_step(words, _find_fix(words, cause), cause),
         leads=[_describe_lead(words, lead) for lead in cause.leads],
@@ -141,8 +145,25 @@ def _quote_lines(words: Words, cause: Cause) -> list[QuotedLine]:
     return lines
 
 
+def _omit_worst_cases(cause: Cause) -> Cause:
+    """Return the cause with only the problems that were observed."""
+    effects = []
+    for effect in cause.effects:
+        if problems := tuple(problem for problem in effect.problems if not problem.is_worst_case):
+            effects.append(replace(effect, problems=problems))
+    observed = tuple(problem for problem in cause.problems if not problem.is_worst_case)
+    return replace(cause, problems=observed, effects=tuple(effects))
+
+
+def _list_computed(words: Words, cause: Cause) -> list[str]:
+    """Return each message whole, because it ends with what was measured."""
+    return [_add_ids(words, problem.message, problem.ids) for problem in cause.problems if problem.is_worst_case]
+
+
 def _list_seen(words: Words, manifest: Manifest, cause: Cause) -> list[str]:
     """Under a rule, return only the worst that happened. Without one, any message may be the clue."""
+    if not cause.problems:
+        return []
     if cause.problems[0].severity in (Severity.NO_START, Severity.UNDECIDED):  # no fault has led to these
         return [problem.message for problem in cause.problems]
 

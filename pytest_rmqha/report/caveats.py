@@ -59,7 +59,7 @@ def list_note_lines(manifest: Manifest, *, is_short: bool = False) -> list[str]:
         items = [item for item in items if item.code != "not_reached"]
     untested = list_untested_lines(ENGLISH, items, NAMES_IN_SUMMARY if is_short else MOST_NAMES)
     if is_short and len(untested) > 1 and overall_result(manifest).failed:
-        return [*lines, f"not tested: {len(untested)} items (see -v, or the report)"]
+        return [*lines, "not tested: see -v, or the report"]  # the final lines have the count
     return lines + [f"not tested: {line}" for line in untested]
 
 

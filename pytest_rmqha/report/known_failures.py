@@ -12,7 +12,6 @@ from pytest_rmqha.model.assumptions import Assumption
 from pytest_rmqha.model.known_failures import MADE_FOR, NO_EXTENT, Baseline, Extent, KnownFailure
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import FAILING, NO_START, ComparedFailure, Standing
 from pytest_rmqha.results.model import Manifest, Setting
 
@@ -156,14 +155,25 @@ def _describe_extent(words: Words, extent: Extent, unit: str) -> str:
 
 
 def state_result(
-    words: Words, items: Sequence[ComparedFailure], exit_code: int | None, assumptions: Sequence[Assumption] = ()
+    words: Words,
+    items: Sequence[ComparedFailure],
+    exit_code: int | None,
+    assumptions: Sequence[Assumption] = (),
+    *,
+    listed: Mapping[Standing, int] | None = None,
 ) -> str:
-    """Return the numbers of causes and, given the exit code under ``--fail-on-new``, what it means."""
-    groups = group_items(items)
+    """Return the numbers of causes and, given the exit code under ``--fail-on-new``, what it means.
+
+    ``listed`` has the numbers of causes that a run's report shows. It joins failures that share a fault or a remedy.
+    """
+    numbers = {heading: len(causes) for heading, causes in group_items(items).items()}
+    for heading, number in (listed or {}).items():
+        if number and heading in numbers:
+            numbers[heading] = number
     counts = []
     for heading in GROUPS:
-        if heading in groups or heading in ALWAYS_COUNTED:
-            counts.append(words(f"count_standing_{heading}", n=len(groups.get(heading, ()))))
+        if heading in numbers or heading in ALWAYS_COUNTED:
+            counts.append(words(f"count_standing_{heading}", n=numbers.get(heading, 0)))
     sentence = words("known_counts", counts=", ".join(counts))
     if exit_code is None:
         return sentence
@@ -180,11 +190,6 @@ def is_unconfirmed(exit_code: int, assumptions: Sequence[Assumption]) -> bool:
 
 def list_new_assumptions(manifest: Manifest) -> tuple[Assumption, ...]:
     return manifest.baseline.new_assumptions if manifest.baseline else ()
-
-
-def state_run_result(words: Words, manifest: Manifest) -> str:
-    exit_code = get_exit_code(manifest) if manifest.setting("fail_on_new") else None
-    return state_result(words, compare_run(manifest), exit_code, list_new_assumptions(manifest))
 
 
 def state_answer(words: Words, manifest: Manifest) -> str:

@@ -76,10 +76,13 @@ def _format_lost(words: Words, impact: Impact) -> str:
     """Return the loss. Beside a loss without a count, or messages that could not be verified, 0 claims too much."""
     if is_zero_doubtful(impact):
         return words("not_counted")
+    lost = _format_count(impact.lost)
+    if impact.lost and all(experiment.why_intended for experiment in impact.experiments if experiment.lost):
+        lost = words("n_intended", n=lost)
     if not impact.unverified:
-        return _format_count(impact.lost)
+        return lost
     unverified = words("n_unverified", n=f"{impact.unverified:,}")
-    return _format_count(impact.lost) + words("comma") + unverified if impact.lost else unverified
+    return lost + words("comma") + unverified if impact.lost else unverified
 
 
 def _format_outage(words: Words, summary: GroupSummary) -> str:

@@ -92,6 +92,6 @@ def test_sound_stack_passes_with_its_known_risks(tmp_path):
     assert "port 5671 with TLS of the standby" in list_notes(records["G16"], "tested")
     assert "lb2/certs/bus.pem" in list_notes(records["G17"], "known_risk")
     assert list_notes(records["G17"], "not_tested") == ""
-    dropping_queues = list_notes(records["G18"], "loss_by_design")
+    dropping_queues = list_notes(records["G18"], "condition")
     assert "queue shard in vhost shop: drops its oldest messages after 27 s" in dropping_queues
     assert "queue jobs" in list_notes(records["G18"], "tested")

@@ -188,6 +188,7 @@ def _describe_cause(manifest: Manifest, cause: Cause) -> Document:
         "lines": cause.positions,
         "ids": cause.ids,
         "seen": text.seen,
+        "computed": text.computed,
         "state": text.state,
         "leads": [asdict(lead) for lead in cause.leads],
         "fix": text.fix,

@@ -212,6 +212,8 @@ def format_value(words: Words, check: Check) -> str:
     value = words.outage(0) if is_below_resolution else _format_number(check.value, check.unit)
     if check.needed_repair:
         value = words("no_recovery")
+    elif check.is_worst_case:
+        value = words("computed_worst_case", value=value)
     if check.total is not None:
         value = words("n_of_m", n=value, m=f"{check.total:,}")
     limit = _format_number(check.limit, check.unit)

@@ -510,7 +510,9 @@ def describe_worst_cause(manifest: Manifest) -> list[str]:
     if len(causes) <= 1:
         return []
     title = describe_cause(ENGLISH, manifest, causes[0]).title
-    return [f'The worst of {len(causes)} causes is "{title}".', *_refer_to(causes[0].locations)]
+    # A comparison has counted the causes already, and also those that only the files show.
+    subject = "The worst cause" if manifest.baseline else f"The worst of {len(causes)} causes"
+    return [f'{subject} is "{title}".', *_refer_to(causes[0].locations)]
 
 
 def _get_known_defects(record: ScenarioRecord) -> tuple[str, ...]:

@@ -22,7 +22,7 @@ from pytest_rmqha.report.causes import describe_cause_briefly, name_scenario
 from pytest_rmqha.report.caveats import list_note_lines
 from pytest_rmqha.report.document import describe_counts
 from pytest_rmqha.report.known_draft import DRAFT, draft_run, is_partial
-from pytest_rmqha.report.known_failures import format_items, state_run_result
+from pytest_rmqha.report.known_failures import format_items
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.ordinary import list_client_rows
@@ -161,7 +161,7 @@ def _format_known_failures(manifest: Manifest, document: Path | None, width: int
     lines = format_items(manifest.baseline, compare_run(manifest), width)
     lines += format_assumptions(describe_assumptions(ENGLISH, manifest.baseline.new_assumptions), width)
     lines += format_queue_changes(describe_queue_changes(ENGLISH, manifest.baseline.queue_changes), width)
-    return lines + _format_draft(manifest, document, width) + wrap(state_run_result(ENGLISH, manifest), width)
+    return lines + _format_draft(manifest, document, width) + wrap(answer_run(ENGLISH, manifest).result, width)
 
 
 def _format_draft(manifest: Manifest, document: Path | None, width: int) -> list[str]:

@@ -12,6 +12,7 @@ from pytest_rmqha.base.location import Location
 from pytest_rmqha.commands.output.json_document import describe_result
 from pytest_rmqha.config.diagnosis.replication import CLASSIC_QUEUE
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.model.known_failures import Baseline
 from pytest_rmqha.model.notes import KNOWN_RISK, Note
 from pytest_rmqha.report import allure
 from pytest_rmqha.report.allure_verdict import write_verdict
@@ -197,3 +198,16 @@ def test_remedy_for_a_classic_queue_warns_of_the_setting_that_would_drop_message
 
     assert "reject-publish-dlx" in fix
     assert "--plan -v" in fix
+
+
+def test_summary_has_one_count_of_causes_and_one_of_untested_items():
+    remedy = Check("x", "failed", "too slow", fix="Raise the limit.")
+    untested = Note("not_tested", "a power cut", ("queue a", "queue b", "queue c"))
+    records = [replace(make_failed_record("G19", remedy), notes=(untested,)), make_failed_record("G20", remedy)]
+    manifest = RUN.model_copy(update={"scenarios": [*records, RUN.scenarios[1]], "baseline": Baseline()})
+
+    text = " ".join(format_summary(manifest, None, 200))
+
+    assert len(collect_causes(manifest)) == 2
+    assert re.findall(r"(\d+) (?:causes|new or worse)", text) == ["2"]
+    assert re.findall(r"(\d+) (?:untested )?items", text) == ["3"]

@@ -123,6 +123,25 @@ def test_boot_of_the_whole_cluster_is_not_the_outage_of_a_killed_broker() -> Non
     assert (table["Broker killed"][2], table["Other faults and checks"][2]) == ("8.0 s", "40.0 s")
 
 
+def test_row_says_that_a_declared_loss_is_intended() -> None:
+    declared = make_record("C4", play="reset", outage=1.0, lost=200, why_intended="their queue has no replica")
+
+    assert read_table(declared)["Other faults and checks"][1] == "200 (intended)"
+    assert read_table(declared, make_failed_record("X1", LOSS, lost=54))["Other faults and checks"][1] == "254"
+
+
+def test_computed_worst_case_is_not_shown_as_seen(tmp_path: Path) -> None:
+    message = "HAProxy can take up to 15.0 s to mark it DOWN; in this kill: 11.0 s"
+    record = make_failed_record("V11", Check("x", "failed", message, 15.0, "s", 15, is_worst_case=True))
+
+    summary = "\n".join(summarise(record))
+    _, document = render(tmp_path, make_manifest(record))
+
+    assert f"Computed: {message} (V11)" in summary
+    assert "Seen:" not in summary
+    assert "15 s (computed worst case)" in document.text
+
+
 def test_fault_that_never_struck_was_not_tested() -> None:
     no_start = make_failed_record("N1", exception=Error("StackNotUp", "no broker has started", stack_not_up=True))
 

@@ -155,7 +155,7 @@ def test_note_says_how_long_the_limit_lasts(limit, lasts):
 
     (note,) = importlib.import_module("queue_checks").list_dropping_queues([target], Load())
 
-    assert (note.kind, note.names) == ("loss_by_design", ("queue q in vhost shop",))
+    assert (note.kind, note.names) == ("condition", ("queue q in vhost shop",))
     assert f"after {lasts} without consumers" in note.text
 
 

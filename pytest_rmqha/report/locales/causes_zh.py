@@ -392,7 +392,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     ),
     "definitions.binding-without-queue": ("绑定指向未定义的队列", "定义该队列，或删除该绑定。"),
     "definitions.downgraded-dead-lettering": (
-        "“至少一次”死信策略未生效",
+        "At-least-once（至少一次）死信策略未生效",
         (
             "在作用于该队列的策略中把 overflow 设为 reject-publish，或在队列参数中设置 x-overflow，并去掉其他取值。"
             f"此后队列写满时会拒绝消息，发布者必须能够处理。{_SET_POLICY_OR_REDECLARE}"
@@ -401,7 +401,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "definitions.hidden-dead-lettering": (
         "优先级更高的策略覆盖了为队列配置死信的策略",
         (
-            "把被覆盖策略中的 dead-letter 和 overflow 各键复制到此策略中；如果有意丢弃消息，"
+            "把被覆盖策略中的死信和 overflow 各键复制到此策略中；如果有意丢弃消息，"
             f"则在协议的 lossy_queues 中列出该队列。{_SET_POLICY}"
         ),
     ),

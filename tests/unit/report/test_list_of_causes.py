@@ -204,7 +204,9 @@ def test_summary_has_one_count_of_causes_and_one_of_untested_items():
     remedy = Check("x", "failed", "too slow", fix="Raise the limit.")
     untested = Note("not_tested", "a power cut", ("queue a", "queue b", "queue c"))
     records = [replace(make_failed_record("G19", remedy), notes=(untested,)), make_failed_record("G20", remedy)]
-    manifest = RUN.model_copy(update={"scenarios": [*records, RUN.scenarios[1]], "baseline": Baseline()})
+    manifest = RUN.model_copy(
+        update={"scenarios": [*records, RUN.scenarios[1]], "baseline": Baseline(day="2027-01-08")}
+    )
 
     text = " ".join(format_summary(manifest, None, 200))
 

@@ -70,7 +70,7 @@ def _build_two_policies(cap: dict[str, object]) -> FileTexts:
 
 @finder_rule(
     id="definitions.hidden-dead-lettering",
-    title="A policy outranks the one that dead-letters a queue's messages",
+    title="A policy outranks the one that gives a queue its dead-lettering",
     severity=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     source="rabbitmq.com/docs/parameters",

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.haproxy.check_logins import MEMBER_USER
+from pytest_rmqha.config.haproxy.check_logins import MEMBER_USER, find_login
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import ImageFile, Service
@@ -212,8 +212,9 @@ def _plan_proxy(old: Configuration, new: Configuration, proxy: BalancerSpec, pla
 
 
 def needs_member_user(old: Configuration, new: Configuration) -> bool:
-    """Return whether the new health check logs in as a user that no step creates."""
-    return new.undeclared_member_login not in (None, old.undeclared_member_login)
+    """Return whether the health check has a new login, whose user must exist before HAProxy loads it."""
+    old_login = find_login(old.balancers.values(), MEMBER_USER)
+    return find_login(new.balancers.values(), MEMBER_USER) not in (None, old_login)
 
 
 def _describe_change(step: RolloutStep, readers: tuple[str, ...] = ()) -> MemberChange:

@@ -13,6 +13,7 @@ from pytest_rmqha.report.terminal.comparison import format_comparison
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.exit_code import NO_VERDICT, get_exit_code
+from pytest_rmqha.results.overall import OpenReason, overall_result
 from pytest_rmqha.results.runs.manifest import DOCUMENT, parse_manifest, read_manifest
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.session.output.allure_view import render_scenario
@@ -152,3 +153,13 @@ def test_machine_without_disks_leaves_the_run_incomplete_also_when_merged_or_sto
     for manifest in (stored.manifest, merge([stored.manifest], "merged"), parse_manifest(as_stored_earlier)):
         assert get_exit_code(manifest) == NO_VERDICT
         assert "want of disks (G20), which --rmq-disks=off waives" in format_final_lines(manifest)[-1]
+
+
+@pytest.mark.slow
+def test_merge_of_shards_is_incomplete_if_one_lacked_disks(run):
+    body = WITH_STACK.format(obstacle="no loop devices")
+    shards = [run(body, "--rmq-seed=1", f"--rmq-shard={number}/2")[1].manifest for number in (1, 2)]
+
+    merged = merge(shards, "merged")
+
+    assert [(item.why, item.ids) for item in overall_result(merged).open] == [(OpenReason.NO_DISKS, ("G20",))]

@@ -8,6 +8,7 @@ import math
 import re
 from collections.abc import Iterator
 
+from pytest_rmqha.config.diagnosis.check_needs import find_export_of_users, list_declared_users
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.edits.passwords import draft_password
 from pytest_rmqha.config.diagnosis.edits.rabbitmq import shorten_elections
@@ -26,7 +27,7 @@ from pytest_rmqha.config.editing.lines import (
     replace_words,
 )
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, list_bind_addresses
-from pytest_rmqha.config.haproxy.check_logins import MEMBER_TAG, MEMBER_USER, WRITING_USER
+from pytest_rmqha.config.haproxy.check_logins import MEMBER_TAG, MEMBER_USER, WRITING_USER, CheckLogin, find_login
 from pytest_rmqha.config.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.config.haproxy.parser import (
     DEFAULT_INTER,
@@ -319,12 +320,19 @@ def check_membership(match: Match, files: Configuration) -> Iterator[Change]:
     if all(server.value_of("track") for server in section.servers):  # the backend that they track gets the check
         return
     management = _require_plain_management(files)
-    if ("user", MEMBER_USER) in files.names or MEMBER_USER in match.context.stack.boot_users:
+    is_declared = MEMBER_USER in list_declared_users(match.context.stack)
+    password = draft_password(MEMBER_USER)
+    is_drafted = find_login(files.balancers.values(), MEMBER_USER) == CheckLogin(MEMBER_USER, password)
+    if is_declared and not is_drafted:
         raise NotEditable(f"your files already create the user {MEMBER_USER}")
     if any(server.find_last("check", "no-check") != "check" for server in section.servers):
         raise NotEditable(f"a server of {section.name} has no health check of its own")
     if any(_checks_elsewhere(server, section) for server in section.servers):
         raise NotEditable(f"the check of {section.name} goes to another address or port, which it would replace")
+
+    export = find_export_of_users(match.context.stack)
+    if export and not is_declared:  # without the user, it would prove that the check fails
+        yield from append_entries(export, "users", [{"name": MEMBER_USER, "password": password, "tags": MEMBER_TAG}])
 
     request = rf"GET {management.prefix}/api/whoami HTTP/1.0\r\n{_draft_login(MEMBER_USER)}\r\n\r\n"
     changes, lines = _draft_request_step(config, section, management.port, request, statuses="200")

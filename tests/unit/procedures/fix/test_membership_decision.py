@@ -1,10 +1,12 @@
 """The health check against a broker with an empty disk: where it is drafted, and how it is tested and deployed."""
 
+import json
 from pathlib import Path
 
 import pytest
 
 from pytest_rmqha.backends.containers.inventions import list_inventions
+from pytest_rmqha.config.diagnosis.stack_findings import list_findings
 from pytest_rmqha.config.editing.changes import NotEditable
 from pytest_rmqha.config.loading.alarm_checks import find_alarm_checks
 from pytest_rmqha.model.expectations.series import Series
@@ -14,6 +16,7 @@ from pytest_rmqha.report.terminal.deploy_commands import format_deployment
 from pytest_rmqha.report.terminal.fix import describe_decision, describe_decisions
 from pytest_rmqha.session.empty_disk_notes import list_empty_disk_risks
 from tests.support.inputs.balancer_copies import SHIPPED_IMAGE
+from tests.support.inputs.balancer_pair import HAPROXY, write_pair
 from tests.support.inputs.fix_folders import EXAMPLES, apply_rules, copy_example, open_workspace, plan_fix, replace_text
 
 RULE = "haproxy.no-membership-check"
@@ -147,6 +150,24 @@ def test_check_is_not_drafted_where_it_would_not_work(stack, open_stack, file, o
 
     with pytest.raises(NotEditable, match=reason):
         apply_rules(open_stack(), RULE)
+
+
+@pytest.mark.slow
+def test_decision_adds_its_user_to_an_export_that_would_prove_it_missing(tmp_path):
+    export = json.dumps({"rabbitmq_version": "3.13.7", "users": [{"name": "shop", "password": "secret"}]}, indent=2)
+    second_backend = "listen second\n    bind :5673\n    server mq1 mq1:5672 check\n"
+    changes = [("definitions.json", "", export), ("enabled_plugins", "", "[rabbitmq_management].\n")]
+    stack = write_pair(tmp_path / "stack", [*changes, (HAPROXY, "", second_backend)])
+    workspace = open_workspace(tmp_path / "copy", stack)
+
+    (decision,) = apply_rules(workspace, RULE)
+
+    files = decision.files_after
+    rules = {finding.rule for finding in list_findings(files, Series("3.13"))}
+    assert rules.isdisjoint({RULE, "haproxy.check-user-missing"})
+    assert files.definitions[0].text.count("cluster-member") == 1
+    lines = format_deployment(decision.files_before, files, workspace.folder, stack)
+    assert "#   systemctl reload haproxy" in lines
 
 
 def test_pasted_commands_cannot_deploy_the_check_before_its_user_exists(stack, open_stack):

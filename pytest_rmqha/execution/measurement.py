@@ -23,7 +23,7 @@ def measure(observed: Observed) -> Measured:
     loads = [figures(history, observed.events) for history in observed.histories]
     longest = max(loads, key=lambda load: _find_longest_gap(load) or 0.0)
     doubts = [load.why_undecided for load in loads if load.undecided]
-    held = sum(event.data.get("held_for", 0.0) for event in observed.events if event.at >= observed.began)
+    held = _sum_held_time(observed)
     longest_gap = _find_longest_gap(longest)
     return Measured(
         outage=None if longest_gap is None else max(longest_gap - held, 0.0),
@@ -41,6 +41,12 @@ def measure(observed: Observed) -> Measured:
         held=held,
         why_intended=_explain_intended_loss(observed),
     )
+
+
+def _sum_held_time(observed: Observed) -> float:
+    """Return the seconds for which the experiment has kept the clients waiting on purpose."""
+    durations = [event.data.get("held_for") for event in observed.events if event.at >= observed.began]
+    return sum((duration for duration in durations if isinstance(duration, int | float)), 0.0)
 
 
 def _measure_ordinary_outage(observed: Observed, held: float) -> WaitLength | None:

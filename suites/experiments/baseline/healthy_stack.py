@@ -107,7 +107,7 @@ class ProbeAnswer(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Access:
+class LoginAnswers:
     """The addresses that gave a clear answer to a probe. Any other answer, such as 404, shows nothing about logins."""
 
     refusing_guest: tuple[str, ...] = ()
@@ -133,7 +133,7 @@ class EndpointFindings(NamedTuple):
     answered: int
     guest_by_amqp: GuestLogin
     omitted_rules: tuple[Location, ...]
-    access: Access
+    access: LoginAnswers
 
 
 @dataclass(frozen=True)
@@ -149,7 +149,7 @@ class HealthyStack:
     endpoints_answered: int  # endpoints that answered
     guest_by_amqp: GuestLogin
     unread: tuple[str, ...]  # haproxy.cfg lines whose port could not be determined
-    access: Access = Access()
+    access: LoginAnswers = LoginAnswers()
     not_ready: tuple[str, ...] = ()  # one message per broker without clients that a balancer does not have UP
     notes: tuple[Note, ...] = ()
     holders: tuple[str, ...] = ()  # the balancers that clients reach
@@ -332,11 +332,11 @@ def _probe_endpoints(stage: Stage) -> EndpointFindings:
     )
 
 
-def summarise_access(answers: Sequence[ProbeAnswer], refusing_ports: Sequence[str]) -> Access:
+def summarise_access(answers: Sequence[ProbeAnswer], refusing_ports: Sequence[str]) -> LoginAnswers:
     """Sort the HTTP answers. ``refusing_ports`` are the AMQP addresses that have refused guest."""
     refusals = [answer for answer in answers if answer.code == HTTPStatus.UNAUTHORIZED]
     served = [answer for answer in answers if answer.code == HTTPStatus.OK and not answer.is_statistics]
-    return Access(
+    return LoginAnswers(
         refusing_guest=(*refusing_ports, *(answer.url for answer in refusals if answer.user)),
         requiring_login=tuple(answer.url for answer in refusals if not answer.user),
         public=tuple(answer.url for answer in served if not answer.user),

@@ -56,7 +56,7 @@ def test_port_with_a_gap_is_not_probed_for_open_pages(tmp_path, monkeypatch):
 def test_logins_are_undecided_unless_another_endpoint_is_open(exposed, expected, gaps):
     baseline = SimpleNamespace(
         endpoints_answered=1,
-        access=suite("experiments.baseline.healthy_stack").Access(),
+        access=suite("experiments.baseline.healthy_stack").LoginAnswers(),
         guest_by_amqp="out",
         open_endpoints=exposed,
         unread=(),

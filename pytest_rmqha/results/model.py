@@ -747,7 +747,10 @@ class Manifest(StackIdentity):
     missing_parts: list[MissingPart] = Field([], description="What the brokers or balancers need, and the copy lacked")
     unconfirmed: list[Assumption] = Field([], description="What the copy made up, and the user has yet to confirm")
     config_digest: str = Field("", description="SHA-256 of the Compose file, configuration, variants and agreement")
-    config_sha256: dict[str, dict[str, str]] = Field({}, description="Member -> file -> SHA-256")
+    config_sha256: dict[str, dict[str, str]] = Field({}, description="Member -> file -> SHA-256 of its masked text")
+    keyed_digests: dict[str, dict[str, str]] | None = Field(
+        None, description="A machine's key -> input -> HMAC. If null, the other digests are of the unmasked files"
+    )
     imported_sha256: dict[str, str] = Field({}, description="Definitions imported after the start: file -> SHA-256")
     code_sha256: dict[str, str] | None = Field(None, description="Source file of the tests -> SHA-256")
     config_commit: Commit | None = None

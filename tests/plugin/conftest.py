@@ -71,7 +71,7 @@ def no_settings_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
 def nothing_real_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
     """Hide this machine's engine, and the servers that ``rmqha clean`` would find."""
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent/docker.sock")
-    monkeypatch.setenv("XDG_STATE_HOME", "/nonexistent/state")
+    monkeypatch.setenv("XDG_STATE_HOME", "/dev/null/state")  # not even root can create it
 
 
 @pytest.fixture

@@ -27,6 +27,7 @@ cluster_formation.consul.acl_token = @acl_token@
 config_entry_decoder.passphrase = @decoder.passphrase@
 default_users.app.password = encrypted:@encrypted value@
 definitions.https.url = https://ops:@definitions.https@@defs.example/d.json?token=@token in a URL@
+some_plugin.pin = @?unknown key@
 definitions.https.password = @definitions.https.password@
 """,
     "advanced.config": """
@@ -68,6 +69,8 @@ backend amqp
     http-check send meth GET uri /x hdr X-Api-Key @api key@
     server rmq1 198.18.40.40:5672 check
     tcp-check send AUTH\\ @tcp-check send@\\r\\n
+    dynamic-cookie-key @?dynamic-cookie-key@
+    tcp-check send-binary @?send-binary@
 frontend page
     mode http
     http-request deny unless { req.hdr(X-Api-Key) -m str @condition@ }
@@ -89,6 +92,9 @@ virtual_server 10.0.0.1 3306 {
 vrrp_instance one {
     authentication { auth_type PASS auth_pass @auth_pass@ }
     notify "/etc/keepalived/tell.sh --token @notify --token@"
+    notify_fault "/usr/bin/curl https://chat.example/@?path of a URL@"
+    notify_stop "/etc/keepalived/tell.sh ops @?argument of a script@"
+    auth_hmac { key 1 hex:@?auth_hmac@ }
     ! once it was @?comment of keepalived.conf@
 }
 """,

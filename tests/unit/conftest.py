@@ -12,6 +12,8 @@ from pytest_rmqha.base.masking.values import Values
 @pytest.fixture(autouse=True)
 def no_secret_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(known, "_known", Values(()))
+    monkeypatch.setattr(known, "_opaque", Values(()))
+    monkeypatch.setattr(known, "_phrases", {})
     monkeypatch.setattr(known, "_exempt", set())
 
 
@@ -24,7 +26,7 @@ def nothing_is_sealed(monkeypatch: pytest.MonkeyPatch) -> None:
 def nothing_real_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
     """Hide this machine's engine, and the servers that ``rmqha clean`` would find."""
     monkeypatch.setenv("DOCKER_HOST", "unix:///nonexistent/docker.sock")
-    monkeypatch.setenv("XDG_STATE_HOME", "/nonexistent/state")
+    monkeypatch.setenv("XDG_STATE_HOME", "/dev/null/state")  # not even root can create it
 
 
 @pytest.fixture

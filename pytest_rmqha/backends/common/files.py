@@ -12,11 +12,11 @@ from pytest_rmqha.base.advice import (
     Untestable,
     advise,
 )
-from pytest_rmqha.base.masking.known import exempt_name, learn
+from pytest_rmqha.base.masking.known import exempt_name
 from pytest_rmqha.config.haproxy.variables import expand_haproxy_config
 from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.passwords import extract_secrets
+from pytest_rmqha.config.loading.passwords import register_secrets
 from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_node_names
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.deployment import Deployment
@@ -64,9 +64,9 @@ def load_configuration(settings: Settings, topology: Topology, *, checks_layout:
     files = list(chain.from_iterable(configuration.members.values()))
     if configuration.imported is not None:
         files.append(configuration.imported)
-    learn(extract_secrets(files))
     for balancer_files in configuration.balancers.values():
-        learn(extract_secrets(expand_haproxy_config(balancer_files)))  # a variable may hold a password
+        files += expand_haproxy_config(balancer_files)  # a variable may hold a password
+    register_secrets(files, names=[topology.format_fields(), *(file.target for file in files)])
     for kind, name in configuration.names:
         exempt_name(kind, name)
     return configuration
@@ -197,5 +197,5 @@ def _find_named_path(deployment: Deployment) -> Path:
 def _raise_with_later_problems(deployment: Deployment, problems: Problems, validate: FileValidator) -> None:
     """Raise the problems together with those of the later checks, so that one round of corrections is enough."""
     files = Configuration.of_deployment(deployment)
-    learn(extract_secrets(chain.from_iterable(files.members.values())))
+    register_secrets(chain.from_iterable(files.members.values()), names=[deployment.topology.format_fields()])
     validate(files, problems)

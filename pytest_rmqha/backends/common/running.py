@@ -21,7 +21,7 @@ from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs
 from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.folder import compute_digests
+from pytest_rmqha.config.loading.masked_digests import compute_masked_digests
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.model.expectations.series import Series
@@ -134,10 +134,10 @@ class RunningStack:
 
     def describe_files(self) -> Facts:
         """Return the manifest entries that need no running stack: its layout, digests, and the user's commit."""
-        digests = {member: compute_digests(files) for member, files in self.config_files.items()}
+        digests = {member: compute_masked_digests(files) for member, files in self.config_files.items()}
         facts: Facts = {"layout": build_layout(self.topology), "config_sha256": digests}
         if self.imported is not None:
-            facts["imported_sha256"] = {self.imported.name: self.imported.sha256}
+            facts["imported_sha256"] = compute_masked_digests([self.imported])
         if self.configuration.own is not None:
             commit = read_commit(self.configuration.own)
             if commit is not None:

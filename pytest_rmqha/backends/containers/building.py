@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import hashlib
 import os
 import tempfile
 from collections.abc import Iterator, Mapping
@@ -14,6 +13,7 @@ from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
 from pytest_rmqha.backends.containers.adapters.engine_check import read_buildx_version
 from pytest_rmqha.backends.containers.project import escape
+from pytest_rmqha.base.keyed_digest import compute_keyed_digest
 from pytest_rmqha.config.source.deployment import Build
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.results.runs.identity import USER_BUILD
@@ -74,7 +74,7 @@ def _is_refusal_of_buildx(error: StackNotUp) -> bool:
 
 
 def _make_tag(section: Mapping[str, object]) -> str:
-    digest = hashlib.sha256(repr(section).encode()).hexdigest()
+    digest = compute_keyed_digest(repr(section))  # the manifest has the tag, and an argument may be a secret
     return USER_BUILD + digest[:16]
 
 

@@ -156,11 +156,10 @@ def _require_kept_and_healthy(stack: Parts) -> None:
 def _require_same_digest(stack: Parts) -> None:
     kept_digest = stack.engine.container(stack.nodes[0].service).labels.get(DIGEST, "")
     if kept_digest != digest(stack):
-        short_digest = kept_digest[:12] or "none"
         raise UserInputError(
             "--rmq-reuse",
-            f"{stack.run}, whose topology, images and configuration have digest {short_digest}",
-            f"a stack with this run's digest, {digest(stack)[:12]}",
+            f"{stack.run}, whose topology, images or configuration differ",
+            "a stack with those of this run",
             "use the same --rmq-topology, --rmq-version, --rmq-store, images and --rmq-config, or start a new stack",
         )
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
 import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -16,6 +15,7 @@ from pytest_rmqha.backends.servers.safety.own_objects import find_created, find_
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
 from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.base import outputs
+from pytest_rmqha.base.keyed_digest import get_state_folder
 from pytest_rmqha.base.waiting import await_match, matches_in_time, poll_until, seconds
 from pytest_rmqha.deployment.collected import Collected, require_collected
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
@@ -143,9 +143,8 @@ def audit(servers: Sequence[Server]) -> list[str]:
 
 def get_marker(folder: Path) -> Path:
     """Return the file by which ``rmqha clean`` finds a run on this folder's servers that has not cleaned up."""
-    state_home = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state")
     folder_id = hashlib.sha256(bytes(folder)).hexdigest()[:16]
-    return state_home / "rmqha" / f"servers-{folder_id}.json"
+    return get_state_folder() / f"servers-{folder_id}.json"
 
 
 def mark(folder: Path, run: str, ssh_config: Path | None = None) -> None:

@@ -28,6 +28,10 @@ _PRIVATE_KEY = re.compile(
 _WHITE_SPACE = re.compile(r"\s")
 
 _known = Values(())
+_opaque = Values(())
+"""Opaque words of the user's files that look like tokens. Unlike a known secret, one may be a harmless name."""
+_phrases: dict[str, str] = {}
+"""The masked form of each command or statement with opaque text. A plain word is masked only within its phrase."""
 _exempt: set[str] = set()
 """Paths, and names with the word that introduces them, which are not masked by value."""
 
@@ -38,6 +42,23 @@ def learn(values: Iterable[str]) -> None:
     combined = Values(_known.known | set(values))
     if combined.known != _known.known:
         _known = combined
+
+
+def learn_opaque(phrases: Mapping[str, str], tokens: Iterable[str]) -> None:
+    """Add text of the user's files that is not known to be harmless."""
+    global _opaque, _phrases  # noqa: PLW0603
+    combined = _phrases | dict(phrases)
+    _phrases = {phrase: combined[phrase] for phrase in sorted(combined, key=len, reverse=True)}
+    _opaque = Values(_opaque.known | set(tokens))
+
+
+def mask_opaque(text: str) -> str:
+    """Mask the opaque text of the user's files, wherever the text quotes it."""
+    for phrase, masked_phrase in _phrases.items():
+        if phrase in text:
+            parts = re.split(rf"(?<!\w){re.escape(phrase)}(?!\w)", text)
+            text = masked_phrase.join(parts)
+    return _mask_outside_exempt(text, _opaque.masked)
 
 
 def exempt_name(kind: str, name: str) -> None:
@@ -93,7 +114,7 @@ def _is_part_of_secret(phrase: str) -> bool:
 
 def list_known() -> list[str]:
     """Return the secrets, for another process that prints or saves this one's output."""
-    return list(_known.known)
+    return list(_known.known | _opaque.known)
 
 
 def learn_environment(environment: Mapping[str, str], arguments: Sequence[str] = ()) -> None:
@@ -101,12 +122,17 @@ def learn_environment(environment: Mapping[str, str], arguments: Sequence[str] =
     learn(find_secrets_in_data(dict(environment)))
     # Only neighbours are joined. As one line, a path that ends in "script" and a later "-p PLUGIN" look like a check
     # with a password.
-    options_with_values = [f"{option} {value}" for option, value in itertools.pairwise(arguments)]
+    pairs = itertools.pairwise(arguments)
+    options_with_values = [f"{option} {value}" for option, value in pairs if option.startswith("-")]
     learn(find_secrets_in_data([*arguments, *options_with_values]))
 
 
 def masked(text: str) -> str:
-    """Mask private keys and known secrets, except plain words. This is safe for any text, including code."""
+    """Mask private keys, opaque text and known secrets, except plain words. This is safe for any text, even code."""
+    return _mask_distinctive(mask_opaque(text))
+
+
+def _mask_distinctive(text: str) -> str:
     text = _mask_outside_exempt(text, _known.mask_distinctive)
     if "PRIVATE KEY" in text:
         text = _PRIVATE_KEY.sub(rf"\1{MASKED}", text)
@@ -114,9 +140,21 @@ def masked(text: str) -> str:
 
 
 def clean(text: str) -> str:
-    """Mask all known secrets in a message, and every value that follows a keyword such as "password"."""
-    redacted = "\n".join(map(redact, text.split("\n")))
-    return masked(_mask_outside_exempt(redacted, _known.masked))
+    """Mask all known secrets and opaque text in a message, and every value after a keyword such as "password"."""
+    return _mask_secrets(mask_opaque(_redact_lines(text)))
+
+
+def has_secret(text: str) -> bool:
+    """Return whether the text has a secret for certain, and not just opaque text."""
+    return _mask_secrets(_redact_lines(text)) != text
+
+
+def _redact_lines(text: str) -> str:
+    return "\n".join(map(redact, text.split("\n")))
+
+
+def _mask_secrets(text: str) -> str:
+    return _mask_distinctive(_mask_outside_exempt(text, _known.masked))
 
 
 def masked_data(value: Any) -> Any:

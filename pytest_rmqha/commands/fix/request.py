@@ -17,12 +17,14 @@ from pytest_rmqha.commands.fix.runs import read_trial
 from pytest_rmqha.commands.operand import apply_operand
 from pytest_rmqha.commands.output.spelling import print_remark, shorten_options
 from pytest_rmqha.commands.parser import RunParser
+from pytest_rmqha.config.agreement.digest import compute_agreement_digest
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.config.agreement.reader import read_agreement
 from pytest_rmqha.config.agreement.terms import AgreementTerms
 from pytest_rmqha.config.diagnosis.rule import Rule
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import compute_digests
+from pytest_rmqha.config.loading.masked_digests import compute_masked_digests
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.procedures.fix import patch
@@ -31,7 +33,9 @@ from pytest_rmqha.procedures.fix.search import DEFAULT_ROUNDS
 from pytest_rmqha.procedures.fix.trials import Trial
 from pytest_rmqha.procedures.fix.workspace import Workspace, copy_folder
 from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.runs.digests import compute_keyed_digests
 from pytest_rmqha.results.runs.folder import find_run_folder
+from pytest_rmqha.results.runs.identity import find_changed_inputs
 from pytest_rmqha.results.runs.manifest import file_sha256, read_unaltered
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from pytest_rmqha.settings.inputs import forget_deployments, replace_own_files
@@ -198,20 +202,31 @@ def read_earlier_run(request: Request) -> Trial | None:
 def _describe_difference(manifest: Manifest, request: Request) -> str:
     if manifest.cluster:
         return "tested servers"
-    imported = request.files.imported
-    has_same_import = list(manifest.imported_sha256.values()) == ([imported.sha256] if imported else [])
-    if manifest.config_sha256 != list_digests(request.files) or not has_same_import:
+    if not _has_same_files(manifest, request.files):
         return "tested other files"
     present = request.settings.as_dict()
     for option in OPTIONS:
         if option.name in STACK_OPTIONS and manifest.setting(option.name) != present[option.name]["value"]:
             return f"ran with another {option.short}"
     agreement = request.settings.agreement
-    if agreement is not None and manifest.agreement.sha256 != file_sha256(agreement):
+    if agreement is not None and not _has_same_agreement(manifest, agreement):
         return "ran with another agreement"
     if manifest.setting("upgrade_first"):
         return "tested an upgraded cluster"
     return ""
+
+
+def _has_same_files(manifest: Manifest, files: Configuration) -> bool:
+    hash_files = compute_digests if manifest.keyed_digests is None else compute_masked_digests
+    digests = {member: hash_files(member_files) for member, member_files in files.members.items()}
+    imported = hash_files([files.imported] if files.imported else [])
+    if manifest.config_sha256 != digests or list(manifest.imported_sha256.values()) != list(imported.values()):
+        return False
+    return not find_changed_inputs(manifest.keyed_digests, compute_keyed_digests(files))
+
+
+def _has_same_agreement(manifest: Manifest, file: Path) -> bool:
+    return manifest.agreement.sha256 in (compute_agreement_digest(file.read_bytes()), file_sha256(file))
 
 
 def make_copy(request: Request, scratch: Path) -> tuple[Workspace, Settings]:

@@ -22,6 +22,7 @@ from pytest_rmqha.config.agreement.form import (
     SUBJECT_FIELDS,
 )
 from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.config.loading.opaque import mask_quote
 from pytest_rmqha.config.source.quantities import advise_on_comma
 from pytest_rmqha.config.source.yaml_reader import get_line
 from pytest_rmqha.model.assumptions import CONFIRMED
@@ -167,7 +168,7 @@ class KnownFailuresReader(FieldReader):
                     extent = replace(extent, cut_short=TRUTH_VALUES[self._read_choice(node, TRUTH_VALUES, name)])
                 case "until_repaired":
                     extent = replace(extent, until_repaired=TRUTH_VALUES[self._read_choice(node, TRUTH_VALUES, name)])
-        return extent
+        return _mask_line(extent)
 
     def _read_number(self, node: yaml.Node, what: str) -> float:
         text = self._read_text(node, what)
@@ -219,3 +220,9 @@ class KnownFailuresReader(FieldReader):
         if field in ("scenario", "blocked_by"):
             return self._read_scenario(node, field)
         return self._read_text(node, field)
+
+
+def _mask_line(extent: Extent) -> Extent:
+    """Mask a value that is a line, and not the name of a quantity. An entry may have the whole line."""
+    is_quantity = extent.at_most is not None or extent.at_least is not None
+    return extent if is_quantity else replace(extent, value=mask_quote(extent.value))

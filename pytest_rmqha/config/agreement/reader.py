@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 import yaml
 
+from pytest_rmqha.config.agreement.digest import compute_agreement_digest
 from pytest_rmqha.config.agreement.field_reader import FieldReader, Fields
 from pytest_rmqha.config.agreement.form import (
     DEFECT,
@@ -69,7 +69,7 @@ class _AgreementReader(FieldReader):
         return AgreementTerms(
             objectives=self._read_objectives(sections),
             deviations=self._read_deviations(sections),
-            sha256=hashlib.sha256(raw).hexdigest(),
+            sha256=compute_agreement_digest(raw),
             lossy_queues=tuple(
                 self._read_lossy_queues(entry) for _, entry in self._read_entries(sections, LOSSY_QUEUES)
             ),

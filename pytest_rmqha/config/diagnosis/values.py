@@ -9,13 +9,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.known import clean, has_secret
 from pytest_rmqha.config.diagnosis.parts import find_ports
 from pytest_rmqha.config.diagnosis.rule import MAIN_FILES, WHOLE_FILE, Match
 from pytest_rmqha.config.diagnosis.tracked_checks import list_statements
 from pytest_rmqha.config.haproxy.check_timers import read_check_timers
 from pytest_rmqha.config.haproxy.parser import BackendServer, Section
 from pytest_rmqha.config.haproxy.timeouts import find_idle_timeouts
+from pytest_rmqha.config.loading.opaque import mask_quote
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.model.known_failures import Extent
 
@@ -46,11 +47,11 @@ def _quote(match: Match) -> str:
         key, _, value = text.partition("=")
         text = f"{key.strip()} = {value.strip()}"
     keyword, _, arguments = text.partition(" ")
-    if clean(text) != text:
+    if has_secret(text):
         return clean(keyword)
     names = set(_list_names(match))
     arguments = _WORD.sub(lambda word: "NAME" if word[0] in names else word[0], arguments)
-    return f"{keyword} {arguments}".rstrip(" {")
+    return mask_quote(f"{keyword} {arguments}".rstrip(" {"))
 
 
 def _list_names(match: Match) -> Iterator[str]:

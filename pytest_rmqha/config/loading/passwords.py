@@ -1,17 +1,21 @@
-"""Extracts the secrets from configuration files, so that they can be masked in any output."""
+"""Extracts the secrets and the opaque text from configuration files, so that they are masked in any output."""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path, PurePosixPath
+from typing import NamedTuple
 
-from pytest_rmqha.base.masking.words import find_secrets, find_secrets_in_data
+from pytest_rmqha.base.masking.harmless import Span, find_in_urls
+from pytest_rmqha.base.masking.known import learn, learn_opaque
+from pytest_rmqha.base.masking.words import find_secrets, find_secrets_in_data, redact
 from pytest_rmqha.config.keepalived.parser import read
+from pytest_rmqha.config.loading import opaque
 from pytest_rmqha.config.rabbitmq.erlang_settings import parse_erlang_settings
 from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -21,6 +25,75 @@ _KEY_BODY = re.compile(r"-----BEGIN [A-Z0-9 ]*PRIVATE KEY-----(.*?)-----END", re
 """Matches a private key in PEM format. The group is the text between its first and last line."""
 _BETWEEN_ENTRIES = re.compile(r'(?<=\}), ?(?=\{"\w)')
 """Matches the comma in ``},{"name"``, which cannot be within a string of JSON."""
+_TOKEN = re.compile(r"(?=[\w+-]*\d)(?=[\w+-]*[A-Za-z])[\w+-]{8,}|[A-Za-z]{16,}")
+"""Matches what is unlikely to be a word of our own messages, such as ``T04x9Qe7Lp``."""
+_PHRASE_START = re.compile(r"""(?<![^\s"'{,])[^\s"'{,]""")
+"""Matches the first character of a word. A message may quote a line from any word on."""
+_MAX_CONTEXT = 120  # characters before opaque text; a whole export can be on one line
+
+
+class _OpaqueText(NamedTuple):
+    phrases: dict[str, str]
+    tokens: set[str]
+    shown: str
+
+
+def register_secrets(files: Iterable[ConfigFile], names: Iterable[str] = ()) -> None:
+    """Have the secrets and the opaque text of the files masked in all output.
+
+    An opaque word that is among the ``names``, or that the files show elsewhere, is masked only where it is opaque.
+    """
+    distinct_files = {replace(file, origin=Path()) for file in files}
+    learn(extract_secrets(distinct_files))
+
+    found = [_find_opaque_text(file) for file in distinct_files]
+    shown = "\n".join([*names, *(text.shown for text in found)])
+    for text in found:
+        learn_opaque(text.phrases, (token for token in text.tokens if token not in shown))
+
+
+@lru_cache(maxsize=256)
+def _find_opaque_text(file: ConfigFile) -> _OpaqueText:
+    syntax = opaque.choose_syntax(file)
+    if syntax in (opaque.find_in_text, opaque.find_in_yaml):  # no rule quotes such a file
+        return _OpaqueText({}, set(), "")
+    lines = [line for _, line in file.bare_lines]
+    if syntax is opaque.find_in_json:
+        lines = _BETWEEN_ENTRIES.sub("\n", file.text).split("\n")
+    elif syntax is opaque.find_in_setting:
+        lines += [expanded.text for expanded in read([file]).lines]
+        lines += [" ".join(line.split()) for line in lines]
+
+    phrases: dict[str, str] = {}
+    tokens = set()
+    shown = []
+    for line in dict.fromkeys(lines):
+        redacted = redact(line) if _scan_line(line) else line
+        spans = opaque.find_spans(redacted, syntax)
+        phrases.update(_list_phrases(redacted, spans))
+        # Other strings of definitions may be names that a run must print, such as that of the cluster.
+        for start, end in find_in_urls(redacted) if syntax is opaque.find_in_json else spans:
+            tokens.update(_TOKEN.findall(redacted, start, end))
+        shown.append(opaque.replace_spans(redacted, spans))
+    return _OpaqueText(phrases, tokens, "\n".join(shown))
+
+
+def _list_phrases(line: str, spans: Sequence[Span]) -> Iterator[tuple[str, str]]:
+    """Yield each run of opaque text with the word before it, as it is written and masked."""
+    phrase_start = 0
+    run: list[Span] = []
+    for start, end in spans:
+        gap_start = run[-1][1] if run else 0
+        words = _PHRASE_START.finditer(line, max(gap_start, start - _MAX_CONTEXT), start)
+        word_starts = [word.start() for word in words if any(map(str.isalpha, line[word.start() : start]))]
+        if word_starts:
+            phrase_start = word_starts[-1]
+            run = []
+        elif not run:
+            continue  # without a word before it, it would be masked in any sentence
+        run.append((start, end))
+        phrase = line[phrase_start:end]
+        yield phrase, opaque.replace_spans(phrase, [(first - phrase_start, last - phrase_start) for first, last in run])
 
 
 def extract_secrets(files: Iterable[ConfigFile]) -> frozenset[str]:

@@ -12,7 +12,7 @@ from enum import StrEnum
 
 from pytest_rmqha.base.escaping import escape, format_items
 from pytest_rmqha.base.location import Location
-from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.known import clean, mask_opaque
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.severity import Severity
@@ -89,7 +89,7 @@ def describe_expected_failure(promise: str) -> str:
 def make_finding(file: ConfigFile, line: int, text: str, source: str, severity: str = WARNING) -> Finding:
     """Return a finding at the line's position in the user's own file, even if ``file`` joins several."""
     original, number = file.place(line)
-    return Finding(file=str(original.origin), line=number, severity=severity, text=text, source=source)
+    return Finding(file=str(original.origin), line=number, severity=severity, text=mask_opaque(text), source=source)
 
 
 def report_unchecked(file: ConfigFile, line: int, text: str) -> Finding:

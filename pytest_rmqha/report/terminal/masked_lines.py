@@ -1,6 +1,6 @@
 """Prepares a user's file for a diff: its lines without comments and secrets, each with its section.
 
-Only the kinds of file that a run saves are shown, because their secrets follow known keywords. A user's file may have
+Only the kinds of file that a run saves are shown, because their syntax is known. A user's file may have
 any name, so its kind is judged by its content too.
 """
 
@@ -14,9 +14,11 @@ from pathlib import Path, PurePosixPath
 
 import yaml
 
+from pytest_rmqha.base.masking.harmless import find_in_urls
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.haproxy.parser import PROXIES, read_sections
 from pytest_rmqha.config.keepalived.parser import ReadLine, parse_statements
+from pytest_rmqha.config.loading.opaque import Syntax, find_in_json, find_in_yaml, mask_line
 from pytest_rmqha.config.rabbitmq.definitions import find_line, parse_definitions
 from pytest_rmqha.config.rabbitmq.json_text import locate_values
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -57,11 +59,13 @@ class MaskedLine:
     identity: str = field(repr=False)
     """What is compared. It may hold secrets."""
     is_blank: bool = False
+    syntax: Syntax = find_in_urls
+    """Finds the opaque text that ``source`` still has."""
 
     @cached_property
     def text(self) -> str | None:
         """What may be shown. Masking is slow, and few entries of a large export are ever shown."""
-        return clean(self.source) if self.source else self.source
+        return clean(mask_line(self.source, self.syntax)) if self.source else self.source
 
 
 def read_masked_lines(path: str, content: bytes) -> list[MaskedLine]:
@@ -145,7 +149,11 @@ def _read_definitions(file: ConfigFile) -> list[MaskedLine]:
         entry = _join_words(text[start:end])
         number = find_line(file, start)
         identity = f"{section} {entry}"
-        lines.append(MaskedLine(number=number, section=section, source=entry, identity=identity, is_blank=not entry))
+        lines.append(
+            MaskedLine(
+                number=number, section=section, source=entry, identity=identity, is_blank=not entry, syntax=find_in_json
+            )
+        )
     return lines
 
 
@@ -184,6 +192,8 @@ def _read_resources(file: ConfigFile) -> list[MaskedLine]:
         kind = line.section.partition(" ")[0]
         if kind in ("", "Secret"):  # a document without a kind is no resource, and may hold anything
             lines[index] = replace(line, source=None)
+        else:
+            lines[index] = replace(line, syntax=find_in_yaml)
 
     blocks: list[tuple[str, yaml.ScalarNode]] = []
     for document in documents:

@@ -10,12 +10,13 @@ from difflib import unified_diff
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.base.masking.words import redact
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import compute_digests
+from pytest_rmqha.config.loading.opaque import choose_syntax, mask_line
 from pytest_rmqha.config.source.comments import strip_comment
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.results.model import FileChange, Manifest
+from pytest_rmqha.results.runs.identity import find_changed_inputs
 from pytest_rmqha.results.runs.saved_config import IMPORTED, masked, read_saved_text
 
 # The values of ``FileChange.what``, which manifests store.
@@ -24,8 +25,9 @@ ADDED = "new"
 GONE = "gone"
 
 # The notes that say why a changed file is shown without lines.
-SILENT = "only in passwords, comments, blanks or the order of keys"
+SILENT = "only in passwords or other masked text, comments, blanks or the order of keys"
 NOT_SAVED = "its text is not in both runs' folders"
+NOT_COMPARABLE = "it may be the same: only one of the runs has a checksum of the unmasked file"
 NOT_SHOWN = "its lines are not shown, because secrets in this file cannot be masked reliably"
 NOW_EXECUTABLE = "it is now executable"
 NO_LONGER_EXECUTABLE = "it is no longer executable"
@@ -57,11 +59,21 @@ def compare_saved_files(first: Manifest, other: Manifest, before: Path, now: Pat
     if not (first.config_sha256 and other.config_sha256):
         return []
 
+    old_checksums = _collect_checksums(first)
+    new_checksums = _collect_checksums(other)
+    changed_inputs = find_changed_inputs(first.keyed_digests, other.keyed_digests)
+    for key, checksum in new_checksums.items():
+        if f"{key.member}/{key.name}" in changed_inputs:
+            new_checksums[key] = f"{checksum} with other masked text"
+    are_comparable = (first.keyed_digests is None) == (other.keyed_digests is None)
+
     changes = []
-    for change in _compare_checksums(_collect_checksums(first), _collect_checksums(other)):
+    for change in _compare_checksums(old_checksums, new_checksums):
         old_text = read_saved_text(before, change.members[0], change.name)
         new_text = read_saved_text(now, change.members[0], change.name)
-        changes.append(_add_lines(change, old_text, new_text, why_no_text=NOT_SAVED))
+        described = _add_lines(change, old_text, new_text, why_no_text=NOT_SAVED if are_comparable else NOT_COMPARABLE)
+        if are_comparable or described.note != SILENT:
+            changes.append(described)
     return changes
 
 
@@ -146,5 +158,7 @@ def _list_significant_lines(name: str, text: str) -> list[str]:
         # Definitions are often exported as a single line.
         with contextlib.suppress(ValueError):
             text = json.dumps(json.loads(text), indent=1, sort_keys=True, ensure_ascii=False)
-    lines = (redact(strip_comment(name, line)).rstrip() for line in text.splitlines())
+    # An earlier release saved opaque text too.
+    syntax = choose_syntax(ConfigFile(name=name, origin=Path(name), target=name, content=b"", mode=0))
+    lines = (mask_line(strip_comment(name, line).rstrip(), syntax) for line in text.splitlines())
     return [line for line in lines if line]

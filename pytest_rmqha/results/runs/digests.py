@@ -9,17 +9,23 @@ import hashlib
 import json
 import os
 import sysconfig
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import pytest_rmqha
+from pytest_rmqha.base.keyed_digest import compute_keyed_digest, identify_key
+from pytest_rmqha.config.agreement.digest import compute_agreement_digest
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.folder import compute_digests
+from pytest_rmqha.config.loading.masked_digests import compute_masked_digests, mask_settings
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.config.source.deployment import Deployment, Service
+from pytest_rmqha.config.source.config_file import ConfigFile, read_file
+from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.deployment.application import read_application
-from pytest_rmqha.results.runs.identity import DISTRIBUTION
+from pytest_rmqha.results.runs.identity import ALL_INPUTS, DISTRIBUTION, KeyedDigests
 from pytest_rmqha.results.runs.manifest import file_sha256
+from pytest_rmqha.results.runs.saved_config import IMPORTED
 from pytest_rmqha.settings.settings import Settings
 
 INSTALLATION_FOLDERS = frozenset({"site-packages", "dist-packages"})
@@ -69,68 +75,76 @@ def _compute_package_digest() -> str:
     return digest.hexdigest()
 
 
-def compute_config_digest(settings: Settings, files: Configuration) -> str:
-    """Return one SHA-256 over all inputs of a run.
+def compute_config_digest(settings: Settings, files: Configuration, *, is_exact: bool = False) -> str:
+    """Return one SHA-256 over all inputs of a run. If it ``is_exact``, it covers masked text, and must not be stored.
 
-    These are the Compose file, the members' files, the application, the variants, the agreement and the schedule.
+    The inputs are the Compose file, the members' files, the application, the variants, the agreement and the schedule.
     """
-    digest = hashlib.sha256()
-    if compose_file := files.deployment.compose_file:
-        digest.update(compose_file.read_bytes())
+    hash_files = compute_digests if is_exact else compute_masked_digests
+    deployment = files.deployment
+    summary: dict[str, object] = {}
+    if deployment.compose_file:
+        summary["Compose file"] = list(hash_files([read_file(deployment.compose_file, "")]).values())
     else:
-        digest.update(_summarise_deployment(files.deployment).encode())
+        summary["topology"] = replace(deployment.topology, name="").format_fields()  # paths differ between checkouts
+        summary["services"] = _summarise_services(deployment.services)
+        summary["imported"] = list(hash_files([deployment.imported] if deployment.imported else []).values())
 
     for member, member_files in files.members.items():
-        for file in member_files:
-            digest.update(f"{member} {file.target} {file.mode} {file.sha256}\n".encode())
+        modes = [[file.target, file.mode] for file in member_files]
+        summary[f"files of {member}"] = [modes, list(hash_files(member_files).values())]
     if settings.app:
-        digest.update(_summarise_application(settings.app, settings.reports).encode())
-    for path in _list_further_inputs(settings, files):
-        digest.update(path.name.encode() + path.read_bytes())
-    return digest.hexdigest()
+        summary["application"] = _summarise_application(settings.app, settings.reports, hash_files)
+    layers = [folder / "topology.json" for folder in deployment.layers]
+    summary["layers"] = [hash_files([read_file(path, "")]) for path in layers if path.is_file()]
+    summary["further inputs"] = [[path.name, file_sha256(path)] for path in _list_further_inputs(settings)]
+    if settings.agreement and settings.agreement.is_file():
+        summary["agreement"] = compute_agreement_digest(settings.agreement.read_bytes())
+
+    text = json.dumps(summary if is_exact else mask_settings(summary), sort_keys=True, default=str)
+    return hashlib.sha256(text.encode()).hexdigest()
 
 
-def _list_further_inputs(settings: Settings, files: Configuration) -> list[Path]:
-    paths = [folder / "topology.json" for folder in files.deployment.layers]
+def compute_keyed_digests(files: Configuration, exact_digest: str = "") -> KeyedDigests:
+    """Return the digests by which a later run on this machine notices a change of masked text."""
+    members = {**files.members, IMPORTED: [files.imported] if files.imported else []}
+    digests = {ALL_INPUTS: compute_keyed_digest(exact_digest)} if exact_digest else {}
+    for member, member_files in members.items():
+        for name, digest in compute_digests(member_files).items():
+            digests[f"{member}/{name}"] = compute_keyed_digest(digest)
+    return {identify_key(): digests}
+
+
+def _list_further_inputs(settings: Settings) -> list[Path]:
+    paths = []
     for variant in shipped.variants():
         paths += sorted(shipped.variant_folder(variant).rglob("*"))
-    paths += [path for path in (settings.agreement, settings.replay) if path]
+    if settings.replay:
+        paths.append(settings.replay)
     return [path for path in paths if path.is_file()]
 
 
-def _summarise_deployment(deployment: Deployment) -> str:
-    """Return all that defines a deployment besides its members' files.
-
-    Paths differ between checkouts, and are left out.
-    """
-    summary = [
-        replace(deployment.topology, name="").format_fields(),
-        *_summarise_services(deployment.services),
-        deployment.imported.sha256 if deployment.imported else None,
-    ]
-    return json.dumps(summary, sort_keys=True, default=str)
-
-
-def _summarise_services(services: Mapping[str, Service]) -> tuple[object, object]:
+def _summarise_services(services: Mapping[str, Service]) -> list[object]:
     """Return the services and their builds as JSON data, which is only hashed."""
-    definitions = []
-    builds = []
+    summary: list[object] = []
     for name, service in services.items():
-        definitions.append([name, service.image, service.settings, service.volumes, service.hidden, service.restart])
+        summary.append([name, service.image, service.settings, service.volumes, service.hidden, service.restart])
         if build := service.build:
-            builds.append([build.dockerfile, build.arguments, build.target])
-    return definitions, builds
+            summary.append({"content": build.dockerfile, "args": build.arguments, "target": build.target})
+    return summary
 
 
-def _summarise_application(compose_file: Path, reports: Path) -> str:
+def _summarise_application(
+    compose_file: Path, reports: Path, hash_files: Callable[[Iterable[ConfigFile]], dict[str, str]]
+) -> list[object]:
     """Return an application's services, labels and mounted files."""
     application = read_application(compose_file)
     mounted = []
     for name, service in application.services.items():
         for file in service.files:
             if not file.origin.is_relative_to(reports):  # a mounted project may contain the reports
-                mounted.append([name, file.target, file.sha256])
+                mounted.append([name, file.target, *hash_files([file]).values()])
 
     patterns = sorted((*key, pattern.pattern) for key, pattern in application.patterns.items())
     labels = [application.judged, application.vhost, patterns]
-    return json.dumps([*_summarise_services(application.services), mounted, labels], sort_keys=True, default=str)
+    return [_summarise_services(application.services), mounted, labels]

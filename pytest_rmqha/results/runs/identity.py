@@ -49,6 +49,10 @@ USER_BUILD = "rmqha/user-build:"
 MAX_NAMED_FILES = 5
 """The number of changed source files that a message names."""
 
+KeyedDigests = dict[str, dict[str, str]]
+"""By the name of a machine's key: the digest of each "MEMBER/FILE", and of ``ALL_INPUTS``."""
+ALL_INPUTS = "all inputs"
+
 
 class Aspect(NamedTuple):
     """Something in which two runs can differ, with its value in the ``first`` and in the ``other``."""
@@ -97,10 +101,26 @@ def compare_runs(first: Manifest, other: Manifest) -> list[Aspect]:
         compare_subjects(first, other),
         *settings,
         Aspect(digest_name, first.config_digest or None, other.config_digest or None),
+        *_compare_masked_text(first, other),
         _compare_presence("the digest of the code", first.code_sha256 is not None, other.code_sha256 is not None),
         Aspect(DISTRIBUTION, first.versions.get(DISTRIBUTION), other.versions.get(DISTRIBUTION)),
         *compare_stacks(first, other),
     ]
+
+
+def find_changed_inputs(first: KeyedDigests | None, other: KeyedDigests | None) -> set[str]:
+    """Return the inputs that differ, even if only in masked text. Runs on different machines show none."""
+    changed: set[str] = set()
+    for key, digests in (first or {}).items():
+        other_digests = (other or {}).get(key, {})
+        changed.update(name for name, digest in digests.items() if other_digests.get(name, digest) != digest)
+    return changed
+
+
+def _compare_masked_text(first: Manifest, other: Manifest) -> list[Aspect]:
+    if first.config_digest == other.config_digest and find_changed_inputs(first.keyed_digests, other.keyed_digests):
+        return [Aspect("a password or other masked text of the configuration", "one value", "another")]
+    return []
 
 
 def _compare_presence(what: str, in_first: bool, in_other: bool) -> Aspect:

@@ -37,6 +37,7 @@ class Facts(TypedDict, total=False):
     unconfirmed: list[Assumption]
     config_digest: str
     config_sha256: dict[str, dict[str, str]]
+    keyed_digests: dict[str, dict[str, str]]
     imported_sha256: dict[str, str]
     code_sha256: dict[str, str]
     config_commit: dict[str, object]

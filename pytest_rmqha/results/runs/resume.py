@@ -78,13 +78,18 @@ def inherit_seed(settings: Settings, manifest: Manifest | None) -> Settings:
 
 
 def resume(
-    manifest: Manifest, settings: Settings, digest: str, code: Mapping[str, str], images: Mapping[str, str]
+    manifest: Manifest,
+    settings: Settings,
+    digest: str,
+    code: Mapping[str, str],
+    images: Mapping[str, str],
+    keyed: identity.KeyedDigests | None = None,
 ) -> Resumed:
     """Return what the run, and those that it resumed, have settled.
 
     Raise UserInputError if this session differs from it.
     """
-    if differences := find_differences(manifest, settings, digest, code, images):
+    if differences := find_differences(manifest, settings, digest, code, images, keyed):
         raise UserInputError(
             OPTION,
             manifest.run,
@@ -170,16 +175,21 @@ def _list_failures(manifest: Manifest, settled: Mapping[str, Reason]) -> tuple[D
 
 
 def find_differences(
-    manifest: Manifest, settings: Settings, digest: str, code: Mapping[str, str], images: Mapping[str, str]
+    manifest: Manifest,
+    settings: Settings,
+    digest: str,
+    code: Mapping[str, str],
+    images: Mapping[str, str],
+    keyed: identity.KeyedDigests | None = None,
 ) -> list[str]:
     """Describe how this session differs from the run.
 
     ``digest`` is that of the session's configuration, ``code`` has the checksums of its source files, and ``images``
-    the tag for each role.
+    the tag for each role. ``keyed`` covers the masked text too.
     """
     return [
         *_compare_settings(manifest, settings),
-        *_compare_configuration(manifest, settings, digest),
+        *_compare_configuration(manifest, settings, digest, keyed),
         *_compare_code(manifest, code),
         *_compare_images(manifest, images),
     ]
@@ -191,10 +201,12 @@ def _compare_settings(manifest: Manifest, settings: Settings) -> list[str]:
     return _describe_differences(aspects)
 
 
-def _compare_configuration(manifest: Manifest, settings: Settings, digest: str) -> list[str]:
+def _compare_configuration(
+    manifest: Manifest, settings: Settings, digest: str, keyed: identity.KeyedDigests | None
+) -> list[str]:
     if not manifest.config_digest:
         return ["it recorded no digest of its files"]
-    if manifest.config_digest == digest:
+    if manifest.config_digest == digest and not identity.find_changed_inputs(manifest.keyed_digests, keyed):
         return []
     application = "the application, " if settings.app or manifest.setting("app") else ""
     return [f"{application}the configuration files or the agreement differ"]

@@ -1,6 +1,6 @@
-"""Saves the tested configuration in the run's folder as ``configuration/MEMBER/FILE``, with passwords masked.
+"""Saves the tested configuration in the run's folder as ``configuration/MEMBER/FILE``, with secrets masked.
 
-Only files whose passwords follow a known keyword are saved. For Erlang terms (``advanced.config``), scripts, keys and
+Only the main files are saved, without their opaque text. For Erlang terms (``advanced.config``), scripts, keys and
 certificates, the manifest has only checksums. Comments can contain old passwords, so they are blanked; line numbers are
 preserved.
 """
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from pytest_rmqha.base.masking.words import redact
+from pytest_rmqha.config.loading.opaque import choose_syntax, mask_line
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.source.config_file import DROP_INS, ConfigFile, find_file, is_drop_in
 
@@ -43,7 +43,8 @@ def masked(file: ConfigFile, mask: Callable[[str], str]) -> str | None:
     is_kept = file.name in KEPT or any(is_drop_in(file, role) for role in DROP_INS)
     if not is_kept:
         return None
-    lines = [redact(line.rstrip()) + "\n" for _, line in file.bare_lines]
+    syntax = choose_syntax(file)
+    lines = [mask_line(line.rstrip(), syntax) + "\n" for _, line in file.bare_lines]
     return mask("".join(lines))
 
 

@@ -14,7 +14,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.results.model import StackIdentity
 from pytest_rmqha.results.runs import identity, resume
-from pytest_rmqha.results.runs.digests import compute_code_digests, compute_config_digest
+from pytest_rmqha.results.runs.digests import compute_code_digests, compute_config_digest, compute_keyed_digests
 from pytest_rmqha.results.runs.resume import Resumed
 from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.inputs import SessionInputs
@@ -41,30 +41,32 @@ def load_settled(config: pytest.Config, inputs: SessionInputs) -> Resumed:
     if earlier is None and is_dry_run(config):  # no manifest is written, so nothing reads the digests
         return resumed
 
-    digest = _compute_input_digest(settings, inputs.files)
+    digest = _compute_input_digest(settings, inputs.files, is_exact=False)
+    keyed = compute_keyed_digests(inputs.files, _compute_input_digest(settings, inputs.files, is_exact=True))
     # sys.modules holds only the last of several conftest files.
     code = compute_code_digests([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
     images = identity.requested_images(settings, inputs.topology)
     facts = config.stash[RUN].facts
-    facts |= {"config_digest": digest, "code_sha256": code, "images_asked": images}
+    facts |= {"config_digest": digest, "keyed_digests": keyed, "code_sha256": code, "images_asked": images}
 
     if earlier is not None:
-        resumed = resume.resume(earlier, settings, digest, code, images)
+        resumed = resume.resume(earlier, settings, digest, code, images, keyed)
         facts["settled_on"] = identity.inherited_stack(earlier)
     config.stash[RESUMED] = resumed
     return resumed
 
 
-def _compute_input_digest(settings: Settings, files: Configuration) -> str:
+def _compute_input_digest(settings: Settings, files: Configuration, *, is_exact: bool) -> str:
     """Return the digest of the tested files, with an upgrade's new files and a rollout's readable deployed ones."""
-    digest = compute_config_digest(settings, files)
+    digest = compute_config_digest(settings, files, is_exact=is_exact)
     if settings.new_config and settings.upgrade_steps:
         new_files = load_files_for(settings, files, settings.upgrade_steps[-1].after)
-        digest = hashlib.sha256(f"{digest} {compute_config_digest(settings, new_files)}".encode()).hexdigest()
+        new_digest = compute_config_digest(settings, new_files, is_exact=is_exact)
+        digest = hashlib.sha256(f"{digest} {new_digest}".encode()).hexdigest()
     if not settings.rollout:
         return digest
     try:
-        deployed_digest = compute_config_digest(settings, read_deployed(settings, files))
+        deployed_digest = compute_config_digest(settings, read_deployed(settings, files), is_exact=is_exact)
     except UserInputError:  # the rollout itself reports unusable files
         return digest
     return hashlib.sha256(f"{digest} {deployed_digest}".encode()).hexdigest()

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 import pytest
 
-from pytest_rmqha.base.masking.known import learn_environment, mask_within, masked
+from pytest_rmqha.base.masking.known import clean, learn_environment, mask_within, masked
 from pytest_rmqha.base.plain_text import to_plain
 from pytest_rmqha.report import allure
 
@@ -60,8 +60,13 @@ def pytest_warning_recorded(warning_message: warnings.WarningMessage) -> None:
 def _mask_report(report: Report) -> Report:
     """Mask known values only. A traceback quotes code, in which ``password=`` need not precede a secret."""
     report.longrepr = mask_within(report.longrepr, PYTEST_MODULES)
-    report.sections = [(name, masked(text)) for name, text in report.sections]
+    report.sections = [(name, _mask_section(name, text)) for name, text in report.sections]
     if isinstance(report, pytest.TestReport):
         properties = [(name, mask_within(value, PYTEST_MODULES)) for name, value in report.user_properties]
         report.user_properties = to_plain(properties)
     return report
+
+
+def _mask_section(name: str, text: str) -> str:
+    """A log has messages and no code, so a library's own secrets are found by their keywords too."""
+    return clean(masked(text)) if name.startswith("Captured log") else masked(text)

@@ -84,6 +84,7 @@ class Place:
             )
         )
         self.environment = {**os.environ, "PYTHONPATH": str(ROOT), without_engine.SAYS: str(output_file), **variables}
+        self.environment["XDG_STATE_HOME"] = str(folder.with_name(f"{folder.name}-state"))
         self.given = {
             folder / "compose.yaml",
             output_file,
@@ -181,6 +182,22 @@ def test_reports_derived_from_runs_contain_no_secret(place: Place) -> None:
     assert (compared.code, codes) == (1, [0, 3, 1])
     assert "rabbitmq.conf of rmq1, rmq2, rmq3: only in passwords" in compared.text
     assert place.leaks() == []
+
+
+@pytest.mark.slow
+def test_changed_secrets_change_no_plain_digest_but_prevent_resuming(place: Place) -> None:
+    place.run("holds(everything)")
+    (first,) = (place.folder / "reports").iterdir()
+    place.plant_anew()
+    place.run("holds(everything)")
+    place.options.append(f"--rmq-resume={first}")
+
+    resumed = place.run("holds(everything)")
+
+    before, after = (json.loads(path.read_text()) for path in place.folder.glob("reports/*/manifest.json"))
+    for field in ("config_digest", "config_sha256", "imported_sha256", "made_of"):
+        assert before.get(field) == after.get(field)
+    assert "the configuration files or the agreement differ" in " ".join(resumed.text.split())
 
 
 def test_a_check_of_the_files_shows_no_secret(place: Place) -> None:

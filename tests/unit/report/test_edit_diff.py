@@ -44,7 +44,7 @@ data:
     heartbeat = 0
   advanced.config: |
     [{rabbit, [{key, "one"}]}].
-  mode: old
+  mode: tcp
 """
 
 
@@ -143,7 +143,7 @@ def test_a_login_and_a_drafted_password_are_masked():
 
 
 def test_a_block_of_a_resource_is_read_as_the_file_that_it_holds():
-    new = RESOURCES.replace("= 0", "= 20").replace("one", "two").replace("old", "new")
+    new = RESOURCES.replace("= 0", "= 20").replace("one", "two").replace("tcp", "http")
 
     assert show("bus.yaml", RESOURCES, new) == [
         "bus.yaml:8, ConfigMap settings, rabbitmq.conf",
@@ -151,8 +151,8 @@ def test_a_block_of_a_resource_is_read_as_the_file_that_it_holds():
         "+heartbeat = 20",
         f"bus.yaml:10, ConfigMap settings, advanced.config: {NOT_SHOWN}",
         "bus.yaml:11, ConfigMap settings",
-        "-  mode: old",
-        "+  mode: new",
+        "-  mode: tcp",
+        "+  mode: http",
     ]
 
 

@@ -28,6 +28,7 @@ from pytest_rmqha.backends.containers.adapters.engine_check import require_clien
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.masking.words import find_secrets_in_data
+from pytest_rmqha.config.loading.masked_digests import mask_settings
 from pytest_rmqha.deployment.compose.container_settings import PROJECT
 from pytest_rmqha.deployment.compose.reading.secrets import register_project_secrets
 from pytest_rmqha.errors import StackNotUp, UserInputError
@@ -96,10 +97,10 @@ def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
 
 
 def hash_services(config: Mapping[str, Any]) -> str:
-    """Return a SHA-256 of the services without builds, host paths and empty values, which vary between machines."""
+    """Return a SHA-256 of the services without secrets, and without what varies between machines, such as paths."""
     services = config.get("services") or {}
     normalised = {name: _normalise_service(service or {}) for name, service in services.items()}
-    return hashlib.sha256(json.dumps(normalised, sort_keys=True).encode()).hexdigest()
+    return hashlib.sha256(json.dumps(mask_settings(normalised), sort_keys=True).encode()).hexdigest()
 
 
 def _normalise_service(service: Mapping[str, Any]) -> dict[str, Any]:

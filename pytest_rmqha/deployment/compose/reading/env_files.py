@@ -34,6 +34,8 @@ _KEY = re.compile(
     rf"(?:(?P<sign>[=:]){_BLANKS}|\n)"  # a sign before the value, or the end of the line
 )
 """Matches ``export NAME=``, ``NAME:``, or ``NAME`` and a line break. Compose rejects a bare name that ends the file."""
+_USUAL_NAME = re.compile(r"(?:export +)?[A-Z]+(?:_[A-Z\d]+)*(?= )")
+"""Matches ``ADMIN_PASSWORD`` before a space."""
 _QUOTED = re.compile(
     r"""(?P<quote>["'])"""
     r"(?P<text>(?:\\.|(?!(?P=quote))[^\\])*)"  # escapes, and any character except the opening quote
@@ -80,9 +82,9 @@ def read_env_file(file: Path, before: Mapping[str, str], environment: Mapping[st
         place = f"line {line_number} of env file {file}"
         match = _KEY.match(text, position)
         if match is None:
-            line = text[position:].partition("\n")[0]
-            name = line.partition("=")[0].strip()  # omit the value, which may be a password
-            raise UserInputError(place, name, "NAME=value", "correct the line, or comment it out with #")
+            raise UserInputError(
+                place, _quote_start(text[position:]), "NAME=value", "correct the line, or comment it out with #"
+            )
 
         name = match["key"]
         position = match.end()
@@ -96,6 +98,12 @@ def read_env_file(file: Path, before: Mapping[str, str], environment: Mapping[st
             variables[name] = environment[name]
         position = _skip_gap(text, position)
     return variables
+
+
+def _quote_start(statement: str) -> str:
+    """Return the name with which a broken statement begins. The rest, or another start, may be a password."""
+    name = _USUAL_NAME.match(statement)
+    return f'{name[0]} without "=" after it' if name else 'a line that does not begin with a name and "="'
 
 
 def derive_project_name(compose_file: Path, declared: object) -> str:

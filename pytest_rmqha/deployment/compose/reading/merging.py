@@ -43,6 +43,9 @@ _PLAIN_VARIABLE = re.compile(
     rf"|\$\{{({VARIABLE_NAME})\}}"  # ${TAG}
 )
 """Captures the name only in ``$TAG`` or ``${TAG}``, which silently become empty if the variable is not set."""
+_USUAL_VARIABLE = re.compile(r"""(?<=[\s'"=:/@])\$([A-Z]+(?:_[A-Z\d]+)*)(?!\w)""")
+"""Captures ``TAG`` in ``rabbitmq:$TAG``. After any other dollar sign, as in ``ab$rest``, a password may go on."""
+PART_OF_VALUE = "one whose name may be the end of a password (write $$ for a dollar sign)"
 
 
 @dataclass(frozen=True)
@@ -115,10 +118,11 @@ class FileMerger:
         """Record the variables that a file uses, and those among them that have neither a value nor a default."""
         text = str(raw_config)  # every value at any depth, but none of the file's comments
         self.used_variables.update(_ANY_VARIABLE.findall(text))
+        usual_names = _USUAL_VARIABLE.findall(text)
         for bare_name, braced_name in _PLAIN_VARIABLE.findall(text):
             name = bare_name or braced_name
             if name and name not in variables:
-                self.unset_variables.add(name)
+                self.unset_variables.add(name if braced_name or name in usual_names else PART_OF_VALUE)
 
     def _read_service(self, declared: Tree, folder: Path, variables: Mapping[str, str]) -> Tree:
         """Expand a service. A variable or a build argument without a value refers to the variable of its name."""

@@ -12,6 +12,7 @@ import textwrap
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from pytest_rmqha.base.masking.known import masked
 from pytest_rmqha.deployment.compose.reading.files import STANDARD_NAMES, add_override_file
 from pytest_rmqha.model.expectations.series import KHEPRI_FLAG
 from pytest_rmqha.model.releases import KHEPRI, MNESIA, RELEASES
@@ -174,7 +175,7 @@ def _format_facts(plan: ScriptPlan) -> Iterator[str]:
     ends_mirroring = any(step.ends_mirroring for step in plan.steps)
 
     procedure = "\n".join([*_format_procedure(plan), *_format_corrections(plan)])
-    yield f"PROCEDURE_ID='{hashlib.sha256(procedure.encode()).hexdigest()[:16]}'"
+    yield f"PROCEDURE_ID='{hashlib.sha256(masked(procedure).encode()).hexdigest()[:16]}'"
     yield _assign_array("BROKERS", deployed.brokers)
     yield _assign_array("NODES", [deployed.node_names[broker] for broker in deployed.brokers])
     yield assign("ORIGINAL_SERIES", original_series)

@@ -11,7 +11,7 @@ from pytest_rmqha.config.diagnosis.rules.known_losses import MIRRORED_QUEUES
 from pytest_rmqha.execution.mirroring import detect_mirroring
 from pytest_rmqha.model.notes import CONDITION, Note
 from pytest_rmqha.session.runtest.notes import add_run_notes
-from pytest_rmqha.session.stash import SETTINGS
+from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
 _MIRRORS: pytest.StashKey[bool] = pytest.StashKey()
 UNDECLARED_POLICY = "a policy of the brokers that the files do not show"
@@ -23,6 +23,7 @@ def may_mirror(config: pytest.Config, stack: ManagedStack) -> bool:
         return True
     if _MIRRORS not in config.stash:
         config.stash[_MIRRORS] = detect_mirroring(stack, config.stash[SETTINGS])
-        if config.stash[_MIRRORS] and stack.configuration.own and not declares_mirroring(stack.configuration):
+        files = config.stash[CONFIGURATION]
+        if config.stash[_MIRRORS] and files.own and not declares_mirroring(files):
             add_run_notes(config, Note(CONDITION, RULES_BY_ID[MIRRORED_QUEUES].title, (UNDECLARED_POLICY,)))
     return config.stash[_MIRRORS]

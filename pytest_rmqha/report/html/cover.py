@@ -35,6 +35,7 @@ CONTENTS_LINES = 10
 USUAL_ENTRY_LINES = 2
 MAX_ENTRY_LINES = 5
 MAX_ENTRIES = 6
+LEAST_CONDITIONS = 3
 MAX_CAUSES = 12
 CAUSE_DETAIL_LINES = 4
 """In print, a cause's first suspect line and its worst effect get a line each, and its remedy gets two."""
@@ -263,6 +264,8 @@ def _build_lists(doc: Document) -> Iterator[CoverList]:
             section="conditions",
             texts=summaries,
             count=len(summaries),
+            # No failure points to a condition, so failures must not push those off the page.
+            least_entries=LEAST_CONDITIONS if kind == CONDITION else 1,
             full_texts=_format_notes(doc, kind),
         )
     lossy = _format_notes(doc, LOSS_BY_DESIGN)

@@ -61,7 +61,7 @@ def test_an_accepted_deviation_is_safe_with_conditions(agreed: Agreed, pytester:
             "* (P2) * accepted",
             "accepted deviation: P2: nothing was confirmed; accepted up to 80 s until 2099-12-31 by Ann*",
             "1 test: 1 promise test; 1 accepted",
-            "SAFE, with conditions: 1 failure accepted as a deviation (P2).*",
+            "SAFE with conditions: 1 failure accepted as a deviation (P2).*",
         ]
     )
     manifest = read_single_manifest(pytester)
@@ -149,4 +149,4 @@ def test_the_example_of_the_manual_sets_budgets_and_accepts(session: Session, py
     result = session(SLOW + test, "--rmq-agreement=agreement.yaml")
 
     assert result.ret == pytest.ExitCode.OK
-    result.stdout.fnmatch_lines(["accepted deviation: *by Messaging team*", "SAFE, with conditions: * (V2).*"])
+    result.stdout.fnmatch_lines(["accepted deviation: *by Messaging team*", "SAFE with conditions: * (V2).*"])

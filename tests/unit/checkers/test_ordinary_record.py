@@ -17,7 +17,7 @@ from pytest_rmqha.model.known_hangs import SILENT_LEADER
 from pytest_rmqha.model.known_risks import HELD_MESSAGES, UNNOTICED_CONNECTION_LOSS
 from pytest_rmqha.model.objectives import BROKER_KILL, SILENT_PARTITION, Objectives
 from pytest_rmqha.model.waits import Precision, WaitLength
-from pytest_rmqha.report.ordinary import list_known_risks
+from pytest_rmqha.report.ordinary import list_client_notes
 from pytest_rmqha.results.metrics.ordinary import measure_delay, measure_outage
 from pytest_rmqha.workload.history import Connect, History, Interval, Stream, TrafficGap
 
@@ -58,13 +58,15 @@ def list_results(record):
 
 
 def list_risks(record, tuned_outage=1.0):
-    return [note.text for note in list_known_risks(record, tuned_outage)]
+    return [note.text for note in list_client_notes(record, tuned_outage)]
 
 
 @pytest.mark.parametrize(("hang", "strike", "known", "affected", "fixed"), KNOWN)
 def test_known_hang_is_a_risk_until_its_fix_and_a_failure_from_then_on(hang, strike, known, affected, fixed):
     record = build_record(hangs=(hang,), strikes=(strike,), version=affected, tuned_waits=(ELECTION,))
     assert (list_results(record), list_risks(record)) == ([], [known.risk])
+    kind = "known_risk" if known is known_hangs.SILENT_LEADER else "condition"  # only that one ends by itself
+    assert [note.kind for note in list_client_notes(record, 1.0)] == [kind]
 
     for version in (fixed, f"{fixed}+2.gabc", "4.3.6", ""):
         record = replace(record, version=version)

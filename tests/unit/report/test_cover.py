@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.deployment.describe import Description
-from pytest_rmqha.model.known_risks import HIDDEN_BY_COPY
+from pytest_rmqha.model.known_hangs import NO_DELIVERIES_AFTER_RESTART, STALE_LEADER, UNANNOUNCED_LEADER
 from pytest_rmqha.model.notes import Note
 from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 from pytest_rmqha.report.charts.stack_diagram import build_stack_diagram
@@ -215,8 +215,9 @@ def test_recorded_layout_equals_the_one_that_an_older_run_implies() -> None:
 
 
 @pytest.mark.parametrize("lang", ["en", "zh"])
-def test_risks_that_a_copy_hides_stay_on_a_cover_full_of_failures(tmp_path: Path, lang: str) -> None:
-    notes = tuple(Note("known_risk", text) for text in HIDDEN_BY_COPY.values())
+def test_conditions_stay_on_a_cover_full_of_failures(tmp_path: Path, lang: str) -> None:
+    hangs = (STALE_LEADER, UNANNOUNCED_LEADER, NO_DELIVERIES_AFTER_RESTART)
+    notes = tuple(Note("condition", hang.risk) for hang in hangs)
     failures = [make_failed_record(f"N{number}", replace(SLOW, message=f"slow {number} " * 30)) for number in range(20)]
     manifest = make_manifest(
         replace(KILL, notes=notes), *failures, narrowed=["a"], uncollected=["b"], not_reached=["c"]

@@ -9,6 +9,7 @@ import pytest
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.short_paths import shorten_path
 from pytest_rmqha.config.agreement.baseline import build_baseline
+from pytest_rmqha.config.agreement.harms import check_harms, list_conditions, select_harms
 from pytest_rmqha.config.agreement.terms import AgreementTerms
 from pytest_rmqha.config.diagnosis.capacity.judging import describe_limits
 from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
@@ -21,14 +22,12 @@ from pytest_rmqha.config.diagnosis.stack_findings import list_findings
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model import known_risks
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.known_failures import FailureKey, KnownFailure
 from pytest_rmqha.report.locales.translator import CHINESE
 from pytest_rmqha.results.known.defects import Defects
 from pytest_rmqha.results.known.entries import Entries, Standing
 from pytest_rmqha.session.output.outlook import format_unread
-from pytest_rmqha.session.runtest.notes import list_deployment_risks
 from tests.mutation.shapes import SHAPES
 
 RULES = [rule for rule in ALL_RULES if rule.program == "deployment"]
@@ -209,15 +208,17 @@ def test_known_defect_is_not_repaired_by_a_script_that_was_not_read(tmp_path):
     assert Defects(baseline, Entries(baseline)).judge_unused(entry) is Standing.UNCHECKED
 
 
-def test_gaps_that_a_copy_hides_are_known_risks_in_both_languages(tmp_path):
-    risks = list_deployment_risks(load(tmp_path, compose_project()), Series("3.13"))
+def test_gaps_that_a_copy_hides_fail_the_run_or_are_conditions_in_both_languages(tmp_path):
+    files = load(tmp_path, compose_project())
+    findings = list_findings(files, Series("4.2"))
 
-    assert {risk.text: risk.names for risk in risks} == {
-        known_risks.DATA_NOT_KEPT: ("rmq1", "rmq2", "rmq3"),
-        known_risks.CHANGING_NODE_NAME: ("rmq1", "rmq2", "rmq3"),
-        known_risks.NO_REPLICATION: (),
-    }
-    assert all(CHINESE.note(risk.text) != risk.text for risk in risks)
+    verdicts = check_harms(select_harms(findings, AgreementTerms()), files)
+    (condition,) = list_conditions(findings, files)
+
+    subjects = {verdict.defect: verdict.subjects.failed for verdict in verdicts}
+    assert subjects["deployment.data-not-kept"] == subjects["deployment.changing-node-name"] == ("rmq1", "rmq2", "rmq3")
+    assert condition.text == "Queues are not replicated by default"
+    assert CHINESE.note(condition.text) != condition.text
 
 
 def test_stale_server_name_is_said_to_break_the_real_proxy(tmp_path):

@@ -13,11 +13,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from pytest_rmqha.config.loading.certificate_chains import list_certificate_risks
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.deployment.loader import load_deployment
-from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.notes import Note
-from pytest_rmqha.session.runtest.notes import list_deployment_risks
 from tests.support.advice import write_files
 
 BROKER_SETTINGS = """\
@@ -62,7 +61,7 @@ def list_risks(folder: Path, changes: dict[str, str]) -> list[Note]:
         "lb/etc/haproxy/ca.pem": ROOT.pem,
     }
     write_files(folder, files | changes)
-    risks = list_deployment_risks(Configuration.of_deployment(load_deployment(folder)), Series("3.10"))
+    risks = list_certificate_risks(Configuration.of_deployment(load_deployment(folder)))
     return [risk for risk in risks if "openssl" in risk.text]
 
 

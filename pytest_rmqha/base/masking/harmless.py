@@ -37,7 +37,7 @@ _BALANCER_WORDS = """
     level expose fd listeners operator request response inspect delay reject deny allow redirect scheme location prefix
     use var path beg end sub reg dir str int bool found len auth realm prometheus exporter silent drop tarpit sc0 sc1
     httpchk enable hide legends refresh password insecure groups defer strict reverse noreverse label scope global brd
-    pass ah nopreempt priority interval interface key hex process
+    pass ah nopreempt rate cur priority interval interface key hex process
 """
 _BROKER_WORDS = """
     ignore autoheal pause minority classic quorum stream config dns k8s consul etcd disc ram balanced client masters
@@ -51,8 +51,15 @@ _PART = re.compile(r"[^\W_]+")
 """Matches "is" and "active" in "is-active"."""
 _NUMBERED = re.compile(r"\d{1,5}(?:us|ms|[smhd]|[kmgt](?:i?b)?)?|(?:v|eth|ens|bond|local)\d{1,3}")  # 500ms, eth0
 _MAX_DIGITS = 5  # enough for a port; a longer number may be a PIN
-_REFERENCE = re.compile(r"\$\{[\w#?@]+\}|(?<!\w)\$(?:[A-Za-z_]\w*|[\d?#@*!$])|%2[Ff]|%\{\w+\}|\\[nrt]")
-"""Matches what only stands for something else: ``${STATE}``, ``$1``, ``%2F``, ``%{http_code}`` or an escape."""
+_REFERENCE = re.compile(
+    r"""
+      %2[Ff] | \\[nrt]                                                # an escape
+    | \$\{ [\w#?@]+ \} | (?<!\w) \$ (?: [A-Za-z_]\w* | [\d?#@*!$] )   # ${STATE}, $1
+    | (?<!\w) % (?:\{[\w+,]+\})? (?: [A-Za-z]{1,4} \b )?              # %{http_code}, or %ci in a log format
+    """,
+    re.VERBOSE,
+)
+"""Matches what only stands for something else."""
 _HARMLESS_FORM = re.compile(
     r"""
       --? [A-Za-z]{1,4} \d{0,2} -?                              # -fsS, -w1
@@ -60,7 +67,8 @@ _HARMLESS_FORM = re.compile(
     | -- [a-z]+ (?:-[a-z]+)*                                    # --max-time
     | (?:[a-z46]+@)? \d{1,3} (?:\.\d{1,3}){3} (?:[:/]\d{1,5})?  # 198.18.0.1:5672
     | \[? [\da-f:]* :: [\da-f:]* \]? (?:[:/]\d{1,5})?           # [::1]:5672
-    | (?:[a-z\d-]+\.)+ [a-z]{2,8} (?::\d{1,5})?                 # mq.example.org, check.log
+    | (?:[a-z\d-]+\.){2,} [a-z]{2,8} (?::\d{1,5})?              # mq.example.org
+    | [a-z\d_-]+ \. (?:com|org|net|local|internal|sh|py|log|pid|conf|cfg|json|pem|service)  # check.log
     | rabbit[\w-]* @ [\w.-]+                                    # rabbit@mq1
     | rabbit(?:mq)?_[a-z\d_]+                                   # rabbit_auth_backend_ldap
     | (?: [\d&]?[<>]+ | (?i:unix[\w-]*): )?                     # a file, or a redirection to one
@@ -83,6 +91,9 @@ _MANAGEMENT_PATH = re.compile(r"/api/(?:health|aliveness-test|(?:global-)?parame
 """Matches the start of a path of RabbitMQ's API, whose other segments are names."""
 _SEGMENT = re.compile(r"[^/]+")
 _PLAIN_SEGMENT = re.compile(r"[a-z_.-]{1,16}")  # lb_status
+_NAME_SEGMENT = re.compile(r"(?:[a-z_.@-]|%2[Ff])+\d{0,5}")  # rabbit@mq1
+_RANDOM_LABEL = re.compile(r"(?<![\w-])(?=(?:[A-Za-z]*\d+[A-Za-z]){2})[A-Za-z\d]{8,}(?=\.)")
+"""Matches ``eo4x9k2m`` in the host of a webhook that has a domain of its own."""
 
 
 def is_harmless(word: str) -> bool:
@@ -99,6 +110,8 @@ def find_in_urls(text: str) -> Iterator[Span]:
         is_amqp = url["scheme"].lower().startswith("amqp")
         if login and ":" not in login and not is_amqp and not is_harmless(login):  # a token in place of a user
             yield url.start("host"), url.start("host") + len(login)
+        for label in _RANDOM_LABEL.finditer(text, url.start("host") + len(login), url.end("host")):
+            yield label.span()
 
         target = url["target"].rstrip(";,)]}")
         offset = url.start("target")
@@ -113,12 +126,12 @@ def find_in_urls(text: str) -> Iterator[Span]:
 def find_in_target(target: str, *, is_health_check: bool) -> Iterator[Span]:
     """Yield the rest of a request's path from its first unknown segment on, and the unknown part of its query."""
     path, _, _ = target.partition("?")
-    if not _MANAGEMENT_PATH.match(path):
-        for segment in _SEGMENT.finditer(path):
-            is_plain = is_health_check and _PLAIN_SEGMENT.fullmatch(segment[0])
-            if not (is_plain or _consists_of_known_words(segment[0])):
-                yield segment.start(), len(path)
-                break
+    for segment in _SEGMENT.finditer(path):
+        is_name = _MANAGEMENT_PATH.match(path) and _NAME_SEGMENT.fullmatch(segment[0])
+        is_plain = is_health_check and _PLAIN_SEGMENT.fullmatch(segment[0])
+        if not (is_name or is_plain or _consists_of_known_words(segment[0])):
+            yield segment.start(), len(path)
+            break
     yield from _find_in_query(target)
 
 

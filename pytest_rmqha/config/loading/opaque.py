@@ -21,7 +21,7 @@ _WORD = re.compile(r"(?:(?!\\[rn ])\S)+")
 r"""Matches up to white space, or up to ``\r``, ``\n`` or an escaped space."""
 _SEPARATOR = re.compile(r"\\[rn ]")
 _CORE = re.compile(
-    r"""(?:--?[A-Za-z][\w-]*=|[$A-Za-z_]\w*=(?=[^=]))?(?:["'`(]|\$\()*(?P<core>.*?)["'`);]*""", re.DOTALL
+    r"""(?:--?[A-Za-z][\w-]*=|(?:[$A-Z_][A-Z\d_]*|[a-z_]+)=(?=[^=]))?(?:["'`(]|\$\()*(?P<core>.*?)["'`);]*""", re.DOTALL
 )
 """Captures a word without its quotes, and without the name in ``--name="value"`` or ``NAME=value``."""
 _NAME = re.compile(r"[a-z_][a-z\d_.-]*|[A-Z_]+\d{0,3}|[\w.${}-]*/[\w.@/${}-]+|\.[a-z]+")
@@ -31,6 +31,7 @@ _AMOUNT = re.compile(r"[\d_.]+[A-Za-z]{0,3}")  # 134217728, 1.5GB
 
 _STARTS_COMMAND = re.compile(r"[|&{!]+|.*;|if|then|elif|else|do|while|until|sudo|exec|[A-Za-z_]\w*=\S*|[\w*|\"]+\)")
 """Matches a word after which a shell expects a program, such as ``&&``, ``then`` or ``MASTER)``."""
+_ENDS_COMMAND = re.compile(r"[;&|]")
 _SUBSTITUTION = re.compile(r"\$\(|`")
 _TAKES_ONLY_NAMES = frozenset({"systemctl", "service", "kill", "killall", "pkill", "pgrep", "pidof", "ip", "ping"})
 _RUNS_COMMAND = re.compile(
@@ -46,8 +47,8 @@ _HARMLESS_STATEMENT = re.compile(
     r"""
     \s* (?:no\s+)?
     (?: global | defaults | frontend | backend | listen | resolvers | userlist | peers | mailers | nameserver | peer
-      | mailer | hold | timeout | mode | balance | hash-type | retries | retry-on | log | log-tag | log-format\S*
-      | default_backend | monitor-uri | chroot | pidfile | user(?=\s+\S+\s*$) | group | cpu-map
+      | mailer | hold | timeout | mode | balance | hash-type | retries | retry-on | log | log-tag
+      | default_backend | chroot | pidfile | user(?=\s+\S+\s*$) | group | cpu-map
       | errorfile | stick-table | ssl-default-\S+ | (?:ca|crt)-base | tune\.\S+
       | option (?!\s+(?:httpchk|\w+-check\s+\S|smtpchk)) \s+ \S+ (?:\s+-?\d+)? \s* $
       | stats \s+ (?:socket|timeout|refresh|realm) | tcp-check \s+ expect \s+ r?binary
@@ -61,17 +62,20 @@ _BEFORE_NAME = re.compile(
     r"""
       server(?:-template)? | bind | acl | use_backend | use-server | if | unless | track | resolvers | name | user
     | groups | crt | ca-file | ciphers | ciphersuites | verifyhost | (?:set|add|del)-header | hdr
-    | (?:pre)?setenv | Host:
+    | (?:pre)?setenv | option | Host:
     | vrrp_(?:instance|script|sync_group|track_\w+) | track_\w+ | router_id | lvs_id | interface | dev | label | process
     | script_user | use_vmac | lb_(?:algo|kind) | notification_email\w* | smtp_server | include | file | proxy_pass
     """,
     re.VERBOSE,
 )
-_KEYWORD = re.compile(r"[a-z]+(?:_[a-z]+)+|[A-Z]+_(?:CHECK|GET)|@\^?[\w.-]+|[\w.-]+:\d{1,5}|[\w.-]+@[\w-]+\.[a-z.]+")
-"""Matches ``advert_int``, ``TCP_CHECK``, ``@lb1``, ``mq1:5672`` or ``ops@example.org``."""
+_KEYWORD = re.compile(r"[A-Z]+_(?:CHECK|GET)|@\^?[\w.-]+|[\w.-]+:\d{1,5}|[\w.-]+@[\w-]+\.[a-z.]+")
+"""Matches ``TCP_CHECK``, ``@lb1``, ``mq1:5672`` or ``ops@example.org``."""
+_KEYWORD_IN_BLOCK = re.compile(r"[a-z]+(?:_[a-z]+)+")  # advert_int
+_BEFORE_PAYLOAD = re.compile(r"tcp-check\s+send\S*\s|\s(?:body|string)\s")
+"""Matches what introduces free text, in which a word such as "user" is no keyword."""
 _FETCH = re.compile(r"!?(?:%\[)?(?!str|bin|int|hmac|aes|jwt)[a-z_.-]+\([\w./-]*\)?\]?")
 """Matches ``nbsrv(amqp)`` or ``req.hdr(Host)``, but no constant such as ``str(text)``."""
-_HEALTH_CHECK = re.compile(r"httpchk|(?:http|tcp)-check|^\s*(?:path|stats\s+uri)\s")
+_HEALTH_CHECK = re.compile(r"httpchk|(?:http|tcp)-check|^\s*(?:path|monitor-uri|stats\s+uri)\s")
 
 _SETTING = re.compile(r"\s*(?P<key>[\w.$-]+)\s*=\s*(?P<value>.*?)\s*")  # heartbeat = 20
 _KEY_OF_NAME = re.compile(
@@ -176,7 +180,7 @@ def find_in_command(line: str) -> Iterator[Span]:
 
         is_within_value = is_assignment and word[0].count('"') % 2 == 1
         expects_program = bool(_STARTS_COMMAND.fullmatch(word[0])) and not is_within_value
-        if expects_program:
+        if expects_program or _ENDS_COMMAND.search(word[0]):
             program = ""
 
 
@@ -197,20 +201,32 @@ def find_in_setting(line: str) -> Iterator[Span]:
 
 def _find_in_statement(line: str) -> Iterator[Span]:
     is_health_check = bool(_HEALTH_CHECK.search(line))
+    payload = _BEFORE_PAYLOAD.search(line)
     previous = ""
     for word in _list_words(line):
         core, start = _get_core(word)
-        begins_statement = not previous or (previous in "{}" and "{" in line and " if " not in line)
-        is_name = (begins_statement and "=" not in word[0] and _NAME.fullmatch(core)) or _BEFORE_NAME.fullmatch(
-            previous
-        )
-        is_amount = _QUANTITY.search(previous) and _AMOUNT.fullmatch(core)
-        is_syntax = _BEFORE_NAME.fullmatch(core) or _KEYWORD.fullmatch(core) or _FETCH.fullmatch(core)
         if is_health_check and core.startswith("/"):
             yield from _shift(find_in_target(core, is_health_check=True), start)
-        elif not (is_name or is_amount or is_syntax):
+        elif payload and word.start() >= payload.end():
+            if previous != "Host:":
+                yield from _judge(word)
+        elif not _is_understood(word, previous):
             yield from _judge(word)
         previous = word[0]
+
+
+def _is_understood(word: re.Match[str], previous: str) -> bool:
+    """Return whether the word's place or form shows that it is a keyword, a name or an amount."""
+    core, _ = _get_core(word)
+    is_in_block = "{" in word.string[: word.start()] and " if " not in word.string  # a whole block on one line
+    begins_statement = previous[:1] in ("", "@") or (is_in_block and previous in ("{", "}"))
+    if begins_statement and "=" not in word[0] and _NAME.fullmatch(core):
+        return True
+    if is_in_block and _KEYWORD_IN_BLOCK.fullmatch(core):
+        return True
+    if _BEFORE_NAME.fullmatch(previous) or (_QUANTITY.search(previous) and _AMOUNT.fullmatch(core)):
+        return True
+    return any(form.fullmatch(core) for form in (_BEFORE_NAME, _KEYWORD, _FETCH))
 
 
 def find_in_erlang(line: str) -> Iterator[Span]:

@@ -180,8 +180,10 @@ def with_conf(place: Path, name: str, digest: str, text: str | None) -> Path:
         (
             "default_pass = n3wS3cret\nnet_ticktime = 10\n",
             [
-                "rabbitmq.conf of rmq1, rmq2: only in passwords or other masked text, comments, "
-                "blanks or the order of keys"
+                (
+                    "rabbitmq.conf of rmq1, rmq2: only in passwords or other masked text, comments, "
+                    "blanks or the order of keys"
+                )
             ],
         ),
         (None, ["rabbitmq.conf of rmq1, rmq2: its text is not in both runs' folders"]),

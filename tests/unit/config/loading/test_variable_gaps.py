@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.backends.common import files as common_files
+from pytest_rmqha.base.masking.known import list_known
 from pytest_rmqha.config.haproxy.variables import expand_haproxy_config
 from pytest_rmqha.config.loading.variable_gaps import describe_variable_gaps, list_variable_gaps, omit_empty_arguments
 from tests.support.inputs.balancer_copies import COLLECTED, get_east, load_project, load_servers, with_global
@@ -147,13 +148,11 @@ def test_plan_states_no_defect_that_the_variable_may_repair(word, expected, tmp_
 def test_login_in_a_variable_is_registered_as_a_secret(tmp_path, monkeypatch):
     value = ("east/etc/default/haproxy", "", "LOGIN=b3BzOmxvbmctd29yZA==\n")
     deployment = load_servers(tmp_path, IN_MANAGEMENT_CHECK, value).deployment
-    secrets = set()
     monkeypatch.setattr(common_files, "import_for_series", lambda *_, **__: deployment)
-    monkeypatch.setattr(common_files, "learn", secrets.update)
 
     common_files.load_configuration(SimpleNamespace(plan=True), deployment.topology)
 
-    assert "b3BzOmxvbmctd29yZA==" in secrets
+    assert "b3BzOmxvbmctd29yZA==" in list_known()
 
 
 def test_management_server_without_its_host_is_left_out_and_concerns_only_its_port(tmp_path):

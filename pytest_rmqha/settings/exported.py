@@ -46,7 +46,7 @@ def _read_marker(file: Path) -> dict[str, str]:
     expected = f'a line such as version = "{SERIES[-1]}", and optionally one such as store = "{STORES[-1]}"'
     remedy = "correct the file, or state the release series with --rmq-version"
     try:
-        options = tomllib.loads(file.read_text(encoding="utf-8"))
+        options = tomllib.loads(file.read_text(encoding="utf-8-sig", errors="replace"))
     except (OSError, ValueError) as error:
         raise UserInputError(str(file), f"a file that cannot be read ({error})", expected, remedy) from None
     for name, value in options.items():

@@ -15,6 +15,10 @@ definitions.classic-queue:
   source: RabbitMQ 4.0.1 release notes
   note: Mirroring was removed in 4.0.
 
+definitions.mirrored-queues:
+  source: the races in docs/known-behaviour.md, observed on RabbitMQ 3.10.8
+  note: It is a risk if the policy matches none of the declared queues.
+
 definitions.dead-letter-cycle:
   source: rabbitmq.com/docs/dlx
   note: A cycle without a rejection drops the message. One that outlasts an outage is a risk.
@@ -106,6 +110,18 @@ deployment.data-erased-at-start:
 deployment.data-not-kept:
   source: docs.docker.com/reference/cli/docker/compose/down
   note: The next up does not mount an anonymous volume.
+
+deployment.different-cookie-files:
+  source: rabbitmq.com/docs/clustering
+  note: Every node needs the same cookie. A broker with -setcookie or RABBITMQ_ERLANG_COOKIE is left out.
+
+deployment.mirrors-queues:
+  source: the races in docs/known-behaviour.md, observed on RabbitMQ 3.10.8
+  note: A command in a README is a risk.
+
+deployment.release-loses-messages:
+  source: rabbitmq-server pull request 13326, and handle_follower in ra_server.erl of Ra 2.7.3 and 2.15.1
+  note: Observed on 4.0.5. It is a risk if the release is not stated, or only as 4.0.
 
 deployment.different-cookies:
   source: rabbitmq.com/docs/clustering

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from pytest_rmqha.config.agreement.harms import DECISIONS
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.model.notes import format_count, format_list
@@ -106,7 +107,7 @@ def read_trial(manifest: Manifest, folder: Path) -> Trial:
     passed_checks = set()
     for record in promises:
         if record.outcome == FAILED:
-            failures += _list_failures(record)
+            failures += [failure for failure in _list_failures(record) if not _is_left_to_agreement(failure)]
         names_with_problems = {check.name for check in record.checks if check.outcome != PASSED}
         passed_checks |= {
             (record.nodeid, check.name) for check in record.checks if check.name not in names_with_problems
@@ -151,6 +152,11 @@ def _list_failures(record: ScenarioRecord) -> list[Failure]:
             )
         )
     return failures or [Failure(test=record.nodeid, ids=record.ids, check="")]
+
+
+def _is_left_to_agreement(failure: Failure) -> bool:
+    """Return whether it is a loss that RabbitMQ is known for. No edit removes that, and mirrors beat a single copy."""
+    return failure.check in {f"{NO_DEFECT_IS_PROVEN}({cause})" for cause in DECISIONS}
 
 
 def _is_lasting_wait(problem: Check | Error) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.config.agreement.harms import DECISIONS
 from pytest_rmqha.config.diagnosis.rule import Rule
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
 from pytest_rmqha.config.diagnosis.stack_findings import list_findings
@@ -68,7 +69,7 @@ def make_plan(draft: PatchDraft, predicting_rules: Sequence[Rule]) -> FixPlan:
 
 
 def list_defects_without_edit(draft: PatchDraft, decisions: Sequence[Repair]) -> tuple[Finding, ...]:
-    """Return the first remaining defect of each rule for which no edit was tried. The gate may pass in spite of it."""
+    """Return the first remaining defect of each rule for which no edit was tried."""
     dropped_edits = [judged.repair.edit for judged in draft.dropped]
     defects = []
     for rule, finding in _list_open_rules(draft, decisions):
@@ -83,6 +84,7 @@ def _list_open_rules(draft: PatchDraft, decisions: Sequence[Repair]) -> list[tup
     final_files = decisions[-1].files_after if decisions else draft.workspace.files
     open_ids = {finding.rule for finding in list_findings(final_files, draft.series)}
     open_ids.update(draft.get_reasons(Hindrance.UNSEEN_CHECK))
+    open_ids -= {rule.id for rule in ALL_RULES if rule.cause in DECISIONS}  # the agreement's drafts name these
     open_ids -= {applied.rule.id for applied in (*draft.repairs, *decisions)}
 
     unlisted = {rule.id: rule for rule in ALL_RULES if rule.id in open_ids}

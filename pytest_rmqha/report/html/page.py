@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pytest_rmqha.base.outputs import OutputKind
 from pytest_rmqha.report import known_failures
+from pytest_rmqha.report.answer import answer_run
 from pytest_rmqha.report.assumptions import describe_assumptions
 from pytest_rmqha.report.at_risk import explain_at_risk, list_risk_rows
 from pytest_rmqha.report.campaign import sum_coverage
@@ -53,6 +54,7 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
         coverage=sum_coverage(manifest),
         content=content,
         known_failures=known_failures,
+        answer_run=answer_run,
         compared=compare_run(manifest),
         new_assumptions=describe_assumptions(doc.words, known_failures.list_new_assumptions(manifest)),
         step_heads=STEP_HEADS,

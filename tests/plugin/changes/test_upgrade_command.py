@@ -7,14 +7,14 @@ import re
 import pytest
 
 from tests.plugin.bad_input import machine
-from tests.support.upgrades import write_cluster
+from tests.support.upgrades import define_queue, write_cluster
 
 STEP = re.compile(r"^upgrade step \d+: (.*); about [\d.]+ min$", re.MULTILINE)
 
 
 @pytest.fixture
 def plan(tmp_path):
-    write_cluster(tmp_path / "shop")
+    write_cluster(tmp_path / "shop", queues=[define_queue(arguments={"x-queue-type": "quorum"})])
 
     def run(arguments, changes=(machine.keep_interpreter,)):
         return machine.run("rmqha", ["upgrade", *arguments.split(), "--plan"], tmp_path, os.environ, *changes)

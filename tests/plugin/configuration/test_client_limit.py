@@ -28,7 +28,7 @@ def test_every_report_states_the_limit_without_an_agreement(tmp_path):
     manifest = read_manifest(folder, asked_by="test")
     statement = f"500 connections with one broker down, set by {position} (maxconn 500)"
     assert result.code == 0
-    assert [record.ids for record in manifest.scenarios] == [("G14",)]
+    assert [record.ids for record in manifest.scenarios] == [("G14",), ("G25",)]
     assert f"client limit: {statement}" in " ".join(result.out.split())
     assert describe_result(manifest, folder, "verify")["client_limit"] == statement
     assert statement in (folder / "verdict.html").read_text()
@@ -68,5 +68,5 @@ def test_limits_of_another_proxy_do_not_pass(tmp_path):
     result = run_in_checkout(tmp_path, *WITHOUT_STACK, *options)
 
     [folder] = (tmp_path / "reports").glob("*/")
-    assert [record.ids for record in read_manifest(folder, asked_by="test").scenarios] == [("G14",)]
+    assert [record.ids for record in read_manifest(folder, asked_by="test").scenarios] == [("G14",), ("G25",)]
     assert "client limit: not known; the limits of" in result.out

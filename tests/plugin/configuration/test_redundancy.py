@@ -19,6 +19,7 @@ from tests.support.allure_results import read_test_results
 from tests.support.inputs.small_deployments import MINORITY, run_in_checkout, write_deployment
 
 AUTOHEAL = "cluster_partition_handling = autoheal\n"
+COUNT_BROKERS = "suites/test_0_redundancy.py::test_enough_brokers_remain_when_one_is_lost"
 REMEDY = "Run at least three brokers, each on its own host"
 
 
@@ -120,7 +121,7 @@ def test_the_plan_predicts_the_failure_whatever_is_selected(tmp_path, options):
 def test_the_plan_of_a_sound_deployment_predicts_no_failure(tmp_path):
     folder = write_deployment(tmp_path, 3, MINORITY, queue_type="quorum")
 
-    result = run_in_checkout(tmp_path, "suites/", f"--rmq-deployment={folder}", "--rmq-plan", "-v")
+    result = run_in_checkout(tmp_path, "suites/", f"--rmq-deployment={folder}", "--rmq-version=4.3", "--rmq-plan", "-v")
 
     assert "G14  the deployment survives" in result.out
     assert "NOT SAFE" not in result.out
@@ -152,9 +153,7 @@ def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
     deployment, junit = write_deployment(tmp_path, 1), tmp_path / "junit.xml"
     reports = (f"--junitxml={junit}", f"--alluredir={tmp_path / 'allure'}")
 
-    result = run_in_checkout(
-        tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={deployment}", *reports, *options
-    )
+    result = run_in_checkout(tmp_path, COUNT_BROKERS, f"--rmq-deployment={deployment}", *reports, *options)
 
     [folder] = (tmp_path / "reports").glob("*/")
     [record] = read_manifest(folder, asked_by="test").scenarios
@@ -184,7 +183,7 @@ def test_two_sound_brokers_pass_with_a_note(tmp_path):
     policy = {"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}
     export.write_text(json.dumps({**json.loads(export.read_text()), "policies": [policy]}))
 
-    result = run_in_checkout(tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={export.parent}")
+    result = run_in_checkout(tmp_path, COUNT_BROKERS, f"--rmq-deployment={export.parent}")
 
     assert result.code == 0
     assert "not tested: network partitions" in result.out

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.support.manifests import validate
 
 NOTED = """
@@ -44,13 +45,21 @@ def test_summary_abridges_a_note_and_the_document_has_all_of_it(session, pyteste
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("version", "is_listed"), [("3.10", True), ("4.3", False)])
-def test_races_of_mirrored_queues_are_listed_and_excuse_no_loss(session, pytester, version, is_listed):
-    result = session('@pytest.mark.rmq_scenario("N1")\ndef test_it():\n    broken()', f"--rmq-version={version}", "-v")
+def test_accepted_mirrors_of_the_reference_excuse_no_loss(session):
+    result = session('@pytest.mark.rmq_scenario("N1")\ndef test_it():\n    broken()', "--rmq-version=3.10")
+
+    assert result.ret == 1
+    result.stdout.fnmatch_lines(["NOT SAFE: *"])
+
+
+@pytest.mark.slow
+def test_condition_reaches_the_verdict_and_the_first_page(session, pytester):
+    note = 'Note("condition", "Publishers can hang. They must reconnect")'
+    scenario = f'@pytest.mark.rmq_scenario("N1")\ndef test_it(rmq_note):\n    rmq_note({note})\n    holds()'
+
+    result = session(f"{REQUIRE_NO_PROMISES}\nfrom pytest_rmqha.testing import Note\n{scenario}")
 
     (document,) = (pytester.path / "reports").glob("*/verdict.html")
-    result.stdout.fnmatch_lines(["NOT SAFE: *"])
-    assert ("known risk: policy ha in vhost orders" in result.stdout.str()) == is_listed
-    for race in ("in a partial partition", "stopped in turn are started together"):
-        assert (race in " ".join(result.stdout.str().split())) == is_listed
-    assert ("Known risks" in document.read_text()) == is_listed
+    assert result.ret == 0
+    result.stdout.fnmatch_lines(["SAFE with conditions: publishers can hang. *"])
+    assert "They must reconnect" in document.read_text()

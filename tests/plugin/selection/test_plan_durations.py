@@ -54,7 +54,8 @@ def added_by(unedited, tmp_path):
 def test_preempt_delay_counts_once_and_each_fail_back_a_little(added_by):
     added = added_by(Replaced("lb1/keepalived.conf", "    nopreempt\n", "    preempt_delay 60\n"))
 
-    assert added == {"V1": durations.FAIL_BACK, "G8": 60 + 2 * durations.FAIL_BACK + durations.FAILURE}
+    assert added.pop("G8") == 60 + 2 * durations.FAIL_BACK + durations.FAILURE
+    assert added == {"V1": durations.FAIL_BACK, "V6": durations.FAIL_BACK}
 
 
 @pytest.mark.slow

@@ -31,7 +31,7 @@ def test_plan_shows_the_stack_and_the_faults_in_words(tmp_path):
     assert "entry point: VIP 198.18.70.100" in result.out
     _, _, faults = " ".join(result.out.split()).partition("faults and checks: ")
     assert re.fullmatch(
-        "without a fault .*brokers and hosts counted brokers and queues .*queue's home node killed.* "
+        "without a fault .*defects of the files counted brokers and queues .*queue's home node killed.* "
         "partitions .*link between two brokers cut.* whole cluster .*power cut on all hosts.* "
         "balancers .*VIP moved to each balancer in turn.* clients client idle for 90 s.*",
         faults,

@@ -28,6 +28,7 @@ def observe(request, monkeypatch):
     # A test that requested rmq_stack would need an engine.
     stack = request.config.stash[STACK] = Mock(timeline=Timeline(), steady=SimpleNamespace(queue_count=0))
     stack.series = Series("3.10")
+    stack.cluster.nodes = ()
 
     def generate(stage, load):
         achieved = replace(load, rate={rate})

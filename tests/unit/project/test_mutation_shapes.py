@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from pytest_rmqha.config.source.shipped import reference_agreement
 from tests.mutation import counted_gates, judging, run_mutants, shape_runs, shapes, table
 from tests.mutation.shapes import SHAPES, build_files
 from tests.plugin.bad_input import machine
@@ -76,13 +77,14 @@ def test_shape_is_planned_without_a_defect(shape, tmp_path):
     shapes.main([str(tmp_path)])
     words = ["verify", shape.id, "--plan", "--json"]
 
+    words.append(f"--agreement={reference_agreement()}")
     process = machine.run("rmqha", words, tmp_path, os.environ, machine.keep_interpreter)
 
     assert process.code == 0, process.err
     plan = json.loads(process.out)
     assert plan["series"] == shape.series
     assert [host["address"] for host in plan["hosts"]] == list(shape.addresses.values())
-    assert [finding for finding in plan["defects"] if finding["kind"] != "risk"] == []
+    assert [finding for finding in plan["defects"] if finding["kind"] != "risk" and not finding["is_accepted"]] == []
     assert plan["findings"] + plan["obstacles"] + plan["ignored"] == []
 
 

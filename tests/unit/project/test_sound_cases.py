@@ -3,6 +3,7 @@
 import pytest
 
 from pytest_rmqha.commands.fix import request as fix_request
+from pytest_rmqha.config.agreement.harms import DECISIONS
 from pytest_rmqha.config.diagnosis.stack_findings import list_findings
 from pytest_rmqha.config.source.findings import FindingKind
 from tests.mutation.mutant import Harmless
@@ -19,7 +20,8 @@ def list_rules(kind, *words):
 
 
 def list_defects(*words):
-    return list_rules(FindingKind.DEFECT, *words)
+    """Leave out the losses that RabbitMQ is known for, which the benchmark's agreement accepts."""
+    return [rule for rule in list_rules(FindingKind.DEFECT, *words) if rule not in DECISIONS]
 
 
 def list_defects_of_case(case, folder):

@@ -56,5 +56,7 @@ def test_an_older_run_has_its_outages_in_its_ledgers(tmp_path: Path) -> None:
 
 def test_a_merge_has_the_outages_of_all_its_runs(tmp_path: Path) -> None:
     runs = [read_manifest(write_run(tmp_path, old_manifest(name)), asked_by="x") for name in ("one", "two")]
+    later = [replace(outage, at="2025-01-01T01:00:00.000+00:00") for outage in runs[1].outages[EXPERIMENT]]
+    runs[1] = runs[1].model_copy(update={"outages": {EXPERIMENT: later}})
     fault_outages = merge(runs, "whole").outages[EXPERIMENT]
     assert [outage.seconds for outage in fault_outages] == pytest.approx([6.32, 0.0, 6.32, 0.0])

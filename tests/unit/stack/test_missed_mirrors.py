@@ -41,7 +41,7 @@ def test_every_broker_starts_its_mirrors_once_all_have_booted(make_cluster):
 
     start_missed_mirrors(cluster)
 
-    risks = {event.subject: event.data["known_risk"] for event in cluster.timeline.events}
+    risks = {event.subject: event.data["condition"] for event in cluster.timeline.events}
     assert risks == {"queue orders in vhost shop": MISSED_MIRRORS, "the queues of the tests": MISSED_MIRRORS}
     assert count_starts(cluster) == [1, 1, 1]
 

@@ -101,7 +101,7 @@ def test_queues_of_a_killed_run_are_deleted_before_a_kept_stack_is_checked(monke
 def test_reuse_command_selects_the_same_topology_and_files(tmp_path, topology, config):
     (tmp_path / "our files").mkdir()
     for name in ("our files/rabbitmq.conf", "our stack.yaml", "3node.yaml"):
-        (tmp_path / name).touch()
+        (tmp_path / name).write_text("# no settings\n")
     variables = {"RMQ_TOPOLOGY": topology, "RMQ_CONFIG": config}
     first = resolve(lambda _: None, variables, lambda _: None, here=tmp_path, beside_ini=tmp_path)
     files = SimpleNamespace(deployment=import_deployment(first, make_topology(1, balancers=0)))

@@ -158,7 +158,7 @@ def no_settings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
 @pytest.mark.usefixtures("no_settings")
 def test_settings_are_read_as_pytest_reads_them(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTEST_ADDOPTS", "--rmq-version=4.0 --rmq-seed=1")
-    settings = verify.parse_settings(["--rmq-version=4.3", "--rmq-version", "3.8", "-k", "x", "--rmq-plan"])
+    settings = verify.parse_settings(["--rmq-version", "3.8", "-k", "x", "--rmq-plan"])
     assert (settings.version, settings.seed, settings.plan) == ("3.8", 1, True)
 
 

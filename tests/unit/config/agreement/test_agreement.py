@@ -219,7 +219,11 @@ def test_schema_is_current_and_matches_the_fields_that_are_read() -> None:
         required = [field for field in fields if field != "vhost"]
         if name == "known_failures":
             required = []  # they depend on the form of the entry
-        assert published["properties"][name]["items"]["required"] == required
+        entry = published["properties"][name]["items"]
+        if name == "deviations":
+            entry, of_defect = entry["anyOf"]
+            assert of_defect["required"] == ["defect", "owner", "reason", "expires"]
+        assert entry["required"] == required
 
 
 def test_lossy_queues_match_by_pattern_and_optionally_by_vhost(tmp_path: Path) -> None:

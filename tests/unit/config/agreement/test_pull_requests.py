@@ -256,7 +256,8 @@ def test_own_remedies_pass_as_repairs(adopt, tmp_path, stack, series):
     apply_rules(workspace, *editable, series=series)
 
     items = compare(read_baseline(workspace.folder, repository.terms))
-    assert list_causes(items, "new") == set()
+    # A queue that gets a mirror is better off, but somebody must accept the races of mirrors.
+    assert list_causes(items, "new") == ({"definitions.mirrored-queues"} if stack == LEGACY else set())
     assert list_causes(items, "repaired") >= set(editable)
 
 

@@ -17,6 +17,7 @@ from pytest_rmqha.config.diagnosis.deployment_examples import DATA_VOLUME, HOSTN
 from pytest_rmqha.config.diagnosis.examples import LOAD_DEFINITIONS, haproxy_cfg, rabbitmq_conf
 from pytest_rmqha.config.diagnosis.rule import Certainty
 from pytest_rmqha.config.diagnosis.rules import ALL_RULES
+from pytest_rmqha.config.diagnosis.rules.known_losses import FAULTY_RELEASE
 from pytest_rmqha.config.diagnosis.stack_check import match_configuration
 from pytest_rmqha.config.diagnosis.stack_findings import list_findings
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -75,7 +76,8 @@ def test_rule_reports_its_example_only_before_the_correction(rule, tmp_path):
     assert finding.kind == ("defect" if rule.can_claim(Certainty.DEFECT) else "risk")
     assert Path(finding.file).is_file() and finding.line and finding.subject
     assert clean(finding.text) == finding.text
-    assert find(tmp_path / "after", example.after, rule.id, example.series) == []
+    later_series = "4.1" if rule.id == FAULTY_RELEASE else example.series  # its correction is an upgrade
+    assert find(tmp_path / "after", example.after, rule.id, later_series) == []
 
 
 @pytest.mark.slow

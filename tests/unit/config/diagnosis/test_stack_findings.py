@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.commands.fix import request as fix_request
+from pytest_rmqha.config.agreement.harms import DECISIONS
 from pytest_rmqha.config.diagnosis.stack_findings import list_findings
 from pytest_rmqha.config.rabbitmq.declared_queues import resolve_queues, resolve_routers
 from pytest_rmqha.config.rabbitmq.definitions import Definitions
@@ -70,7 +71,8 @@ def read_stack(folder, series="3.13", settings=(), script="", **sections):
 
 def list_stated(folder, lossy=(), **stack):
     findings = list_findings(*read_stack(folder, **stack), lossy=lossy)
-    return [finding for finding in findings if finding.kind and finding.rule.startswith(("rabbitmq.", "definitions."))]
+    stated = [finding for finding in findings if finding.kind and finding.rule not in DECISIONS]
+    return [finding for finding in stated if finding.rule.startswith(("rabbitmq.", "definitions."))]
 
 
 def summarise(folder, **stack):

@@ -72,7 +72,7 @@ def test_no_defect_rests_on_what_only_the_broker_can_evaluate(text, tmp_path):
 
     findings = list_all_findings(write_pair(tmp_path, changes))
 
-    assert not [finding.rule for finding in findings if finding.kind == "defect"]
+    assert {finding.rule for finding in findings if finding.kind == "defect"} == {"deployment.release-loses-messages"}
     assert any(finding.severity == "not checked" for finding in findings)
 
 

@@ -1,28 +1,25 @@
-"""The copy generates its Erlang cookie, and says so where that hides a difference between the brokers' files."""
+"""The copy generates its Erlang cookie, so the import compares those in the brokers' folders."""
 
 import pytest
 
-from pytest_rmqha.config.source.deployment import UntestedPart
 from tests.support.inputs.server_folders import write_and_load
 
 
-def list_notes(folder, *cookies):
+def find_odd_cookies(folder, *cookies):
     files = {}
     for number, cookie in enumerate(cookies, 1):
         files[f"mq{number}/etc/rabbitmq/rabbitmq.conf"] = ""
         if cookie:
             files[f"mq{number}/var/lib/rabbitmq/.erlang.cookie"] = cookie
-    return [text for text in write_and_load(folder, files).assumptions if "Erlang cookie" in text]
+    return write_and_load(folder, files).odd_cookies
 
 
-def test_different_cookies_are_listed_as_not_tested_without_their_values(tmp_path):
-    [note] = list_notes(tmp_path, "EXAMPLEONE", "EXAMPLETWO", "EXAMPLEONE")
+def test_cookie_that_differs_from_the_others_is_named_by_its_file(tmp_path):
+    odd_cookies = find_odd_cookies(tmp_path, "EXAMPLEONE", "EXAMPLETWO", "EXAMPLEONE")
 
-    assert isinstance(note, UntestedPart)
-    assert "(mq1, mq3; mq2)" in note
-    assert "EXAMPLE" not in note
+    assert odd_cookies == {"mq2": tmp_path / "mq2/var/lib/rabbitmq/.erlang.cookie"}
 
 
 @pytest.mark.parametrize("last", ["EXAMPLEONE\n", ""], ids=["same", "absent"])
 def test_cookies_that_agree_are_not_mentioned(last, tmp_path):
-    assert list_notes(tmp_path, "EXAMPLEONE", "EXAMPLEONE", last) == []
+    assert find_odd_cookies(tmp_path, "EXAMPLEONE", "EXAMPLEONE", last) == {}

@@ -2,6 +2,7 @@
 
 import pytest
 
+from pytest_rmqha.config.agreement.harms import DECISIONS
 from pytest_rmqha.config.diagnosis.stack_findings import list_findings
 from pytest_rmqha.config.editing.changes import NeedsChoice
 from pytest_rmqha.config.source.findings import FindingKind
@@ -47,7 +48,7 @@ def test_both_plans_name_the_same_defects(case_id, tmp_path):
     final_files = plan.decisions[-1].files_after if plan.decisions else workspace.files
     remaining = {finding.rule for finding in list_findings(final_files, series) if finding.kind is FindingKind.DEFECT}
     assert listed <= stated
-    assert remaining & stated <= listed
+    assert remaining & stated <= listed | set(DECISIONS)
 
 
 @pytest.mark.slow

@@ -74,7 +74,7 @@ def test_nginx_can_read_the_status_page_despite_the_umask_of_keepalived(tmp_path
 
 def test_writing_a_mistake_prints_the_tests_that_detect_it(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["guest", str(tmp_path / "config")]) == 0
-    assert f"--rmq-config={tmp_path}/config -k 'test_no_default_login" in capsys.readouterr().out
+    assert re.search(f"--rmq-config={tmp_path}/config --rmq-agreement=.* -k 'test_no_default", capsys.readouterr().out)
     assert all(set(mistake.shown_by) <= set(index_tests()) for mistake in MISTAKES.values())
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.base.masking.known import clean, masked
+from pytest_rmqha.base.masking.known import clean, mask_known
 from pytest_rmqha.base.masking.words import MASKED
 from pytest_rmqha.procedures.upgrade.script.rendering import FILE_NAME, set_result
 from pytest_rmqha.results.model import Manifest
@@ -28,7 +28,7 @@ def save_script(config: pytest.Config, script: str, output: str) -> None:
     """Write the script and what it printed, unless the rehearsal ended before it had one."""
     if script:
         folder = config.stash[RUN].folder
-        (folder / FILE_NAME).write_text(masked(script), encoding="utf-8")
+        (folder / FILE_NAME).write_text(mask_known(script), encoding="utf-8")
         (folder / OUTPUT).write_text(clean(output), encoding="utf-8")
 
 
@@ -37,7 +37,7 @@ def complete_script(folder: Path, manifest: Manifest) -> None:
     file = folder / FILE_NAME
     if not file.exists():
         return
-    script = masked(file.read_text(encoding="utf-8"))
+    script = mask_known(file.read_text(encoding="utf-8"))
     refusal = IS_MASKED if MASKED in script else _explain_refusal(manifest)
     has_gate = manifest.setting("upgrade_first") and not overall_result(manifest).open
     file.write_text(set_result(script, refusal, "" if has_gate or refusal else WITHOUT_GATE), encoding="utf-8")

@@ -129,10 +129,11 @@ def learn_environment(environment: Mapping[str, str], arguments: Sequence[str] =
 
 def masked(text: str) -> str:
     """Mask private keys, opaque text and known secrets, except plain words. This is safe for any text, even code."""
-    return _mask_distinctive(mask_opaque(text))
+    return mask_known(mask_opaque(text))
 
 
-def _mask_distinctive(text: str) -> str:
+def mask_known(text: str) -> str:
+    """Mask private keys and known secrets only. A script of ours may share a command with one of the user's."""
     text = _mask_outside_exempt(text, _known.mask_distinctive)
     if "PRIVATE KEY" in text:
         text = _PRIVATE_KEY.sub(rf"\1{MASKED}", text)
@@ -154,7 +155,7 @@ def _redact_lines(text: str) -> str:
 
 
 def _mask_secrets(text: str) -> str:
-    return _mask_distinctive(_mask_outside_exempt(text, _known.masked))
+    return mask_known(_mask_outside_exempt(text, _known.masked))
 
 
 def masked_data(value: Any) -> Any:
@@ -182,6 +183,6 @@ def mask_within(value: Any, module: str) -> Any:
 def mask_file(path: Path) -> None:
     """Rewrite the file if it contains a known secret."""
     text = path.read_bytes().decode("utf-8", "surrogateescape")
-    redacted = masked(text)
+    redacted = mask_known(text) if path.suffix == ".sh" else masked(text)
     if redacted != text:
         path.write_bytes(redacted.encode("utf-8", "surrogateescape"))

@@ -32,6 +32,7 @@ _AMOUNT = re.compile(r"[\d_.]+[A-Za-z]{0,3}")  # 134217728, 1.5GB
 _STARTS_COMMAND = re.compile(r"[|&{!]+|.*;|if|then|elif|else|do|while|until|sudo|exec|[A-Za-z_]\w*=\S*|[\w*|\"]+\)")
 """Matches a word after which a shell expects a program, such as ``&&``, ``then`` or ``MASTER)``."""
 _ENDS_COMMAND = re.compile(r"[;&|]")
+_SUBCOMMAND = re.compile(r"[a-z]+(?:_[a-z]+)*")  # join_cluster
 _SUBSTITUTION = re.compile(r"\$\(|`")
 _TAKES_ONLY_NAMES = frozenset({"systemctl", "service", "kill", "killall", "pkill", "pgrep", "pidof", "ip", "ping"})
 _RUNS_COMMAND = re.compile(
@@ -175,6 +176,8 @@ def find_in_command(line: str) -> Iterator[Span]:
         is_program = _SUBSTITUTION.search(word[0]) or (expects_program and not is_assignment)
         if is_program and _NAME.fullmatch(core[0]):
             program = PurePosixPath(core[0]).name
+        elif program.startswith("rabbitmq") and _SUBCOMMAND.fullmatch(core[0]):
+            program = ""
         elif program not in _TAKES_ONLY_NAMES or not _NAME.fullmatch(core[0]):
             yield from _judge(word)
 

@@ -27,9 +27,10 @@ _BETWEEN_ENTRIES = re.compile(r'(?<=\}), ?(?=\{"\w)')
 """Matches the comma in ``},{"name"``, which cannot be within a string of JSON."""
 _TOKEN = re.compile(r"(?=[\w+-]*\d)(?=[\w+-]*[A-Za-z])[\w+-]{8,}|[A-Za-z]{16,}")
 """Matches what is unlikely to be a word of our own messages, such as ``T04x9Qe7Lp``."""
-_PHRASE_START = re.compile(r"""(?<![^\s"'{,])[^\s"'{,]""")
-"""Matches the first character of a word. A message may quote a line from any word on."""
-_MAX_CONTEXT = 120  # characters before opaque text; a whole export can be on one line
+_WORD = re.compile(r"""[^\s"'{,]+""")
+"""Matches a word without its quotes. A message may quote a line from any word on."""
+_PLAIN_WORD = re.compile(r"[A-Za-z_-]+\W?")  # failover
+_MAX_CONTEXT = 200  # characters before opaque text; a whole export can be on one line
 
 
 class _OpaqueText(NamedTuple):
@@ -79,21 +80,27 @@ def _find_opaque_text(file: ConfigFile) -> _OpaqueText:
 
 
 def _list_phrases(line: str, spans: Sequence[Span]) -> Iterator[tuple[str, str]]:
-    """Yield each run of opaque text with the word before it, as it is written and masked."""
-    phrase_start = 0
-    run: list[Span] = []
+    """Yield each piece of opaque text with enough of the line before it, as it is written and masked."""
     for start, end in spans:
-        gap_start = run[-1][1] if run else 0
-        words = _PHRASE_START.finditer(line, max(gap_start, start - _MAX_CONTEXT), start)
-        word_starts = [word.start() for word in words if any(map(str.isalpha, line[word.start() : start]))]
-        if word_starts:
-            phrase_start = word_starts[-1]
-            run = []
-        elif not run:
-            continue  # without a word before it, it would be masked in any sentence
-        run.append((start, end))
-        phrase = line[phrase_start:end]
-        yield phrase, opaque.replace_spans(phrase, [(first - phrase_start, last - phrase_start) for first, last in run])
+        for phrase_start in _find_phrase_starts(line, (start, end), spans):
+            phrase = line[phrase_start:end]
+            within = [
+                (first - phrase_start, last - phrase_start) for first, last in spans if phrase_start < first < end
+            ]
+            yield phrase, opaque.replace_spans(phrase, within)
+
+
+def _find_phrase_starts(line: str, span: Span, spans: Sequence[Span]) -> list[int]:
+    """Return where a quote of this span may begin. Two plain words, such as "is now", could be in any sentence."""
+    start, end = span
+    readable = []
+    for word in _WORD.finditer(line, max(0, start - _MAX_CONTEXT), start):
+        is_opaque = any(first <= word.start() < last for first, last in spans)
+        if not is_opaque and any(character.isalpha() for character in word[0]):
+            readable.append(word)
+    if not _PLAIN_WORD.fullmatch(line, start, end):
+        return [word.start() for word in readable[-1:]]
+    return [word.start() for word in readable if word is readable[0] or "/" in word[0]]
 
 
 def extract_secrets(files: Iterable[ConfigFile]) -> frozenset[str]:

@@ -86,6 +86,14 @@ def test_plain_word_is_masked_in_its_command_and_a_token_anywhere() -> None:
     assert clean("the failover to edge-proxy01 sent Xk29dkq1") == "the failover to edge-proxy01 sent ***"
 
 
+def test_words_of_a_script_are_not_masked_in_our_own_sentences() -> None:
+    register_secrets([make_file("tell.sh", 'logger "the VIP is now here"\nrabbitmqctl enable_feature_flag all\n')])
+    advice = "it is now executable; run rabbitmqctl enable_feature_flag all"
+
+    assert clean(advice) == advice
+    assert clean('logger "the VIP is now here"') == 'logger "*** VIP is *** ***"'
+
+
 def test_option_after_a_folder_named_password_is_no_secret() -> None:
     learn_environment({}, ["ldap-password-case", "--plan"])
 

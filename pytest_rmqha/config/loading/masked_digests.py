@@ -23,8 +23,8 @@ def compute_masked_digests(files: Iterable[ConfigFile]) -> dict[str, str]:
     """Return the digests of a member's files, under the names that ``compute_digests`` gives them."""
     all_files = list(files)
     secrets = extract_secrets(all_files)
-    digests = [_hash_masked(replace(file, origin=Path()), secrets) for file in all_files]
-    return dict(zip(compute_digests(all_files), digests, strict=True))
+    masked_digests = {file.sha256: _hash_masked(replace(file, origin=Path()), secrets) for file in all_files}
+    return {name: masked_digests[digest] for name, digest in compute_digests(all_files).items()}
 
 
 @lru_cache(maxsize=64)  # members usually have the same files

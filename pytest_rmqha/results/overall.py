@@ -27,6 +27,7 @@ from pytest_rmqha.results.upgrade import assemble_upgrade
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE, place
 
 TESTS_FAILED = 1
+USAGE_ERROR = 4
 NORMAL_EXITS = (None, 0, TESTS_FAILED, 2, 5)
 """pytest's exit status of a run that is unfinished, has passed, has failed, was interrupted or had no tests."""
 MAX_DIFFERENCES = 3
@@ -282,6 +283,8 @@ def _find_session_problems(manifest: Manifest) -> Iterator[OpenItem]:
 
 def describe_unexplained_exit(manifest: Manifest) -> str:
     """Describe an exit status that the results do not explain, so that a merge cannot hide it. Otherwise return ""."""
+    if manifest.exit_status == USAGE_ERROR and manifest.setting("resume") and not manifest.scenarios:
+        return ""  # it was refused before its first test, and lists all of them as not reached
     if manifest.exit_status not in NORMAL_EXITS:
         return f"{manifest.run} ended with exit status {manifest.exit_status}"
     if manifest.exit_status == TESTS_FAILED and not _has_reason_to_fail(manifest):

@@ -229,7 +229,7 @@ def test_changed_stack_with_the_same_names_is_not_resumed(
     assert run_scenarios(*on_stack, resume_newest(pytester)).ret == pytest.ExitCode.USAGE_ERROR
     fake_backend.set_balancer(**original)
     resumed = run_scenarios(*on_stack, resume_newest(pytester))
-    assert resumed.ret != pytest.ExitCode.USAGE_ERROR
+    assert resumed.ret == pytest.ExitCode.OK
     assert list_passed_letters(resumed) == {"b", "c", "d"}
 
 

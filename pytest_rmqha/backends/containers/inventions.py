@@ -5,6 +5,7 @@ No fault can show that such a thing is missing. So a run is undecided until the 
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -12,11 +13,12 @@ from pytest_rmqha.config.diagnosis.check_needs import (
     find_export_of_users,
     list_declared_users,
     list_management_checks,
+    list_other_logins,
     list_supplied_logins,
 )
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
-from pytest_rmqha.config.haproxy.check_logins import CHECK_USER_TAGS, WRITING_LOGIN_VARIABLE
+from pytest_rmqha.config.haproxy.check_logins import CHECK_USER_TAGS, WRITING_LOGIN_VARIABLE, CheckLogin
 from pytest_rmqha.config.haproxy.removed_keywords import (
     ADDRESS_IN_HEADING_SINCE,
     find_headings_with_address,
@@ -42,18 +44,28 @@ def list_inventions(files: Configuration, image: str) -> list[Assumption]:
 
     On the hosts of the reference stack they decide nothing, because there is no real stack that could lack them.
     """
-    stack = StackContext(list(files.members.values()), facts=TopologyFacts.of_topology(files.topology, files))
     inventions = []
-    for balancer in files.topology.balancers:
-        context = Context(stack, files.members[balancer.service])
-        if balancer.program != HAPROXY or context.haproxy is None:
-            continue
+    for balancer, context in _read_balancers(files):
         inventions += [*_list_users(files, context), *_list_plugins(files, context)]
         if find_haproxy_series(image):  # any other image neither gets the variable, nor has its syntax translated
             inventions += [*_list_variables(balancer, context), *_list_versions(balancer, context)]
     if files.deployment.uses_reference_files:
         inventions = [replace(invention, is_essential=False) for invention in inventions]
     return [replace(invention, is_invented=True) for invention in dict.fromkeys(inventions)]
+
+
+def list_invented_logins(files: Configuration) -> list[CheckLogin]:
+    """Return the logins of health checks, other than the manual's two, whose users the copy must create."""
+    logins = [login for _, context in _read_balancers(files) for login, _ in list_other_logins(context)]
+    return list(dict.fromkeys(logins))
+
+
+def _read_balancers(files: Configuration) -> Iterator[tuple[BalancerSpec, Context]]:
+    stack = StackContext(list(files.members.values()), facts=TopologyFacts.of_topology(files.topology, files))
+    for balancer in files.topology.balancers:
+        context = Context(stack, files.members[balancer.service])
+        if balancer.program == HAPROXY and context.haproxy is not None:
+            yield balancer, context
 
 
 def locate_assumption(assumption: Assumption, file: ConfigFile, line: int) -> Assumption:
@@ -72,17 +84,22 @@ def _list_users(files: Configuration, balancer: Context) -> Iterator[Assumption]
         return
     for login in list_supplied_logins(balancer):
         if login.user not in list_declared_users(balancer.stack):
-            tag = CHECK_USER_TAGS[login.user]
-            assumption = Assumption(
-                kind=AssumptionKind.USER,
-                subject=login.user,
-                host=files.topology.brokers[0].service,
-                text=f"no file declares the health check's user {login.user}, so the run creates it. {_HARM}",
-                is_essential=True,
-                command=f"rabbitmqctl -q list_users | grep -E '^{login.user}\\s.*({tag}|administrator)'",
-                precondition="as root",
-            )
-            yield _locate(assumption, balancer, login.line)
+            yield _locate(_assume_user(files, login.user, CHECK_USER_TAGS[login.user]), balancer, login.line)
+    for other_login, line in list_other_logins(balancer):
+        yield _locate(_assume_user(files, other_login.user, "management|monitoring|policymaker"), balancer, line)
+
+
+def _assume_user(files: Configuration, user: str, tags: str) -> Assumption:
+    pattern = shlex.quote(f"^{user}\\s.*({tags}|administrator)")
+    return Assumption(
+        kind=AssumptionKind.USER,
+        subject=user,
+        host=files.topology.brokers[0].service,
+        text=f"no file declares the health check's user {user}, so the run creates it. {_HARM}",
+        is_essential=True,
+        command=f"rabbitmqctl -q list_users | grep -E {pattern}",
+        precondition="as root",
+    )
 
 
 def _list_variables(spec: BalancerSpec, balancer: Context) -> Iterator[Assumption]:

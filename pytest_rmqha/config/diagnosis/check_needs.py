@@ -9,11 +9,13 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.stack_context import StackContext
+from pytest_rmqha.config.diagnosis.stack_context import GUEST, StackContext
 from pytest_rmqha.config.haproxy.check_logins import (
+    CHECK_USER_TAGS,
     MEMBER_USER,
     WRITING_LOGIN_VARIABLE,
     WRITING_USER,
+    CheckLogin,
     list_check_directives,
     list_check_logins,
 )
@@ -42,6 +44,30 @@ def list_supplied_logins(balancer: Context) -> Iterator[SuppliedLogin]:
             yield SuppliedLogin(WRITING_USER, variable_line, lacks_variable=not users)
         if MEMBER_USER in users:
             yield SuppliedLogin(MEMBER_USER, _find_login_line(section), lacks_variable=False)
+
+
+def list_other_logins(balancer: Context) -> Iterator[tuple[CheckLogin, int]]:
+    """Yield the logins of any other check, with their lines, if the files leave open whether the user exists."""
+    if find_export_of_users(balancer.stack):
+        return
+    known_users = {GUEST, *CHECK_USER_TAGS, *list_declared_users(balancer.stack)}
+    for section in _list_checking_sections(balancer):
+        for login in list_check_logins(section):
+            if login.user not in known_users and not _is_added_at_start(login.user, balancer.stack):
+                yield login, _find_login_line(section)
+
+
+def _is_added_at_start(user: str, stack: StackContext) -> bool:
+    """Return whether a broker's own start script may create the user, which it then does in the copy too."""
+    files = stack.configuration
+    if files is None or not files.deployment.allows_start_scripts:
+        return False
+    for name, broker_files in files.brokers.items():
+        scripts = [file.text for file in broker_files if file.is_script]
+        text = "\n".join([*scripts, str(files.deployment.services[name].settings)])
+        if "add_user" in text and user in text:
+            return True
+    return False
 
 
 def _list_checking_sections(balancer: Context) -> list[Section]:

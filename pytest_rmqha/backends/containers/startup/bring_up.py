@@ -23,6 +23,7 @@ from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.adapters.open_files import granted_limits, is_granted
 from pytest_rmqha.backends.containers.balancer_notes import note_changes
 from pytest_rmqha.backends.containers.disks import HIGHEST_LIMIT, find_stray_data
+from pytest_rmqha.backends.containers.inventions import list_invented_logins
 from pytest_rmqha.backends.containers.member_files import copy_broker_files as copy_broker_files
 from pytest_rmqha.backends.containers.member_files import copy_files as copy_files
 from pytest_rmqha.backends.containers.member_files import find_changed_files as find_changed_files
@@ -318,6 +319,11 @@ def add_check_users(stack: Parts) -> None:
     for configuration in configurations:
         if login := configuration.undeclared_member_login:
             api.put_user(login.user, login.password, tags=MEMBER_TAG)
+        for login in list_invented_logins(configuration):
+            # The files do not show its rights, so it gets all that a check may need.
+            api.put_user(login.user, login.password, tags="monitoring,policymaker")
+            for vhost in api.get("vhosts"):
+                api.put_permissions(vhost["name"], login.user)
 
 
 def choose_check_password(configurations: Sequence[Configuration], secrets: Secrets) -> str | None:

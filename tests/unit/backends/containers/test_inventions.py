@@ -2,10 +2,12 @@
 
 import base64
 import json
+from unittest.mock import Mock, call
 
 import pytest
 
 from pytest_rmqha.backends.containers.inventions import list_inventions
+from pytest_rmqha.backends.containers.startup.bring_up import add_check_users
 from pytest_rmqha.config.diagnosis.stack_findings import list_findings
 from pytest_rmqha.model.expectations.series import Series
 from tests.support.inputs.balancer_copies import (
@@ -42,6 +44,7 @@ def with_users(*names, is_export=True):
 
 WRITING_CHECK = with_login("${BROKER_CHECK}")
 MEMBERSHIP_CHECK = with_login(encode("cluster-member"))
+OWN_CHECK = with_login(encode("monitor"))
 SET_VARIABLE = [
     (f"{host}/etc/default/haproxy", "", f"BROKER_CHECK={encode('balancer-check')}\n") for host in ("east", "west")
 ]
@@ -70,6 +73,9 @@ def list_defects(files):
         ([WRITING_CHECK, *SET_VARIABLE, with_users("shop", is_export=False)], [USER], False),
         ([MEMBERSHIP_CHECK, with_users("shop")], [], True),
         ([MEMBERSHIP_CHECK, with_users("shop"), LOADED_AT_BOOT], ["user cluster-member on mq1"], False),
+        ([OWN_CHECK], ["user monitor on mq1"], False),
+        ([OWN_CHECK, with_users("monitor", is_export=False)], [], False),
+        ([with_login(encode("guest"))], [], False),
     ],
 )
 def test_login_of_a_health_check(tmp_path, changes, unconfirmed, is_defect):
@@ -77,6 +83,18 @@ def test_login_of_a_health_check(tmp_path, changes, unconfirmed, is_defect):
 
     assert list_unconfirmed(files) == unconfirmed
     assert list_defects(files) == ({"haproxy.check-user-missing"} if is_defect else set())
+
+
+@pytest.mark.parametrize(("changes", "is_created"), [([], True), ([with_users("shop")], False)])
+def test_copy_creates_the_user_of_any_check_unless_an_export_lacks_it(tmp_path, changes, is_created):
+    files = load_servers(tmp_path, PLUGINS, OWN_CHECK, *changes)
+    api = Mock(**{"get.return_value": [{"name": "/"}]})
+    stack = Mock(configuration=files, tested=Mock(configuration=files), upgrade_path=None, nodes=[Mock(api=api)])
+
+    add_check_users(stack)
+
+    assert (call("monitor", "secret", tags="monitoring,policymaker") in api.put_user.mock_calls) is is_created
+    assert (call("/", "monitor") in api.put_permissions.mock_calls) is is_created
 
 
 ASKS_API = (HAPROXY, "option tcp-check", "option tcp-check\n    tcp-check connect port 15672")

@@ -60,8 +60,10 @@ _DEFINITIONS_NAME = re.compile(
 )
 _MINOR_KEY = re.compile(r'"(?:users|bindings|(?:global_)?parameters)"\s*:\s*\[|"vhost"\s*:')
 """Matches ``"users": [`` or ``"vhost":``. Other programs have such keys too."""
-_CLUSTER_COMMAND = re.compile(r"join_cluster|import_definitions|ha-mode|queue[-_]type")
-"""Matches in a command that joins brokers or may replicate queues, such as ``--default-queue-type quorum``."""
+_CLUSTER_COMMAND = re.compile(r"join_cluster|import_definitions|queue[-_]type|ha-mode\W*(?:[:=]|all|exactly|nodes)")
+"""Matches in a command that joins brokers or may replicate queues, such as ``"ha-mode":``, but not ``grep ha-mode``."""
+_AGREEMENT_KEY = re.compile(r"^(?:known_failures|deviations):", re.MULTILINE)
+"""Matches a key of an agreement, whose entries quote the lines of defects."""
 _RECIPE_NAME = re.compile(r"(?i).*dockerfile.*|.*\.(?:ya?ml|tf)")
 """Matches ``Dockerfile`` or ``compose.yaml``: the files that may have commands in them, without being scripts."""
 _RUNS_CONTAINER = re.compile(r"\b(?:docker|podman) (?:container )?(?:run|create)\s")
@@ -94,7 +96,7 @@ def list_setup_commands(deployment: Deployment) -> Iterator[SourceLine]:
 
     for path in dict.fromkeys(paths):
         text = read_head(path)
-        if _CLUSTER_COMMAND.search(text):
+        if _CLUSTER_COMMAND.search(text) and not _AGREEMENT_KEY.search(text):
             file = ConfigFile(
                 name=path.name, origin=path, target="", content=text.encode(), mode=0o644, folder=deployment.folder
             )

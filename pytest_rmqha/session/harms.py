@@ -47,15 +47,17 @@ def check_defects(config: pytest.Config) -> tuple[list[Verdict], list[Note]]:
     """Return the checks of the defects, and the conditions that follow from the risks."""
     findings = _list_findings(config)
     files = _load_files(config)
-    verdicts = harms.check_harms(harms.select_harms(findings, config.stash[AGREEMENT]), files)
-    return verdicts, list(harms.list_conditions(findings, files))
+    terms = config.stash[AGREEMENT]
+    day = get_day(config)
+    verdicts = harms.check_harms(harms.select_harms(findings, terms, day), files)
+    return verdicts, list(harms.list_conditions(findings, files, terms, day))
 
 
 def has_unaccepted_harm(config: pytest.Config) -> bool:
     """Return whether the user's files prove a loss or an outage that the agreement does not accept."""
     if not config.stash[CONFIGURATION].own:
         return False
-    proven = harms.select_harms(_list_findings(config), config.stash[AGREEMENT])
+    proven = harms.select_harms(_list_findings(config), config.stash[AGREEMENT], get_day(config))
     return not all(finding.is_accepted for finding in proven)
 
 

@@ -34,6 +34,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.application import read_application
 from pytest_rmqha.deployment.cluster_state import has_stock_brokers, refuse_unknown_flags
+from pytest_rmqha.deployment.compose.broker_image import is_official, read_version
 from pytest_rmqha.deployment.describe import Description
 from pytest_rmqha.deployment.problems import Problems
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
@@ -94,7 +95,9 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
 
     settings = resolve_store(settings, topology)
     deployment = import_deployment(settings, topology)
-    settings = settings.with_release(settings.asked_patch, deployment.stated_version, version, deployment.version)
+    # What a floating tag means on this machine says nothing about the user's brokers.
+    image_release = read_version(image) if image and is_official(image) else version
+    settings = settings.with_release(settings.asked_patch, deployment.stated_version, image_release, deployment.version)
     settings = _settle_asked_patch(settings, deployment.stated_version, version)
     if not settings.image and has_stock_brokers(deployment):  # otherwise an upgrade asks the brokers for their flags
         refuse_unknown_flags(deployment)

@@ -55,19 +55,23 @@ def mark_accepted(findings: Iterable[Finding], terms: AgreementTerms, day: date)
     return marked
 
 
-def select_harms(findings: Iterable[Finding], terms: AgreementTerms) -> list[Finding]:
+def select_harms(findings: Iterable[Finding], terms: AgreementTerms, day: date) -> list[Finding]:
     """Return the defects that lose messages or cause an outage, whether or not they are accepted.
 
     If the agreement allows more time than the rule has assumed, the files prove no outage, and a fault measures it.
     """
-    harms = []
-    for finding in findings:
-        if not finding.rule or finding.kind is not FindingKind.DEFECT or finding.harm not in HARMS:
-            continue
-        prediction = RULES_BY_ID[finding.rule].predicts or SLOW_TIMERS.get(finding.rule)
-        if prediction is None or not may_be_excused(prediction, terms):
-            harms.append(finding)
-    return harms
+    return [finding for finding in findings if _is_harm(finding) and not _find_excuse(finding, terms, day)]
+
+
+def _is_harm(finding: Finding) -> bool:
+    return bool(finding.rule) and finding.kind is FindingKind.DEFECT and finding.harm in HARMS
+
+
+def _find_excuse(finding: Finding, terms: AgreementTerms, day: date) -> Prediction | None:
+    """Return what the rule predicts, if the agreement allows more time for it on that day."""
+    prediction = RULES_BY_ID[finding.rule].predicts or SLOW_TIMERS.get(finding.rule)
+    in_force = replace(terms, deviations=tuple(each for each in terms.deviations if day <= each.expires))
+    return prediction if prediction and may_be_excused(prediction, in_force) else None
 
 
 def check_harms(harms: Sequence[Finding], files: Configuration) -> list[Verdict]:
@@ -96,13 +100,24 @@ def check_harms(harms: Sequence[Finding], files: Configuration) -> list[Verdict]
     return verdicts
 
 
-def list_conditions(findings: Iterable[Finding], files: Configuration) -> Iterator[Note]:
-    """Yield a note for each risk of a loss, with its line and what it depends on."""
+def list_conditions(
+    findings: Iterable[Finding], files: Configuration, terms: AgreementTerms, day: date
+) -> Iterator[Note]:
+    """Yield a note for each risk of a loss, with its line and what it depends on.
+
+    An outage for which the agreement allows more time gets one too, if its scenario can pass by chance.
+    """
     for finding in findings:
-        if finding.rule and finding.kind is FindingKind.RISK and finding.harm is Severity.LOSS:
-            position = _locate(finding, files).position
-            name = f"{position} (this depends on {finding.depends_on})" if finding.depends_on else position
-            yield Note(CONDITION, RULES_BY_ID[finding.rule].title, (name,))
+        excuse = _find_excuse(finding, terms, day) if _is_harm(finding) else None
+        if excuse and excuse.is_race:
+            depends_on = "whether the longest outage, which a run can miss, is within the agreed time"
+        elif finding.rule and finding.kind is FindingKind.RISK and finding.harm is Severity.LOSS:
+            depends_on = finding.depends_on
+        else:
+            continue
+        position = _locate(finding, files).position
+        name = f"{position} (this depends on {depends_on})" if depends_on else position
+        yield Note(CONDITION, RULES_BY_ID[finding.rule].title, (name,))
 
 
 def _get_cause(finding: Finding) -> str:

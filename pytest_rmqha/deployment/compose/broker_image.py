@@ -20,7 +20,8 @@ from pytest_rmqha.deployment.compose.candidate import Candidate, split_image
 from pytest_rmqha.deployment.compose.container_settings import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.deployment.notes import Notes
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.expectations.series import SERIES, parse_version
+from pytest_rmqha.model.expectations.series import SERIES, is_patch_release, parse_version
+from pytest_rmqha.model.releases import parse_release
 
 COPIED_FOLDER = "copied"
 
@@ -59,8 +60,7 @@ def choose_broker_image(brokers: Sequence[Candidate], stated_version: str, notes
         return BrokerImageChoice(image="", version=stated_version)
     _reject_mixed_images(brokers, stated_version)
 
-    management_images = [image for image in images if "management" in image]
-    image = management_images[0] if management_images else images[0]
+    image = min(images, key=_rank_image)
     if not is_official(image):
         return BrokerImageChoice(image, stated_version or read_version(image))
 
@@ -72,6 +72,13 @@ def choose_broker_image(brokers: Sequence[Candidate], stated_version: str, notes
             reason = "" if "management" in broker.image else ", because the checks read the management API"
             notes.substitute(BrokerImageNote(f"{image} replaces {broker.image}{reason}."), broker.name)
     return BrokerImageChoice(image, version)
+
+
+def _rank_image(image: str) -> tuple[object, ...]:
+    """Prefer the oldest patch release, which has every known bug of the others, and then the management variant."""
+    version = read_version(image)
+    patch = parse_release(version) if is_patch_release(version) else ()
+    return not patch, patch, "management" not in image
 
 
 def _reject_mixed_images(brokers: Sequence[Candidate], stated_version: str) -> None:

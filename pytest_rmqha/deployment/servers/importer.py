@@ -179,6 +179,8 @@ def _name_unread_settings(members: Members, topology: Topology) -> dict[str, str
 def _choose_version(members: Members, exported_version: str) -> str:
     """Return the stated or the exported version, or else the one that the folder's scripts install."""
     stated_version = members.overrides.version
+    if stated_version and exported_version.startswith(f"{stated_version}."):  # the export adds the patch release
+        return exported_version
     named = None if exported_version or not members.is_copy else find_named_version(members.layout.list_loose_files())
     if named is None or explain_other_cluster(members.layout.listing.folder):  # it may be that cluster's version
         return stated_version or exported_version

@@ -183,11 +183,11 @@ def describe_series_assumptions(settings: Settings) -> list[str]:
 
 
 def known_risks(configuration: Configuration) -> list[Note]:
-    """Return the risks that no scenario of the gate covers. A rule's risk of a loss is the business of a promise."""
+    """Return what no scenario of the gate covers. A rule's risk of a loss is the business of a promise."""
     risks = []
     if configuration.deployment.skipped_setup:
         consequence = describe_skipped_setup(configuration.deployment)
-        risks.append(Note(KNOWN_RISK, consequence, configuration.deployment.skipped_setup))
+        risks.append(Note(CONDITION, consequence, configuration.deployment.skipped_setup))
     if configuration.deployment.orchestration:
         risks += [note for note in configuration.deployment.orchestration.risks if note.kind == KNOWN_RISK]
     return risks

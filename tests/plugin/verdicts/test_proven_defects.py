@@ -61,6 +61,7 @@ def judge_as_whole_gate(folder):
         ("4.0.5", (), RunVerdict.NOT_SAFE),
         ("3.13.7", (), RunVerdict.NOT_SAFE),
         ("4.0.9", ("--version=4.0.6",), RunVerdict.NOT_SAFE),
+        ("4.0.9", ("--image=rabbitmq:4.0.5-management",), RunVerdict.NOT_SAFE),
         ("4.0.5", ("--version=4.0",), RunVerdict.NOT_SAFE),
         ("4.3.0", ("--version=4.0",), RunVerdict.CONDITIONS),
         ("4.0.5", ("--version=4.0.7",), RunVerdict.SAFE),

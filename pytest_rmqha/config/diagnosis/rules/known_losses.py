@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
+from pytest_rmqha.config.diagnosis.check_needs import find_export_of_users
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.deployment_examples import compose_project
 from pytest_rmqha.config.diagnosis.entries import list_defined
@@ -23,7 +24,8 @@ from pytest_rmqha.config.diagnosis.whole_deployment import (
     once_per_deployment,
 )
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy, iter_policies
+from pytest_rmqha.config.source.config_file import ConfigFile, SourceLine
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.severity import Severity
@@ -108,12 +110,21 @@ def find_mirroring_commands(files: Configuration, context: Context) -> Iterator[
     detail = _describe_races(context)
     for line in files.deployment.setup_commands:
         if "ha-mode" in line.text and not _ONE_COPY.search(line.text):
-            is_instruction = line.file.name.lower().startswith("readme")
-            depends_on = "whether someone has followed these instructions" if is_instruction else ""
-            yield replace(make_place(line, f"policy in {line.file.name}", detail), depends_on=depends_on)
+            place = make_place(line, f"policy in {line.file.name}", detail)
+            yield replace(place, depends_on=_find_doubt(line, context))
     for setting in context.settings.with_prefix("default_policies."):
         if setting.key.endswith(".ha_mode"):
             yield replace(Place.at_setting(setting, detail), subject=BROKERS)
+
+
+def _find_doubt(command: SourceLine, context: Context) -> str:
+    """Return what keeps the files from showing that the command's policy is in effect, or an empty string."""
+    if command.file.name.lower().startswith("readme"):
+        return "whether someone has followed these instructions"
+    export = find_export_of_users(context.stack)
+    if export and not any(is_mirroring_policy(defined.policy) for defined in iter_policies(export)):
+        return f"whether someone runs this command again, because {export.origin.name} has no such policy"
+    return ""
 
 
 @finder_rule(

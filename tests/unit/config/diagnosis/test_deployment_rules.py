@@ -214,8 +214,8 @@ def test_gaps_that_a_copy_hides_fail_the_run_or_are_conditions_in_both_languages
     files = load(tmp_path, compose_project())
     findings = list_findings(files, Series("4.2"))
 
-    verdicts = check_harms(select_harms(findings, AgreementTerms()), files)
-    (condition,) = list_conditions(findings, files)
+    verdicts = check_harms(select_harms(findings, AgreementTerms(), date.min), files)
+    (condition,) = list_conditions(findings, files, AgreementTerms(), date.min)
 
     subjects = {verdict.defect: verdict.subjects.failed for verdict in verdicts}
     assert subjects["deployment.data-not-kept"] == subjects["deployment.changing-node-name"] == ("rmq1", "rmq2", "rmq3")

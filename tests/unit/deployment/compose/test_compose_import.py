@@ -120,7 +120,7 @@ def test_policies_that_no_broker_sets_are_named(
 def test_missing_policies_qualify_the_plan_and_the_verdict_until_they_are_imported(tmp_path: Path) -> None:
     deployment = load(tmp_path, brokers(), {"ha.sh": POLICY})
     (line,) = summarise_notes(known_risks(Configuration.of_deployment(deployment)))
-    assert line.startswith("known risk: ha.sh: the policies or definitions set there are MISSING")
+    assert line.startswith("condition: ha.sh: the policies or definitions set there are MISSING")
     assert describe(deployment).assumptions[0].startswith("ha.sh: the policies")
     assert not load(tmp_path, brokers(), {"d.json": EXPORT}, definitions="d.json").skipped_setup
 
@@ -337,3 +337,12 @@ def test_untestable_project_is_refused(tmp_path: Path, services: dict[str, Body]
     }
     with pytest.raises(UserInputError, match=message):
         load(tmp_path, services, files)
+
+
+@pytest.mark.parametrize("first_tag", ["4.0.10-management", "4.0-management"])
+def test_brokers_with_different_patch_releases_run_the_oldest(tmp_path: Path, first_tag: str) -> None:
+    services = brokers()
+    services["a"]["image"] = f"rabbitmq:{first_tag}"
+    services["b"]["image"] = "rabbitmq:4.0.5"
+
+    assert load(tmp_path, services, {}).version == "4.0.5"

@@ -20,6 +20,7 @@ from pytest_rmqha.settings.settings import Settings
 def derive_settings(settings: Settings, series: Series) -> Settings:
     """Return the settings of a stack that runs this series with the files of ``--rmq-new-config``, if there are any."""
     derived = replace(settings, version=series.name, store=series.store)
+    derived = derived.with_release(settings.release, *settings.asked_upgrade_patches)
     return replace_own_files(derived, settings.new_config) if settings.new_config else derived
 
 

@@ -76,6 +76,16 @@ def test_stated_release_with_a_known_loss_is_not_safe(tmp_path, verify, version,
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(("target", "verdict"), [("4.0.5", "NOT SAFE"), ("4.0.7", "unknown until a run")])
+def test_upgrade_is_judged_by_the_patch_release_of_its_target(tmp_path, target, verdict):
+    stack = write_stack(tmp_path, "3.13.7")
+
+    plan = machine.run("rmqha", ["upgrade", str(stack), f"--to={target}", "--plan"], tmp_path, {})
+
+    assert f"Expected verdict: {verdict}." in plan.out
+
+
+@pytest.mark.slow
 def test_defect_fails_a_run_of_another_scenario_and_names_its_line(tmp_path, verify):
     result = verify(write_stack(tmp_path, "3.13.7", mirrored=True), "--scenario=G14")
 

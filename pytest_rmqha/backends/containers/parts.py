@@ -128,6 +128,7 @@ class Parts(RunningStack):
 
     # ``assemble`` sets these for each release, as well as the handles that ``RunningStack`` declares.
     compose_digest: str = field(init=False, repr=False, compare=False)
+    exact_compose_digest: str = field(init=False, repr=False, compare=False)
     composition: Composition = field(init=False, repr=False, compare=False)
     project: ComposeProject = field(init=False, repr=False, compare=False)
     disks: LoopDisks = field(init=False, repr=False, compare=False)
@@ -183,7 +184,8 @@ class Parts(RunningStack):
         """Derive the Compose project, with its labels, addresses and disks, from the adopted release."""
         source, folder = self._read_compose_project()
         self.compose_digest = hash_services(source)
-        stack_digest = digest(self)  # covers compose_digest and the members' files
+        self.exact_compose_digest = hash_services(source, is_exact=True)
+        stack_digest = digest(self)  # covers exact_compose_digest and the members' files
         self.engine.helper_labels = {**build_owner_labels(self.run), DIGEST: stack_digest}
 
         self.composition = self._make_composition(source)
@@ -441,7 +443,7 @@ def list_ignored_servers(files: Configuration, balancer: str) -> frozenset[str]:
 
 def digest(stack: Parts) -> str:
     """Return a SHA-256 that identifies the stack by its Compose file, images and configuration files."""
-    inputs: list[object] = [stack.compose_digest]
+    inputs: list[object] = [stack.exact_compose_digest]
     inputs += [(role, stack.engine.image_id(tag)) for role, tag in sorted(stack.images.items())]
     inputs += [(name, _read_content(stack.engine, tag)) for name, tag in sorted(stack.built_images.items())]
     if not stack.series.store_is_by_default:

@@ -96,11 +96,15 @@ def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
     return parsed
 
 
-def hash_services(config: Mapping[str, Any]) -> str:
-    """Return a SHA-256 of the services without secrets, and without what varies between machines, such as paths."""
+def hash_services(config: Mapping[str, Any], *, is_exact: bool = False) -> str:
+    """Return a SHA-256 of the services, without what varies between machines, such as paths.
+
+    If it ``is_exact``, it covers masked text too, and must not be stored in a run's folder.
+    """
     services = config.get("services") or {}
     normalised = {name: _normalise_service(service or {}) for name, service in services.items()}
-    return hashlib.sha256(json.dumps(mask_settings(normalised), sort_keys=True).encode()).hexdigest()
+    text = json.dumps(normalised if is_exact else mask_settings(normalised), sort_keys=True)
+    return hashlib.sha256(text.encode()).hexdigest()
 
 
 def _normalise_service(service: Mapping[str, Any]) -> dict[str, Any]:

@@ -121,7 +121,7 @@ def test_a_kept_stack_is_identified_by_the_content_of_its_built_images():
         image = SimpleNamespace(attrs={"RootFS": {"Layers": [layer]}, "Config": {"Cmd": [command]}})
         images = SimpleNamespace(image_id=lambda _: image_id, client=SimpleNamespace(images={"built:1": image}))
         topology = SimpleNamespace(format_fields=lambda: "")
-        stack = SimpleNamespace(topology=topology, compose_digest="", images={}, built_images={"mq": "built:1"})
+        stack = SimpleNamespace(topology=topology, exact_compose_digest="", images={}, built_images={"mq": "built:1"})
         stack.engine, stack.imported, stack.config_files = images, None, {}
         stack.series = SimpleNamespace(store_is_by_default=True)
         return digest(stack)

@@ -17,7 +17,7 @@ from pytest_rmqha.config.haproxy.variables import expand_haproxy_config
 from pytest_rmqha.config.lint.logins import require_password_login
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.passwords import register_secrets
-from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_node_names
+from pytest_rmqha.config.rabbitmq.broker_environment import read_compose_arguments, reject_duplicate_node_names
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.deployment.cluster_state import refuse_impossible_store
@@ -66,6 +66,9 @@ def load_configuration(settings: Settings, topology: Topology, *, checks_layout:
         files.append(configuration.imported)
     for balancer_files in configuration.balancers.values():
         files += expand_haproxy_config(balancer_files)  # a variable may hold a password
+    for broker_files in configuration.brokers.values():
+        if arguments := read_compose_arguments(broker_files):  # findings quote them like the lines of a file
+            files.append(arguments)
     register_secrets(files, names=[topology.format_fields(), *(file.target for file in files)])
     for kind, name in configuration.names:
         exempt_name(kind, name)

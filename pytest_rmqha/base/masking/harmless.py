@@ -37,24 +37,30 @@ _BALANCER_WORDS = """
     level expose fd listeners operator request response inspect delay reject deny allow redirect scheme location prefix
     use var path beg end sub reg dir str int bool found len auth realm prometheus exporter silent drop tarpit sc0 sc1
     httpchk enable hide legends refresh password insecure groups defer strict reverse noreverse label scope global brd
+    fc conn insert indirect nocache sport dport
     pass ah nopreempt rate cur priority interval interface key hex process
 """
 _BROKER_WORDS = """
     ignore autoheal pause minority classic quorum stream config dns k8s consul etcd disc ram balanced client masters
     random peer internal ldap cache oauth2 amqplain external anonymous exactly automatic manual always when synced lazy
     publish dlx at most least once confirm ack never queue queues exchange heartbeat kernel net ticktime filesystem
-    management administrator monitoring policymaker hostname
+    management administrator monitoring policymaker hostname partition handling dist vm memory high watermark disk free
+    consumer channel
 """
 _WORDS = frozenset(" ".join([_GENERAL_WORDS, _COMMAND_WORDS, _HTTP_WORDS, _BALANCER_WORDS, _BROKER_WORDS]).split())
 
 _PART = re.compile(r"[^\W_]+")
 """Matches "is" and "active" in "is-active"."""
-_NUMBERED = re.compile(r"\d{1,5}(?:us|ms|[smhd]|[kmgt](?:i?b)?)?|(?:v|eth|ens|bond|local)\d{1,3}")  # 500ms, eth0
+_NUMBERED = re.compile(r"\d{1,5}(?:us|ms|[smhd]|[kmgt](?:i?b)?)?|(?:v|eth|ens|bond|local|r?mq|lb|node)\d{1,3}")
+"""Matches ``500ms`` or ``eth0``."""
+_LIKE_A_PASSWORD = re.compile(r"[A-Za-z][A-Za-z_-]+[@#!$&*+^._-]\d{3,5}\W*")
+"""Matches ``Admin@123``, whose parts are harmless on their own."""
 _MAX_DIGITS = 5  # enough for a port; a longer number may be a PIN
 _REFERENCE = re.compile(
     r"""
       %2[Ff] | \\[nrt]                                                # an escape
-    | \$\{ [\w#?@]+ \} | (?<!\w) \$ (?: [A-Za-z_]\w* | [\d?#@*!$] )   # ${STATE}, $1
+    | \$\{ [\w#?@]+ \} | (?<!\w) \$ [\d?#@*!$]                        # ${STATE}, $1
+    | (?<!\w) \$ (?: [A-Z_][A-Z\d_]* | [a-z_]+\d? ) \b                # $STATE, but not $ecretX9
     | (?<!\w) % (?:\{[\w+,]+\})? (?: [A-Za-z]{1,4} \b )?              # %{http_code}, or %ci in a log format
     """,
     re.VERBOSE,
@@ -70,7 +76,8 @@ _HARMLESS_FORM = re.compile(
     | (?:[a-z\d-]+\.){2,} [a-z]{2,8} (?::\d{1,5})?              # mq.example.org
     | [a-z\d_-]+ \. (?:com|org|net|local|internal|sh|py|log|pid|conf|cfg|json|pem|service)  # check.log
     | rabbit[\w-]* @ [\w.-]+                                    # rabbit@mq1
-    | rabbit(?:mq)?_[a-z\d_]+                                   # rabbit_auth_backend_ldap
+    | rabbit(?:mq)? (?: _ [a-z]* (?:\ds?)? )+                   # rabbit_auth_backend_ldap
+    | [1-5]\d\d (?: [,-] [1-5]\d\d )+                           # 200,204
     | (?: [\d&]?[<>]+ | (?i:unix[\w-]*): )?                     # a file, or a redirection to one
       / (?:etc|usr|s?bin|var|run|dev|opt|tmp|proc|sys|srv|home|lib|mnt|data|root|certs?) (?:/[\w.@*${}-]*)*
     | (?i: 414d5150 [\da-f]{0,8} )                              # the header of AMQP
@@ -81,7 +88,12 @@ _HARMLESS_FORM = re.compile(
 _URL = re.compile(
     r"""
     \b (?P<scheme> [a-z][a-z\d+]{1,15} ) ://
-    (?P<host> [^\s/?"'\\]* )
+    (?P<host>
+      (?: [^\s:/@"'\[]* : (?! \d+[/?] )                  # a user, and not a host with its port
+          (?P<password> [^\s/"']* | (?!\$) [^\s@"']* ) @  # people do not always escape @ and / in it
+      )?
+      [^\s/?\#"'\\]*
+    )
     (?P<target> (?: [^\s"'`\\<>|] )* )
     """,
     re.VERBOSE | re.IGNORECASE,
@@ -98,14 +110,24 @@ _RANDOM_LABEL = re.compile(r"(?<![\w-])(?=(?:[A-Za-z]*\d+[A-Za-z]){2})[A-Za-z\d]
 
 def is_harmless(word: str) -> bool:
     """Return whether the word is an option, an address or a file, or consists of listed words and a short number."""
+    if _LIKE_A_PASSWORD.fullmatch(word):
+        return False
     return bool(_HARMLESS_FORM.fullmatch(word)) or _consists_of_known_words(word)
 
 
+def find_end_of_url(word: str) -> int:
+    """Return the length of the URL with which the word begins, or 0."""
+    url = _URL.match(word)
+    return url.end() if url else 0
+
+
 def find_in_urls(text: str) -> Iterator[Span]:
-    """Yield what may be secret in the path and the query of each URL."""
+    """Yield what may be secret in the login, the path and the query of each URL."""
     if "://" not in text:
         return
     for url in _URL.finditer(text):
+        if url["password"] and url["password"] != MASKED:
+            yield url.span("password")
         login, _, _ = url["host"].rpartition("@")
         is_amqp = url["scheme"].lower().startswith("amqp")
         if login and ":" not in login and not is_amqp and not is_harmless(login):  # a token in place of a user

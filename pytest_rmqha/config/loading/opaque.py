@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from pathlib import PurePosixPath
 
-from pytest_rmqha.base.masking.harmless import Span, find_in_target, find_in_urls, is_harmless
+from pytest_rmqha.base.masking.harmless import Span, find_end_of_url, find_in_target, find_in_urls, is_harmless
 from pytest_rmqha.base.masking.words import MASKED, redact
 from pytest_rmqha.config.source.config_file import ConfigFile
 
@@ -24,13 +24,20 @@ _CORE = re.compile(
     r"""(?:--?[A-Za-z][\w-]*=|(?:[$A-Z_][A-Z\d_]*|[a-z_]+)=(?=[^=]))?(?:["'`(]|\$\()*(?P<core>.*?)["'`);]*""", re.DOTALL
 )
 """Captures a word without its quotes, and without the name in ``--name="value"`` or ``NAME=value``."""
-_NAME = re.compile(r"[a-z_][a-z\d_.-]*|[A-Z_]+\d{0,3}|[\w.${}-]*/[\w.@/${}-]+|\.[a-z]+")
+_NAME = re.compile(
+    r"""
+      (?! (?:[a-z]*\d+[a-z]){2} ) [a-z_][a-z\d_.-]*   # letters and digits alternate only in a token
+    | [A-Z_]+\d{0,3} | [\w.${}-]*/[\w.@/${}-]+ | \.[a-z]+
+    """,
+    re.VERBOSE,
+)
 """Matches a keyword, a program or a name that begins a statement: ``redis-cli``, ``VI_1`` or ``./check.sh``."""
 _QUANTITY = re.compile(r"time|limit|max|min|size|length|bytes|buf|backlog|inter|ttl|age|absolute|threshold|tune\.")
 _AMOUNT = re.compile(r"[\d_.]+[A-Za-z]{0,3}")  # 134217728, 1.5GB
 
-_STARTS_COMMAND = re.compile(r"[|&{!]+|.*;|if|then|elif|else|do|while|until|sudo|exec|[A-Za-z_]\w*=\S*|[\w*|\"]+\)")
+_STARTS_COMMAND = re.compile(r"[|&{!]+|.*;|if|then|elif|else|do|while|until|sudo|exec|[\w*|\"]+\)")
 """Matches a word after which a shell expects a program, such as ``&&``, ``then`` or ``MASTER)``."""
+_ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")  # LANG=C
 _ENDS_COMMAND = re.compile(r"[;&|]")
 _SUBCOMMAND = re.compile(r"[a-z]+(?:_[a-z]+)*")  # join_cluster
 _SUBSTITUTION = re.compile(r"\$\(|`")
@@ -81,7 +88,8 @@ _HEALTH_CHECK = re.compile(r"httpchk|(?:http|tcp)-check|^\s*(?:path|monitor-uri|
 _SETTING = re.compile(r"\s*(?P<key>[\w.$-]+)\s*=\s*(?P<value>.*?)\s*")  # heartbeat = 20
 _KEY_OF_NAME = re.compile(
     r"""
-      cluster_name | default_(?:user|vhost) | default_permissions\..+ | cluster_partition_handling.*
+      cluster_name | default_user | .*vhost | .*advertised_host | .*path_prefix
+    | default_permissions\..+ | cluster_partition_handling.*
     | cluster_formation\. .* (?:nodes\.\w+|backend|host|hostname|_name|suffix|_type)
     | .* (?:file|dir|path|definitions|listeners?\..+|ciphers\.\d+|versions\.\d+|pattern|strategy|locator|level)
     """,
@@ -92,11 +100,11 @@ _KEY_OF_NAME = re.compile(
 _ERLANG_VALUE = re.compile(r""" "(?P<string>(?:\\.|[^"\\])*)"? | '(?P<atom>[^']*)'? | (?P<word>[\w@.]+) """, re.VERBOSE)
 _ERLANG_ATOM = re.compile(r"[a-z_]+\d?\.?")  # net_ticktime, inet6
 
-_JSON_PAIR = re.compile(r'"(?P<key>[^"\\]*)"\s*:\s*"(?P<value>(?:[^"\\]++|\\.)*+)"')  # "ha-mode": "all"
+_JSON_STRING = re.compile(r'"(?P<text>(?:[^"\\]++|\\.)*+)"(?P<colon>\s*:)?')  # "ha-mode": or "all"
 _JSON_KEY_OF_NAME = re.compile(
     r"""
       vhost | user | source | destination | apply-to | component | tags | configure | read | write | hashing_algorithm
-    | (?:.*[_-])? (?: name | pattern | type | version | queue | exchange | (?:routing|exchange)[_-]key | mode | uri
+    | (?:.*[_-])? (?: name | pattern | type | version | queue | exchange | (?:routing|exchange)[_-]key | mode
                     | upstream(?:-set)? | locator | strategy | overflow | match | age | protocol )
     """,
     re.VERBOSE,
@@ -182,7 +190,8 @@ def find_in_command(line: str) -> Iterator[Span]:
             yield from _judge(word)
 
         is_within_value = is_assignment and word[0].count('"') % 2 == 1
-        expects_program = bool(_STARTS_COMMAND.fullmatch(word[0])) and not is_within_value
+        precedes_program = expects_program and _ASSIGNMENT.match(word[0])
+        expects_program = bool(precedes_program or _STARTS_COMMAND.fullmatch(word[0])) and not is_within_value
         if expects_program or _ENDS_COMMAND.search(word[0]):
             program = ""
 
@@ -247,9 +256,12 @@ def find_in_erlang(line: str) -> Iterator[Span]:
 
 def find_in_json(line: str) -> Iterator[Span]:
     """Yield the strings under the keys that definitions are not known to have."""
-    for pair in _JSON_PAIR.finditer(line):
-        if not (_holds_name(pair["key"]) or _is_url(pair["value"]) or is_harmless(pair["value"])):
-            yield pair.span("value")
+    key = ""
+    for string in _JSON_STRING.finditer(line):
+        if string["colon"]:
+            key = string["text"]
+        elif not (_holds_name(key) or _is_url(string["text"]) or is_harmless(string["text"])):
+            yield string.span("text")
 
 
 def find_in_yaml(line: str) -> Iterator[Span]:
@@ -279,8 +291,9 @@ def _get_core(word: re.Match[str]) -> tuple[str, int]:
 def _judge(word: re.Match[str]) -> Iterator[Span]:
     core, start = _get_core(word)
     is_login = core.endswith(f":{MASKED}")  # the keyword before it has shown which part is secret
-    if not (is_login or _is_url(core) or is_harmless(core)):
-        yield start, start + len(core)
+    end_of_url = find_end_of_url(core)  # a quote or an escape ends the URL, but not the word
+    if not (is_login or is_harmless(core[end_of_url:])):
+        yield start + end_of_url, start + len(core)
 
 
 def _is_url(text: str) -> bool:

@@ -143,7 +143,7 @@ def read_compose_arguments(files: Sequence[ConfigFile]) -> ConfigFile | None:
 
 def _make_virtual_file(lines: Sequence[str]) -> _EnvironmentFile:
     return _EnvironmentFile(
-        name="environment",
+        name="compose.env",
         origin=Path("the Compose file's environment"),
         target="",
         content="\n".join(lines).encode(),

@@ -128,6 +128,7 @@ def _run_in_child(
     sys.path[:] = [path for path in sys.path if path != SHIPPED_SUITES]  # a user lacks our pythonpath setting
     os.chdir(folder)
     os.environ.clear()
+    os.environ["XDG_STATE_HOME"] = "/dev/null/state"  # or else the command would keep its key in the real home
     os.environ.update(environment)
     for change in changes:
         change()
@@ -175,14 +176,20 @@ def keep_interpreter() -> None:
     verify._become_pytest = partial(_main, "launcher")
 
 
+def skip_check_of_machine() -> None:
+    """Leave out the preparation of the engine, which a scenario without a stack does not need."""
+    from pytest_rmqha.commands import verify
+
+    verify._prepare_machine = lambda *_, **__: None
+    keep_interpreter()
+
+
 def use_suite_without_engine(suites: Path) -> None:
     """Replace the shipped scenarios with one that passes, and leave out the preparation of the engine."""
-    from pytest_rmqha.commands import verify
     from pytest_rmqha.config.source import shipped
 
     shipped.suites_folder = lambda: suites
-    verify._prepare_machine = lambda *_, **__: None
-    keep_interpreter()
+    skip_check_of_machine()
 
 
 def compose_plugin() -> Path | None:

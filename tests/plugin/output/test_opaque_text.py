@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 import re
 from collections.abc import Mapping
@@ -10,7 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.plugin import without_engine
 from tests.plugin.bad_input import machine
+from tests.plugin.conftest import HEAD
 
 POSITION = re.compile(r"<<([\w ]+)>>")
 """Matches ``<<name of a position>>``, which is replaced by a marker."""
@@ -28,7 +31,7 @@ vrrp_script cache {
     script "/usr/bin/redis-cli -a <<redis option>> -p<<attached option>> ping"
 }
 vrrp_script own {
-    script "/etc/keepalived/check.sh ops <<positional>> --pin=<<long option>> $HOOK"
+    script "/etc/keepalived/check.sh ops <<positional>> mode=1 <<after a setting>> --pin=<<long option>> $HOOK"
 }
 vrrp_instance one {
     state BACKUP
@@ -96,11 +99,12 @@ cluster_formation.classic_config.nodes.2 = rabbit@mq2
 cluster_formation.classic_config.nodes.3 = rabbit@mq3
 auth_http.user_path = https://login.example/<<path of a setting>>
 some_plugin.pin = <<unknown key>>
+some_plugin.uri = amqp://ops:<<before a slash>>/<<after a slash>>@mq1
 """,
     "advanced.config": '[{rabbit,[{heartbeat,0}]},{ldap,[{other_bind,{"cn=x","<<string>>"}},{pin,\'<<atom>>\'}]}].\n',
     "rabbitmq-env.conf": 'SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 600 -site pin <<erl argument>>"\n',
     "definitions.json": """{"vhosts": [{"name": "/"}],
-"queues": [{"name": "q", "vhost": "/", "durable": false, "arguments": {"x-pin": "<<argument of a queue>>"}}],
+"queues": [{"name": "q", "vhost": "/", "durable": false, "arguments": {"x-pin": ["<<argument of a queue>>"]}}],
 "global_parameters": [{"name": "hook", "value": "https://hooks.example/<<path of a parameter>>"}],
 "parameters": [{"vhost": "/", "component": "shovel", "name": "s", "value": {"ack-mode": "no-ack", "src-queue": "q",
   "src-uri": "amqp://", "dest-queue": "r", "dest-uri": "amqp://198.18.7.50?pin=<<query of a shovel>>"}}]}
@@ -122,13 +126,19 @@ services:
     healthcheck: {test: "probe <<health check>>"}
     labels: {hook: "https://hooks.example/<<label>>"}
     env_file: [mq.env]
+    volumes: [./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf]
     environment:
       RABBITMQ_DEFAULT_PASS: ab$<<tail of a password>>
       RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: -rabbit heartbeat 0 -site pin <<erl argument>>
       PIN: <<environment>>
       OTHER: ${FROM_FILE}
 """
-PROJECT = {"compose.yaml": COMPOSE, ".env": "FROM_FILE=<<dotenv>>\n", "mq.env": "SITE=<<env file>>\n"}
+PROJECT = {
+    "compose.yaml": COMPOSE,
+    ".env": "FROM_FILE=<<dotenv>>\n",
+    "mq.env": "SITE=<<env file>>\n",
+    "rabbitmq.conf": "some_plugin.pin = <<mounted>>\n",
+}
 KUBERNETES = """
 apiVersion: rabbitmq.com/v1beta1
 kind: RabbitmqCluster
@@ -168,21 +178,30 @@ FOLDERS: Mapping[str, tuple[Mapping[str, str], str]] = {
     "broken JSON": (SERVERS | {"definitions.json": '{"queues": [], "pin": <<value>>}'}, "definitions.json"),
 }
 """The files of each deployment, and a text that must still be shown."""
+PLAN = "verify new --plan --fail-on-new -v"
+JSON_PLAN = "verify new --plan --json"
 COMMANDS = (
-    "verify new --plan --fail-on-new -v",
-    "verify new --plan --json",
+    JSON_PLAN,
     "verify new --plan --config-base old -v",
     "fix new --plan",
+    "verify new --scenario=G25 --fail-on-new",
 )
+"""G25 needs no engine, and its report quotes the findings."""
+REPORTS = ("report summary {}", "report annotations {}", "report annotations {} --format=gitlab")
+SCENARIO = f"""{HEAD}
+@pytest.mark.rmq_scenario("N1")
+def test_one(rmq_stack):
+    holds()
+"""
 
 
-def plant(folder: Path, files: Mapping[str, str]) -> dict[str, str]:
+def plant(folder: Path, files: Mapping[str, str], shape: str) -> dict[str, str]:
     """Write the files, and return the position of each marker."""
     positions = {}
 
     def make_marker(position: re.Match[str]) -> str:
         name = f"{position[1]} in {folder.name}"
-        marker = "Zq" + hashlib.sha256(name.encode()).hexdigest()[:8] + "7"
+        marker = shape.format(hashlib.sha256(name.encode()).hexdigest()[:8])
         positions[marker] = name
         return marker
 
@@ -193,19 +212,52 @@ def plant(folder: Path, files: Mapping[str, str]) -> dict[str, str]:
     return positions
 
 
+def run_commands(folder: Path) -> dict[str, str]:
+    """Return what each command prints about a plan and a run. None may refuse, because that would show nothing."""
+    outputs = {}
+
+    def run(command: str) -> str:
+        result = machine.run("rmqha", command.split(), folder, os.environ, machine.skip_check_of_machine)
+        assert result.code in (0, 1) and result.out and "Traceback" not in result.text, f"{command}: {result.text}"
+        outputs[command] = result.text
+        return result.out
+
+    printed = {command: run(command) for command in COMMANDS}
+    (folder / "plan.json").write_text(printed[JSON_PLAN])
+    (manifest,) = folder.glob("reports/*/manifest.json")
+    for report in REPORTS:
+        for subject in ("plan.json", manifest.parent.name):
+            assert "eartbeat" in run(report.format(subject)), "every deployment has this finding"
+    return outputs
+
+
+def run_on_fake_stack(folder: Path) -> str:
+    """Start a stack of the old files without an engine, so that the run saves them and their digests."""
+    (folder / "test_one.py").write_text(SCENARIO)
+    environment = os.environ | {"PYTHONPATH": str(Path(__file__).parents[3]), without_engine.SAYS: os.devnull}
+    arguments = ["-p", without_engine.__name__, "--rmq-deployment=old", "--rmq-reports=started", "test_one.py"]
+    result = machine.run("pytest", arguments, folder, environment)
+    assert list(folder.glob("started/*/configuration/*/*")), result.text
+    return result.text
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("deployment", FOLDERS)
 def test_no_output_has_a_marker(tmp_path: Path, deployment: str) -> None:
     files, shown = FOLDERS[deployment]
-    positions = plant(tmp_path / "new", files) | plant(tmp_path / "old", files)
+    positions = plant(tmp_path / "new", files, "Zq{}7") | plant(tmp_path / "old", files, "f1a2b{}")
     given = set(tmp_path.rglob("*"))
-    commands = COMMANDS[:1] if " " in deployment else COMMANDS
 
-    outputs = {command: machine.run("rmqha", command.split(), tmp_path, os.environ).text for command in commands}
+    outputs = {PLAN: machine.run("rmqha", PLAN.split(), tmp_path, os.environ).text}
+    if " " not in deployment:
+        outputs |= run_commands(tmp_path)
+        outputs["pytest"] = run_on_fake_stack(tmp_path)
+        new, old = (json.loads(path.read_text()) for path in tmp_path.glob("*/*/manifest.json"))
+        assert new["config_digest"] == old["config_digest"], "a marker has reached the digest"
 
     for path in set(tmp_path.rglob("*")) - given:
-        if path.is_file() and path.suffix != ".patch":  # a patch must apply, so it is never masked
-            outputs[path.name] = path.read_text()
+        if path.is_file() and path.suffix not in (".patch", ".pyc"):  # a patch must apply, so it is never masked
+            outputs[str(path.relative_to(tmp_path))] = path.read_text()
     leaks = [
         f"{positions[marker]}, by {source}: {line.strip()}"
         for source, text in outputs.items()
@@ -214,4 +266,4 @@ def test_no_output_has_a_marker(tmp_path: Path, deployment: str) -> None:
         if marker.lower() in line.lower()
     ]
     assert leaks == []
-    assert shown in " ".join(outputs[COMMANDS[0]].split())
+    assert shown in " ".join(outputs[PLAN].split())

@@ -45,6 +45,13 @@ def make_file(name: str, text: str) -> ConfigFile:
         "server mq1 mq1:5672 check inter 2s fall 3 on-marked-down shutdown-sessions",
         "tcp-request connection reject if { nbsrv(amqp) lt 2 }",
         "timeout client 3600000",
+        "http-check expect status 200,204",
+        "use_backend amqps if { ssl_fc }",
+        'script "DEBUG=1 probe -z mq1 $PORT"',
+        'script "curl http://localhost:15672/api/nodes/rabbit@mq1|grep running"',
+        'script "curl http://ops:***@localhost:15672/api/nodes/rabbit@mq1"',
+        "mqtt.vhost = orders",
+        '"tags": ["billing", "monitoring"], "arguments": {"x-queue-type": "quorum"}',
         "disk_free_limit.absolute = 2000000000",
         "[{kernel, [{net_ticktime, 600}]}].",
     ],
@@ -68,6 +75,17 @@ def test_ordinary_line_stays_readable(line: str) -> None:
         ('notify "curl https://eo4x9k2m.hooks.example/"', 'notify "curl https://***.hooks.example/"'),
         ('notify "systemctl stop haproxy;page tiger"', 'notify "systemctl stop *** ***"'),
         ("option httpchk GET /api/health/Xk29dkq1", "option httpchk GET /api/health/***"),
+        ('script "probe Admin@123 rabbit@2024"', 'script "probe *** ***"'),
+        ('script "probe $ecretX9 rabbitmq_x7k2p"', 'script "probe *** ***"'),
+        ('script "probe mode=1 tiger"', 'script "probe mode=1 ***"'),
+        ('script "probe amqp://ops:ti/ger@mq1/"', 'script "probe amqp://ops:***@mq1/"'),
+        ('script "curl http://ops:ti@ger@mq1/"', 'script "curl http://ops:***@mq1/"'),
+        ('script "curl https://ntfy.example#tiger"', 'script "curl https://ntfy.example***"'),
+        (r'script "curl https://ntfy.example/api\?k=tiger"', 'script "curl https://ntfy.example/api***"'),
+        ("script \"curl 'https://ntfy.example/'tiger\"", 'script "curl \'https://ntfy.example/***"'),
+        ("  f3a9c07be1", "  ***"),
+        ('"pins": ["tiger", "lion"]', '"pins": ["***", "***"]'),
+        (r'"uri": "amqp:\/\/ops:tiger@mq1"', '"uri": "***"'),
         ("plugin.pin = tiger", "plugin.pin = ***"),
         ('[{rabbit,[{heartbeat,0}]},{ldap,[{bind,"tiger"}]}].', '[{rabbit,[{heartbeat,0}]},{ldap,[{bind,"***"}]}].'),
     ],
@@ -128,6 +146,13 @@ def test_digest_of_services_changes_with_a_setting_but_not_with_a_secret() -> No
 
     assert digest("a", "tiger") == digest("a", "lion")
     assert digest("a", "tiger") != digest("b", "tiger")
+
+
+def test_exact_digest_of_services_changes_with_masked_text() -> None:
+    """It decides whether a kept stack can be reused."""
+    tiger, lion = ({"services": {"mq": {"command": ["register", word]}}} for word in ("tiger", "lion"))
+
+    assert hash_services(tiger, is_exact=True) != hash_services(lion, is_exact=True)
 
 
 def test_stored_entry_with_a_whole_line_equals_the_masked_draft(tmp_path: Path) -> None:

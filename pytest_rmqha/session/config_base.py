@@ -13,7 +13,7 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.config.diagnosis.suspects import find_symptoms
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.notes import NOT_TESTED, Note, format_count, summarise_notes
+from pytest_rmqha.model.notes import CONDITION, Note, format_count, summarise_notes
 from pytest_rmqha.procedures.rollout.steps import list_obstacles, plan_steps
 from pytest_rmqha.results.compare.files import CHANGED, deployed_changes
 from pytest_rmqha.results.compare.services import compare_services
@@ -99,12 +99,12 @@ def explain_untested_rollout(settings: Settings, files: Configuration) -> str:
 
 
 def list_rollout_notes(settings: Settings, files: Configuration) -> list[Note]:
-    """Return a note if the requested rollout cannot be tested."""
+    """Return a condition if the requested rollout cannot be tested."""
     reason = explain_untested_rollout(settings, files)
     if not reason:
         return []
-    text = f"the rollout and the rollback, because {reason}. The result covers only a fresh boot of the new files"
-    return [Note(NOT_TESTED, text)]
+    text = f"the rollout is not tested, because {reason}. The result covers only a fresh boot of the new files"
+    return [Note(CONDITION, text)]
 
 
 def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:

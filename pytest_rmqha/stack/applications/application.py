@@ -18,7 +18,7 @@ from pytest_rmqha.base.waiting import Budget, seconds, to_budget
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
+from pytest_rmqha.model.notes import ASSUMPTION, CONDITION, KNOWN_RISK, Note, format_count, format_list
 from pytest_rmqha.stack.applications.activity import (
     PUBLISH,
     Activity,
@@ -237,9 +237,8 @@ class Application:
         if restarted:
             notes.append(Note(KNOWN_RISK, "exited after a fault, and depends on its restart policy", restarted))
         if not self.containers.ledger.measures_loss:
-            notes.append(
-                Note(NOT_TESTED, "the application's message loss, which needs the labels rmqha.sent and rmqha.received")
-            )
+            text = "the application may lose messages unnoticed. Set the labels rmqha.sent and rmqha.received"
+            notes.append(Note(CONDITION, text))
         return notes
 
     def _check_running(self, when: str) -> Verdict:

@@ -31,14 +31,14 @@ def test_gate_decides_a_change_that_cannot_be_rolled_out(session, pytester, caps
     write(pytester.path / "new", project)
     assert cli.main(["init", "old"]) == 0
     (pytester.path / "new/rmqha.yaml").write_text((pytester.path / "old/rmqha.yaml").read_text())
-    note = f"the rollout and the rollback, because a running test stack cannot follow a change of {changed}"
+    note = f"the rollout is not tested, because a running test stack cannot follow a change of {changed}"
 
     result = session(
         ROLLOUT_SCENARIOS.replace("test_end(): holds()", f"test_end(): {gate}") + REQUIRE_NO_PROMISES, *OPTIONS
     )
 
     assert (result.ret, result.parseoutcomes()["deselected"]) == (code, 1)
-    result.stdout.fnmatch_lines([f"not tested: {note}*", "*1 untested item*", "*SAFE*"])
+    result.stdout.fnmatch_lines([f"condition: {note}*", "NOT SAFE*" if code else "SAFE with conditions*"])
     (page,) = pytester.path.glob("reports/2*/verdict.html")
     assert note in page.read_text()
     capsys.readouterr()

@@ -37,7 +37,7 @@ def test_plan_says_that_the_stack_does_not_suit_a_rollout(session, pytester):
 
     result = session(ROLLOUT_SCENARIOS, *FOLDERS, "--rmq-topology=2disc1ram", "--rmq-rollout", "--rmq-plan")
 
-    result.stdout.fnmatch_lines(["not tested: the rollout and the rollback, because it requires *"])
+    result.stdout.fnmatch_lines(["condition: the rollout is not tested, because it requires *"])
 
 
 def test_rollout_needs_the_deployed_files(session):

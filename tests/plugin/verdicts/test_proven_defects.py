@@ -7,7 +7,6 @@ import re
 
 import pytest
 
-from pytest_rmqha.commands import verify as verify_command
 from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs.manifest import read_manifest
 from tests.plugin.bad_input import machine
@@ -28,11 +27,6 @@ def write_stack(folder, version, *, mirrored=False):
     return stack
 
 
-def skip_check_of_machine():
-    machine.keep_interpreter()
-    verify_command._prepare_machine = lambda *_, **__: None
-
-
 @pytest.fixture
 def verify(tmp_path):
     """Return a function that runs ``rmqha verify`` without its check of the engine, which no test here needs."""
@@ -42,7 +36,8 @@ def verify(tmp_path):
         if agreement:
             (tmp_path / "agreement.yaml").write_text(agreement)
             options = ["--agreement=agreement.yaml"]
-        return machine.run("rmqha", ["verify", *map(str, arguments), *options], tmp_path, {}, skip_check_of_machine)
+        words = ["verify", *map(str, arguments), *options]
+        return machine.run("rmqha", words, tmp_path, {}, machine.skip_check_of_machine)
 
     return run
 

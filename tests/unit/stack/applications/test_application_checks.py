@@ -285,6 +285,6 @@ def test_a_publisher_whose_output_lags_cannot_pass_on_the_ids_from_before_the_fa
 def test_without_labels_loss_is_reported_as_not_measured(running):
     running.ledger = OutputLedger({})
     assert running.application.check_messages() == []
-    assert any("message loss" in note.text for note in running.application.list_notes())
+    assert [note.kind for note in running.application.list_notes() if "lose messages" in note.text] == ["condition"]
     with pytest.raises(NoVerdict, match="without the labels"):
         running.application.assert_nothing_lost()

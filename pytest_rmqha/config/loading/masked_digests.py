@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 
+from pytest_rmqha.base.masking.harmless import Span, is_harmless
 from pytest_rmqha.base.masking.values import Values
 from pytest_rmqha.base.masking.words import MASKED, find_secrets_in_data
 from pytest_rmqha.config.loading.folder import compute_digests
@@ -17,6 +19,9 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 
 FREE_TEXT_KEYS = frozenset({"environment", "command", "entrypoint", "test", "labels", "options", "args", "content"})
 """The keys of a Compose service beneath which any text can stand."""
+SOURCE_SUFFIXES = (".py", ".js", ".mjs", ".ts", ".java", ".kt", ".go", ".rb", ".php", ".cs", ".rs", ".lua")
+_STRING = re.compile(r"""(["'`])(?P<text>(?:\\.|(?!\1)[^\\])*+)\1?""")
+"""Matches a string literal, such as ``"text"``."""
 
 
 def compute_masked_digests(files: Iterable[ConfigFile]) -> dict[str, str]:
@@ -32,13 +37,20 @@ def _hash_masked(file: ConfigFile, secrets: frozenset[str]) -> str:
     """Return the SHA-256 of the masked text. Of a comment, which can hold an old password, only the place counts."""
     if file.text.strip() in secrets:
         return hashlib.sha256(MASKED.encode()).hexdigest()
-    syntax = choose_syntax(file)
+    syntax = _find_in_source if file.name.endswith(SOURCE_SUFFIXES) else choose_syntax(file)
     lines = []
     for (_, bare_line), line in zip(file.bare_lines, file.lines, strict=True):
         comment = "" if bare_line == line else "#"
         lines.append(f"{mask_line(bare_line, syntax)}{comment}\n")
     text = Values(secrets).masked("".join(lines))
     return hashlib.sha256(text.encode(errors="replace")).hexdigest()
+
+
+def _find_in_source(line: str) -> Iterator[Span]:
+    """Yield the strings of a program. Its code counts, so that other machines notice a changed application."""
+    for string in _STRING.finditer(line):
+        if not is_harmless(string["text"]):
+            yield string.span("text")
 
 
 def mask_settings(settings: object) -> object:

@@ -128,6 +128,7 @@ def test_option_after_a_folder_named_password_is_no_secret() -> None:
         ("advanced.config", '[{{a, [{{b, {number}}}, {{c, "{secret}"}}]}}].'),
         ("definitions.json", '{{"users": [{{"password_hash": "{secret}"}}], "a": {number}}}'),
         ("check.sh", "sleep {number}\nprobe {secret}\n"),
+        ("worker.py", "retry(connect('ops', '{secret}'),times={number})\n"),
         ("logins", "{number} {secret}\n"),
     ],
 )

@@ -45,6 +45,10 @@ QUESTION = (
 )
 
 
+def is_known_loss(finding: Finding) -> bool:
+    return bool(finding.rule) and _get_cause(finding) in DECISIONS
+
+
 def mark_accepted(findings: Iterable[Finding], terms: AgreementTerms, day: date) -> list[Finding]:
     """Return the findings, with ``is_accepted`` set on each defect that a deviation accepts."""
     marked = []
@@ -139,9 +143,9 @@ def _locate(finding: Finding, files: Configuration) -> Location:
 def draft_deviations(findings: Iterable[Finding], day: date) -> list[str]:
     """Return the entries that would accept the losses which no edit repairs, each as a line of YAML."""
     unaccepted = [finding for finding in findings if finding.kind is FindingKind.DEFECT and not finding.is_accepted]
-    causes = {_get_cause(finding) for finding in unaccepted if finding.rule}
+    causes = {_get_cause(finding) for finding in unaccepted if is_known_loss(finding)}
     terms = f"owner: {PLACEHOLDER}, reason: {PLACEHOLDER}, expires: {day + DRAFT_LIFETIME}"
-    return [f"{{defect: {cause}, {terms}}}" for cause in DECISIONS if cause in causes]
+    return [f"{{defect: {cause}, {terms}}}  # {RULES_BY_ID[cause].title}" for cause in DECISIONS if cause in causes]
 
 
 def format_deviation_decision(entries: Sequence[str], width: int) -> list[str]:

@@ -13,7 +13,7 @@ from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.escaping import escape
 from pytest_rmqha.base.short_paths import shorten_path
 from pytest_rmqha.base.text_layout import get_width, wrap
-from pytest_rmqha.config.agreement.harms import mark_accepted
+from pytest_rmqha.config.agreement.harms import is_known_loss, mark_accepted
 from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.config.agreement.stream_loss import list_unaccepted_streams, omit_accepted_streams
 from pytest_rmqha.config.diagnosis.stack_check import check_importable, check_stack
@@ -156,6 +156,8 @@ def list_defects(config: pytest.Config, findings: Sequence[Finding], items: Sequ
     unaccepted_streams = list_unaccepted_streams(files, settings.series, terms)
     if settings.upgrade_to is not None:
         stated = list_findings(files, settings.series, predicting=(), further=findings)
+        if settings.upgrade_first:  # the upgrade is their remedy, and no deviation is drafted for them
+            stated = [finding for finding in stated if not is_known_loss(finding)]
         return omit_accepted_streams(stated, unaccepted_streams)
     selected_ids = {name for item in items for name in item.stash[MARKS].ids}
     # A lossy queue removes only the predictions about itself, and not those of whole rules.

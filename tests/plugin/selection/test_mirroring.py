@@ -10,7 +10,8 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.deployment.loader import load_deployment
 from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.session.mirroring import may_mirror
-from pytest_rmqha.session.stash import SETTINGS
+from pytest_rmqha.session.runtest import notes
+from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 from tests.support.inputs.small_deployments import MINORITY, run_in_checkout, write_deployment
 
 POLICY = {"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}
@@ -36,6 +37,9 @@ def test_policies_of_the_running_brokers_count(tmp_path, is_reference, running, 
     files = Configuration.of_deployment(load_deployment(write_deployment(tmp_path, 3, MINORITY, "quorum")))
     config, stack = SimpleNamespace(stash=pytest.Stash()), Mock(series=Series("3.13"), configuration=files)
     config.stash[SETTINGS] = SimpleNamespace(is_reference=is_reference)
+    config.stash[CONFIGURATION] = files
     stack.cluster.any_answering().api.get.return_value = running
 
     assert may_mirror(config, stack) is expected
+    conditions = [note.text for note in config.stash.get(notes._STACK_NOTES, [])]
+    assert conditions == (["Mirrored queues can lose confirmed messages"] if expected else [])

@@ -137,10 +137,7 @@ def test_summary_totals_the_measurements(session: Session, pytester: pytest.Pyte
             "1 Node failure * 1 * 0 * 0 * 0",
             "3 tests: 2 promise tests, 1 demonstration; 3 passed",
             "to repeat: pytest *--rmq-seed=5*",
-            (
-                "SAFE: no confirmed message was lost. Longest outage: 4.2 s. "
-                "Mirrored queues can still lose messages in faults that the gate avoids. Report: reports/*/verdict.html"
-            ),
+            "SAFE: no confirmed message was lost. Longest outage: 4.2 s. Report: reports/*/verdict.html",
         ]
     )
     junit = (pytester.path / "junit.xml").read_text()

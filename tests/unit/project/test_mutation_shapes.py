@@ -101,7 +101,7 @@ def test_shape_runs_without_a_control_and_passes_only_if_safe(
     outcome, promises, exit_code, cells, tmp_path, monkeypatch
 ):
     def run_gate(command, folder, output):
-        assert command[3:] == ["verify", "five-listed", "--budget-scale=1"]
+        assert command[3:] == ["verify", "five-listed", "--budget-scale=1", f"--agreement={reference_agreement()}"]
         run = folder / "reports" / "run"
         run.mkdir(parents=True)
         (run / "manifest.json").write_text(json.dumps(manifest("run", scenario("a::b", outcome), promises=promises)))

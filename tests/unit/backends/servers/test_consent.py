@@ -70,7 +70,7 @@ def test_wrong_name_is_refused(site):
         ({"alarms": 1}, "mq3 sees a resource alarm"),
         ({"memory_before_alarm": 50_000_000}, "mq3 has 50 MB left before its memory alarm"),
         ({"disk_before_alarm": 50_000_000}, "mq3 has 50 MB left before its disk alarm"),
-        ({"users": ["rmqha-admin"]}, "the user rmqha-admin"),
+        ({"users": ["rmqha-admin"], "user_tags": {"rmqha-admin": []}}, "the user rmqha-admin"),
         ({"vhosts": ["rmqha.g4"]}, "the virtual host rmqha.g4"),
     ],
 )

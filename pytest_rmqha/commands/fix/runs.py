@@ -19,7 +19,7 @@ from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, WAIT_CHECKS, 
 from pytest_rmqha.results.ranking import list_problems
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.manifest import read_manifest
-from pytest_rmqha.scenarios.catalogue import PROMISE
+from pytest_rmqha.scenarios.catalogue import PROMISE, order
 
 OUTPUT = "output.txt"
 MAX_IDS = 12
@@ -49,7 +49,7 @@ class Runner:
         number = len(self.manifests) + 1
         reports = self.reports / str(number)
         reports.mkdir(parents=True)
-        selection = format_list(ids, MAX_IDS) if ids else "the gate"
+        selection = format_list(sorted(ids, key=order), MAX_IDS) if ids else "the gate"
         self.say(f"run {number}: {selection}, {subject} (output in {reports / OUTPUT})")
 
         arguments = [*self.arguments, f"--rmq-reports={reports}"]

@@ -37,21 +37,26 @@ from pytest_rmqha.settings.image_spec import find_haproxy_series
 
 _HARM = "Without it, the check takes every broker out of service"
 _STATE_VERSION = "State haproxy_version in rmqha.yaml, as 'haproxy -v' prints it on the balancers."
+_UPDATE_SYNTAX = "Change the line as the plan says, because a configuration folder cannot state haproxy_version."
 
 
 def list_inventions(files: Configuration, image: str) -> list[Assumption]:
-    """Return them for a copy whose balancers run this image.
-
-    On the hosts of the reference stack they decide nothing, because there is no real stack that could lack them.
-    """
+    """Return them for a copy whose balancers run this image."""
     inventions = []
     for balancer, context in _read_balancers(files):
         inventions += [*_list_users(files, context), *_list_plugins(files, context)]
         if find_haproxy_series(image):  # any other image neither gets the variable, nor has its syntax translated
             inventions += [*_list_variables(balancer, context), *_list_versions(balancer, context)]
     if files.deployment.uses_reference_files:
-        inventions = [replace(invention, is_essential=False) for invention in inventions]
+        inventions = [_move_to_reference_hosts(invention) for invention in inventions]
     return [replace(invention, is_invented=True) for invention in dict.fromkeys(inventions)]
+
+
+def _move_to_reference_hosts(invention: Assumption) -> Assumption:
+    """No real host can lack what the reference supplies. Old syntax is in the user's file, so it still decides."""
+    if invention.kind is AssumptionKind.VERSION:
+        return replace(invention, remedy=_UPDATE_SYNTAX)
+    return replace(invention, is_essential=False)
 
 
 def list_invented_logins(files: Configuration) -> list[CheckLogin]:

@@ -8,6 +8,7 @@ from pytest_rmqha.config.diagnosis.examples import BROKERS, FileTexts, text_file
 
 HOSTNAME = "hostname: SERVICE"
 DATA_VOLUME = "volumes: [./data/SERVICE:/var/lib/rabbitmq]"
+MIRROR_ALL = """rabbitmqctl set_policy ha '.*' '{"ha-mode": "all", "ha-sync-mode": "automatic"}'"""
 _STATEFUL_SET = """\
 apiVersion: apps/v1
 kind: StatefulSet

@@ -8,11 +8,23 @@ from collections.abc import Iterator
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy, iter_policies
 from pytest_rmqha.config.rabbitmq.shell_syntax import strip_script_comments
+from pytest_rmqha.config.source.config_file import SourceLine
 
 _POLICY_COMMAND = re.compile(
     r"ha-mode|set_(?:operator_)?policy|import_definitions|rabbitmqadmin|/api/(?:policies|definitions)"
 )
 """Matches a command that may set a policy, such as ``rabbitmqctl set_policy``."""
+_ONE_COPY = re.compile(r"ha-params\W+1\b")
+"""Matches ``"ha-params": 1``, however a shell quotes it."""
+
+
+def keeps_one_copy(command: SourceLine) -> bool:
+    return _ONE_COPY.search(command.text) is not None
+
+
+def is_instruction(command: SourceLine) -> bool:
+    """Return whether the command stands in a README, so that nobody may have run it."""
+    return command.file.name.lower().startswith("readme")
 
 
 def sets_policies_by_command(files: Configuration) -> bool:

@@ -8,9 +8,11 @@ from collections.abc import Iterator
 from pytest_rmqha.config.diagnosis import remedies
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.deployment_examples import (
+    MIRROR_ALL,
     compose_project,
 )
 from pytest_rmqha.config.diagnosis.examples import Example, text_file
+from pytest_rmqha.config.diagnosis.mirroring import is_instruction, keeps_one_copy
 from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.whole_deployment import (
     BROKERS,
@@ -31,15 +33,12 @@ from pytest_rmqha.model.expectations.series import Series
 from pytest_rmqha.model.notes import format_list
 from pytest_rmqha.model.severity import Severity
 
-_ONE_COPY = re.compile(r"ha-params\W+1\b")
-"""Matches ``"ha-params": 1``, however a shell quotes it."""
 _REPLICATED_TYPE = re.compile(r"queue[-_]type\W+(?:quorum|stream)")
 """Matches ``--default-queue-type quorum`` and ``queue_type=quorum``."""
 _POLICY_END = re.compile(r"ha-mode[^{}]{0,200}\}")
 """Matches ``ha-mode": "all"}``, which shows that the definition does not continue on another line."""
 _NAME_PREFIX = re.compile(r"(?<![^\s\"'=])\^\w[^\s\"']*")
 """Matches a policy's pattern that requires a prefix, such as ``^ha-``, but not ``^(?!amq)``."""
-_MIRROR_ALL = """rabbitmqctl set_policy ha '.*' '{"ha-mode": "all", "ha-sync-mode": "automatic"}'"""
 _QUORUM_VHOST = "rabbitmqctl add_vhost shop --default-queue-type quorum"
 
 
@@ -50,10 +49,6 @@ def _has_mirrors(context: Context) -> bool:
 
 def _list_mirroring_commands(files: Configuration) -> list[SourceLine]:
     return [line for line in files.deployment.setup_commands if "ha-mode" in line.text]
-
-
-def _is_instruction(line: SourceLine) -> bool:
-    return line.file.name.lower().startswith("readme")
 
 
 def _has_replicating_default(files: Configuration, context: Context) -> bool:
@@ -94,8 +89,8 @@ def find_no_replication(files: Configuration, context: Context) -> Iterator[Plac
         return
     commands = [line for line in files.deployment.setup_commands if _REPLICATED_TYPE.search(line.text)]
     if _has_mirrors(context):
-        commands += [line for line in _list_mirroring_commands(files) if not _ONE_COPY.search(line.text)]
-    if not all(_is_instruction(line) for line in commands):
+        commands += [line for line in _list_mirroring_commands(files) if not keeps_one_copy(line)]
+    if not all(is_instruction(line) for line in commands):
         return
 
     consequence = "a queue that an application declares without a type has one copy, which fails with its broker"
@@ -115,7 +110,7 @@ def find_no_replication(files: Configuration, context: Context) -> Iterator[Plac
     message="RabbitMQ 4 has no mirrored queues, so a classic queue that relies on this policy has one copy",
     fix=f"Use quorum queues, and remove the ha-* keys from the command. {remedies.REDECLARE}",
     example=Example(
-        before=compose_project() | text_file("setup.sh", _MIRROR_ALL),
+        before=compose_project() | text_file("setup.sh", MIRROR_ALL),
         after=compose_project() | text_file("setup.sh", _QUORUM_VHOST),
         series="4.2",
     ),
@@ -126,7 +121,7 @@ def find_removed_mirroring(files: Configuration, context: Context) -> Iterator[P
         return
     detail = "RabbitMQ 4 has no ha-mode, so any classic queue that relies on this policy has one copy"
     for line in _list_mirroring_commands(files):
-        if not _is_instruction(line) or "set_policy" in line.text:
+        if not is_instruction(line) or "set_policy" in line.text:
             yield make_place(line, f"policy in {line.file.name}", detail)
 
 
@@ -139,7 +134,7 @@ def find_removed_mirroring(files: Configuration, context: Context) -> Iterator[P
     fix=f'Add "ha-sync-mode": "automatic" to the policy. {remedies.SET_MIRRORING_POLICY}',
     example=Example(
         before=compose_project() | text_file("setup.sh", """rabbitmqctl set_policy ha '.*' '{"ha-mode": "all"}'"""),
-        after=compose_project() | text_file("setup.sh", _MIRROR_ALL),
+        after=compose_project() | text_file("setup.sh", MIRROR_ALL),
     ),
 )
 @once_per_deployment
@@ -179,8 +174,8 @@ def _list_mirroring_policies(files: Configuration) -> list[SourceLine]:
         f"{remedies.SET_POLICY}"
     ),
     example=Example(
-        before=compose_project() | text_file("setup.sh", _MIRROR_ALL.replace(".*", "^ha-")),
-        after=compose_project() | text_file("setup.sh", _MIRROR_ALL),
+        before=compose_project() | text_file("setup.sh", MIRROR_ALL.replace(".*", "^ha-")),
+        after=compose_project() | text_file("setup.sh", MIRROR_ALL),
     ),
 )
 @once_per_deployment

@@ -5,16 +5,15 @@ No edit repairs them, so the user must move on, or accept them in the agreement.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from dataclasses import replace
 
 from pytest_rmqha.config.diagnosis.check_needs import find_export_of_users
 from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.deployment_examples import compose_project
+from pytest_rmqha.config.diagnosis.deployment_examples import MIRROR_ALL, compose_project
 from pytest_rmqha.config.diagnosis.entries import list_defined
 from pytest_rmqha.config.diagnosis.examples import Example, policy_json, queue_json, text_file
-from pytest_rmqha.config.diagnosis.mirroring import declares_mirroring
+from pytest_rmqha.config.diagnosis.mirroring import declares_mirroring, is_instruction, keeps_one_copy
 from pytest_rmqha.config.diagnosis.rule import Certainty, Place, always, finder_rule
 from pytest_rmqha.config.diagnosis.whole_deployment import (
     BROKERS,
@@ -38,9 +37,6 @@ RACES = (
 )
 MISSED_MIRRORS = "on this series, they can also stay without mirrors after the brokers have started together"
 ACCEPT = "Until then, you can accept the loss with the deviation that the plan drafts for the agreement."
-_ONE_COPY = re.compile(r"ha-params\W+1\b")
-"""Matches ``"ha-params": 1``, however a shell quotes it."""
-_MIRROR_ALL = """rabbitmqctl set_policy ha '.*' '{"ha-mode": "all", "ha-sync-mode": "automatic"}'"""
 
 
 def _can_mirror(context: Context) -> bool:
@@ -100,7 +96,7 @@ def find_mirroring_policies(context: Context) -> Iterator[Place]:
     severity=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     message=RACES,
-    example=Example(before=compose_project() | text_file("setup.sh", _MIRROR_ALL), after=compose_project()),
+    example=Example(before=compose_project() | text_file("setup.sh", MIRROR_ALL), after=compose_project()),
 )
 @once_per_deployment
 def find_mirroring_commands(files: Configuration, context: Context) -> Iterator[Place]:
@@ -109,7 +105,7 @@ def find_mirroring_commands(files: Configuration, context: Context) -> Iterator[
         return
     detail = _describe_races(context)
     for line in files.deployment.setup_commands:
-        if "ha-mode" in line.text and not _ONE_COPY.search(line.text):
+        if "ha-mode" in line.text and not keeps_one_copy(line):
             place = make_place(line, f"policy in {line.file.name}", detail)
             yield replace(place, depends_on=_find_doubt(line, context))
     for setting in context.settings.with_prefix("default_policies."):
@@ -119,7 +115,7 @@ def find_mirroring_commands(files: Configuration, context: Context) -> Iterator[
 
 def _find_doubt(command: SourceLine, context: Context) -> str:
     """Return what keeps the files from showing that the command's policy is in effect, or an empty string."""
-    if command.file.name.lower().startswith("readme"):
+    if is_instruction(command):
         return "whether someone has followed these instructions"
     export = find_export_of_users(context.stack)
     if export and not any(is_mirroring_policy(defined.policy) for defined in iter_policies(export)):

@@ -10,6 +10,7 @@ from pytest_rmqha.backends.containers.inventions import list_inventions
 from pytest_rmqha.backends.containers.startup.bring_up import add_check_users
 from pytest_rmqha.config.diagnosis.stack_findings import list_findings
 from pytest_rmqha.model.expectations.series import Series
+from tests.mutation.howto import PRINTED
 from tests.support.inputs.balancer_copies import (
     OWN_IMAGE,
     SHIPPED_IMAGE,
@@ -19,6 +20,7 @@ from tests.support.inputs.balancer_copies import (
     with_version,
 )
 from tests.support.inputs.balancer_pair import HAPROXY
+from tests.support.inputs.fix_folders import open_workspace
 
 USER = "user balancer-check on mq1"
 VARIABLES = ["variable BROKER_CHECK on east", "variable BROKER_CHECK on west"]
@@ -135,3 +137,12 @@ def test_old_syntax_is_open_until_the_version_is_stated(tmp_path, changes, image
     expected = ["version of HAProxy on east", "version of HAProxy on west"] if is_open else []
 
     assert list_unconfirmed(load_servers(tmp_path, *changes), image) == expected
+
+
+def test_old_syntax_stays_open_in_a_configuration_folder_which_cannot_state_a_version(tmp_path):
+    files = open_workspace(tmp_path / "copy", "--config", PRINTED).files
+
+    essential = [invention for invention in list_inventions(files, SHIPPED_IMAGE) if invention.is_essential]
+
+    assert {invention.position for invention in essential} == {"haproxy.cfg:35"}
+    assert all("rmqha.yaml" not in invention.remedy for invention in essential)

@@ -49,7 +49,8 @@ class Runner:
         number = len(self.manifests) + 1
         reports = self.reports / str(number)
         reports.mkdir(parents=True)
-        selection = format_list(sorted(ids, key=order), MAX_IDS) if ids else "the gate"
+        ordered_ids = sorted(ids, key=order)
+        selection = format_list(ordered_ids, MAX_IDS) if ids else "the gate"
         self.say(f"run {number}: {selection}, {subject} (output in {reports / OUTPUT})")
 
         arguments = [*self.arguments, f"--rmq-reports={reports}"]

@@ -18,11 +18,11 @@ TEST_MARKERS ?=
 SELECTED_TESTS = -m "$(TEST_MARKERS)"
 OLDEST_PYTEST = $(shell sed -n 's/^ *"pytest>=\([0-9.]*\)".*/\1/p' pyproject.toml)
 OLDEST_FOLDER = $(CURDIR)/.cache/pytest-$(OLDEST_PYTEST)
-# Between them, they reach every function of session/pytest_internals.
+# Between them, they reach every function of plugin/pytest_internals.
 OLDEST_TESTS := $(addprefix tests/plugin/,installation/test_activation.py installation/test_guest.py runs/test_parallel.py \
   selection/test_plain_tests.py verdicts/test_command_output.py verdicts/test_fail_on_new.py verdicts/test_repetition.py)
 
-.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options rules scenarios public claims report images apps engine environment sshd shellcheck clean
+.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options rules scenarios claims report images apps engine environment sshd shellcheck clean
 .PHONY: check docs fast browser venv programs test-all test-slow test-browser test-images test-contract test-servers test-sabotage
 .PHONY: test-oldest
 
@@ -186,9 +186,6 @@ rules: environment  ## generate docs/rules.md from the diagnosis rules
 
 scenarios: environment  ## generate the catalogue and docs/scenarios.md from the tests in suites/
 	@$(PY) -m scripts.scenarios
-
-public: environment  ## add new exports and shipped tests to the lists of public names
-	@$(PY) -m scripts.public_names
 
 claims: environment  ## generate examples/howto-2016/claims.md, which compares an old how-to's claims with the scenarios
 	@$(PY) -m scripts.claims

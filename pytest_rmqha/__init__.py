@@ -3,8 +3,3 @@
 pytest rewrites the assertions of a plugin's package, and warns if it was imported first, as ``rmqha`` must do. No
 verdict here comes from an ``assert`` statement, so this word tells pytest that nothing is lost: PYTEST_DONT_REWRITE
 """
-
-from pytest_rmqha import base
-from pytest_rmqha.base import former_paths
-
-former_paths.install([*__path__, *base.__path__])

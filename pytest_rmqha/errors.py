@@ -9,10 +9,10 @@ import difflib
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from pytest_rmqha.base.advice import Advice, Draft, end_sentence, format_advice
-from pytest_rmqha.base.escaping import Lines, concatenate, escape, join_lines
-from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.text.advice import Advice, Draft, end_sentence, format_advice
+from pytest_rmqha.base.text.escaping import Lines, concatenate, escape, join_lines
+from pytest_rmqha.base.text.location import Diagnosis, Location
 
 UNCHECKED_REST = "The later checks were not made"
 

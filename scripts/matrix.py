@@ -13,9 +13,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.commands.report import show
+from pytest_rmqha.cli.commands.report import show
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.report.html import matrix_page
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.matrix import matrix, name_series

@@ -6,12 +6,12 @@ import json
 import sys
 from pathlib import Path
 
-from pytest_rmqha.config.agreement import form
+from pytest_rmqha.agreement import form
 from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, list_metrics
-from pytest_rmqha.session.collection.capabilities import CAPABILITIES
-from pytest_rmqha.session.markers import MARKERS, describe_marker
-from pytest_rmqha.session.usage import PLAIN_MARKERS
+from pytest_rmqha.plugin.collection.capabilities import CAPABILITIES
+from pytest_rmqha.plugin.markers import MARKERS, describe_marker
+from pytest_rmqha.plugin.usage import PLAIN_MARKERS
 from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option
 
 ROOT = Path(__file__).resolve().parents[1]

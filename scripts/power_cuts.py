@@ -11,7 +11,7 @@ from functools import partial
 from itertools import product
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.config.source.shipped import suites_folder
+from pytest_rmqha.deployment.shipped import suites_folder
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.faults.disk import power_cut, power_cut_everywhere

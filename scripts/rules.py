@@ -7,11 +7,11 @@ import re
 import sys
 from pathlib import Path
 
-from pytest_rmqha.config.diagnosis.examples import BASE_STACK, HARMLESS_SETTING, Example
-from pytest_rmqha.config.diagnosis.rule import Certainty, Prediction, Rule, always
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
-from pytest_rmqha.config.source.findings import START
-from pytest_rmqha.session.output.findings import HARMS
+from pytest_rmqha.formats.findings import START
+from pytest_rmqha.report.terminal.findings import HARMS
+from pytest_rmqha.rules.catalogue import ALL_RULES
+from pytest_rmqha.rules.engine.examples import BASE_STACK, HARMLESS_SETTING, Example
+from pytest_rmqha.rules.engine.rule import Certainty, Prediction, Rule, always
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "rules.md"
 NO_FILE = "/dev/null"

@@ -20,15 +20,15 @@ import pytest
 
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import declared_topology
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment import shipped
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.expectations.series import SERIES, format_series
-from pytest_rmqha.model.expectations.upgrades import PATHS
+from pytest_rmqha.model.releases.series import SERIES, format_series
+from pytest_rmqha.model.releases.upgrades import PATHS
+from pytest_rmqha.plugin.collection.applicability import explain_deselection
+from pytest_rmqha.plugin.markers import MARKS, SEVERAL, Marks, rmq_scenario
 from pytest_rmqha.report.locales import texts_zh
 from pytest_rmqha.scenarios import catalogue
-from pytest_rmqha.session.collection.applicability import explain_deselection
-from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks, rmq_scenario
 from pytest_rmqha.settings.settings import PROFILES, Settings, resolve
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "scenarios.md"

@@ -21,7 +21,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.backends.adapters.deferred_signals import defer_signals
+from pytest_rmqha.backends.clients.deferred_signals import defer_signals
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings.settings import PROFILES
 from scripts.soak_record import (

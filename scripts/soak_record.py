@@ -9,12 +9,12 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import SUCCESSFUL, worst
-from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs import manifest as runs_manifest
+from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
 
 ENGLISH = LANGUAGES["en"]
 LONGEST_ERROR = 300

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 from experiments.baseline.idle_connections import IDLE_FOR, RUNNING_CLIENTS
 
+from pytest_rmqha.plugin.markers import MARKS
+from pytest_rmqha.plugin.stash import CHOSEN, FINAL_RESTARTS, SETTINGS
 from pytest_rmqha.scenarios.catalogue import SHIPPED
-from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.stash import CHOSEN, FINAL_RESTARTS, SETTINGS
 from pytest_rmqha.testing import Budgets, Diagnoser, Series, Stage
 
 

@@ -9,13 +9,14 @@ from experiments.baseline.queue_leader_killed import LED_WITHIN, SYNCED_WITHIN, 
 from experiments.workloads.queue_load import Messages
 from experiments.workloads.queue_loss import IF_INTENDED, SHOWN, QueueLoss, describe_represented
 
-from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
-from pytest_rmqha.config.diagnosis.replication import find_replication_rule
-from pytest_rmqha.config.rabbitmq.dead_letter_routes import EXCHANGE
+from pytest_rmqha.checkers.audit.ignored_settings import IgnoredSetting
+from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE
 from pytest_rmqha.model import releases
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
 from pytest_rmqha.model.queues.plan import ABSENCE, Target, list_represented
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.rules.definitions.replication import find_replication_rule
 from pytest_rmqha.testing import (
     CONDITION,
     Diagnosis,
@@ -34,7 +35,6 @@ from pytest_rmqha.testing import (
     mark_time_limit,
     with_grace,
 )
-from pytest_rmqha.workload.load import Load
 
 
 def list_dropping_queues(targets: Sequence[Target], load: Load | None) -> list[Note]:

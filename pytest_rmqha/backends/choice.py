@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pytest_rmqha.backends.containers import backend as containers
-from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.docker import leftovers
 from pytest_rmqha.backends.protocol import Backend
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.settings import Settings
@@ -27,7 +27,7 @@ def is_disposable(settings: Settings) -> bool:
 
 def fetch_missing_images(settings: Settings, topology: Topology, say: Callable[[str], None]) -> None:
     """Pull or build what MissingImages has reported. Only containers need images."""
-    from pytest_rmqha.backends.containers import machine  # most runs do not need it
+    from pytest_rmqha.backends.containers.docker import machine  # most runs do not need it
 
     machine.get_images_once(settings, topology, say)
 

@@ -11,28 +11,28 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, cast
 
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.config.source.findings import Finding
-from pytest_rmqha.deployment.describe import Description
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.checkers.audit.logs import AllowedLog, BrokerBugs
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.model.assumptions import Assumption
-from pytest_rmqha.model.notes import Note
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.importers.describe import Description
+from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
-from pytest_rmqha.procedures.rollout.state import State
-from pytest_rmqha.procedures.rollout.steps import RolloutStep
-from pytest_rmqha.procedures.upgrade.alert_rules import AlertRule
-from pytest_rmqha.procedures.upgrade.backup import RejectedEntry
-from pytest_rmqha.procedures.upgrade.steps import UpgradeStep
 from pytest_rmqha.results.runs.records import Facts
+from pytest_rmqha.rollout.state import State
+from pytest_rmqha.rollout.steps import RolloutStep
 from pytest_rmqha.scenarios.leased_stack import Disposable, LeasedStack
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.node import Node
+from pytest_rmqha.upgrade.backup import RejectedEntry
+from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule
+from pytest_rmqha.upgrade.steps import UpgradeStep
 
 OPTIONAL_CAPABILITIES = {
     "disposable": "a disposable stack or Toxiproxy",

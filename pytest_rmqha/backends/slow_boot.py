@@ -12,7 +12,7 @@ from pytest_rmqha.backends import cpu, machine
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import EXTENSION_STEP, ExtensionRequest
-from pytest_rmqha.checkers.logs import ENDED
+from pytest_rmqha.checkers.audit.logs import ENDED
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.node import Node

@@ -5,8 +5,9 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
 
-from pytest_rmqha.checkers.verdict import FINISHES, HOOKS, Outcome, Verdict, build_error, install_hook, judge
+from pytest_rmqha.checkers.verdict import HOOKS, build_error, install_hook, judge
 from pytest_rmqha.errors import UNCHECKED_REST, InvariantNotUpheld, NoVerdict, UnsupportedSetting, add_further_error
+from pytest_rmqha.model.findings.verdict import FINISHES, Outcome, Verdict
 
 
 @contextlib.contextmanager

@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping
 
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.findings.notes import format_count
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.workload.history import Stream
 
 

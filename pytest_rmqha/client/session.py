@@ -11,13 +11,13 @@ from dataclasses import replace
 from typing import Any
 
 from . import message, sabotage
-from .connection import LONGEST, Client, ConnectionTarget, close_quietly, open_blocking
-from .consumer import Consumer
-from .crowd import Crowd
+from .amqp.connection import LONGEST, Client, ConnectionTarget, close_quietly, open_blocking
+from .amqp.consumer import Consumer
+from .amqp.crowd import Crowd
+from .amqp.ordinary import OrdinaryPair
+from .amqp.publisher import Publisher, PublisherOptions
+from .amqp.quiet import Idle, Prober
 from .meter import Meter
-from .ordinary import OrdinaryPair
-from .publisher import Publisher, PublisherOptions
-from .quiet import Idle, Prober
 
 PROTOCOL = 1  # the version that ``hello`` reports
 JOIN_TIMEOUT = 10.0  # seconds for the threads of stopped clients to end

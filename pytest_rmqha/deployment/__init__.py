@@ -1,1 +1,1 @@
-"""Importers that turn a user's input, such as a Compose project or files from servers, into a ``Deployment``."""
+"""The ``Deployment``: a user's hosts and their configuration files, whichever importer has read them."""

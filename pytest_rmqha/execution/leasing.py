@@ -15,14 +15,13 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from pytest_rmqha.backends.adapters.debug_log import warn_on_error
+from pytest_rmqha.backends.clients.debug_log import warn_on_error
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import STEADY_STATE, EventKind
 from pytest_rmqha.base.waiting import Budget, seconds
-from pytest_rmqha.checkers.logs import ENDED, AllowedLog
-from pytest_rmqha.checkers.verdict import LOGS, RECOVERS, Outcome
+from pytest_rmqha.checkers.audit.logs import ENDED, AllowedLog
 from pytest_rmqha.errors import (
     FaultWithheld,
     HarnessError,
@@ -32,8 +31,8 @@ from pytest_rmqha.errors import (
     add_further_error,
     keep_unexplained_error,
 )
-from pytest_rmqha.execution.abnormal_state import find_single_copies
-from pytest_rmqha.execution.failure_causes import (
+from pytest_rmqha.execution.experiments.abnormal_state import find_single_copies
+from pytest_rmqha.execution.experiments.failure_causes import (
     add_diagnosis,
     blame_version,
     explain_by_known_bugs,
@@ -42,7 +41,8 @@ from pytest_rmqha.execution.failure_causes import (
 from pytest_rmqha.execution.overload import raise_if_out_of_memory
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.model.findings.verdict import LOGS, RECOVERS, Outcome
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
 from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.stack.steady import ORDINARY_SUFFIX, VHOST_PREFIX

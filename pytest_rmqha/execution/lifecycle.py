@@ -12,8 +12,8 @@ from datetime import UTC, datetime
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.protocol import ManagedStack
-from pytest_rmqha.base.short_paths import shorten_paths
-from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.base.text.short_paths import shorten_paths
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.scenario import OpenStack
 from pytest_rmqha.settings.settings import ONLY_WITH_SERVERS, Settings, resolve_without_ini

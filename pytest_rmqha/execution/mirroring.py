@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pytest_rmqha.backends.protocol import ManagedStack
-from pytest_rmqha.config.diagnosis.mirroring import declares_mirroring
-from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
+from pytest_rmqha.formats.definitions.definitions import is_mirroring_policy
+from pytest_rmqha.rules.definitions.mirroring import declares_mirroring
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 

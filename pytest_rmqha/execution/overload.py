@@ -19,8 +19,9 @@ from pytest_rmqha.backends.cpu import CpuTimes as CpuTimes
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import is_timeout
-from pytest_rmqha.checkers.verdict import HOOKS, Outcome, Verdict, install_hook
+from pytest_rmqha.checkers.verdict import HOOKS, install_hook
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.protocols import MemoryKills
 from pytest_rmqha.model.queues.size import MANY_QUEUES
 from pytest_rmqha.scenarios.stage import Stage

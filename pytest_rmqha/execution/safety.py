@@ -17,11 +17,12 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
-from pytest_rmqha.backends.adapters.debug_log import warn_on_error
+from pytest_rmqha.backends.clients.debug_log import warn_on_error
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import format_error
-from pytest_rmqha.checkers.delivery import (
+from pytest_rmqha.checkers.availability.vip import TRANSITION, Window, vip_is_not_held_twice
+from pytest_rmqha.checkers.messages.delivery import (
     ACCOUNTED_FOR,
     LOSS,
     messages_were_at_risk,
@@ -29,12 +30,11 @@ from pytest_rmqha.checkers.delivery import (
     nothing_confirmed_is_lost,
     select_suspects,
 )
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.checkers.vip import TRANSITION, Window, vip_is_not_held_twice
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.notes import format_count, format_list
+from pytest_rmqha.model.findings.notes import format_count, format_list
+from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.steady import is_of_ordinary_clients
 from pytest_rmqha.workload.history import History

@@ -6,11 +6,11 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-from pytest_rmqha.backends.adapters.debug_log import warn_on_error
+from pytest_rmqha.backends.clients.debug_log import warn_on_error
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.backends.slow_boot import BootExtender
-from pytest_rmqha.checkers.logs import AllowedLog
-from pytest_rmqha.checkers.verdict import Outcome, judge
+from pytest_rmqha.checkers.audit.logs import AllowedLog
+from pytest_rmqha.checkers.verdict import judge
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.execution.mirroring import detect_mirroring
@@ -23,14 +23,15 @@ from pytest_rmqha.execution.overload import (
 from pytest_rmqha.execution.stated_load import carry_load, judge_load
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.model.findings.verdict import Outcome
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.releases import MIRRORS_MISS_BOOTING_BROKERS
-from pytest_rmqha.report import allure
+from pytest_rmqha.report.allure import allure
 from pytest_rmqha.scenarios.leased_stack import require_disposable
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.missed_mirrors import start_missed_mirrors
-from pytest_rmqha.workload.load import Load
 
 AFTER_REPAIR: list[Callable[[], None]] = []
 """These are called when a dirty stack has been rebuilt with its usual files. They restart background clients."""

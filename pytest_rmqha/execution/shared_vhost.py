@@ -13,7 +13,7 @@ import socket
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.backends.adapters.debug_log import warn_on_error
+from pytest_rmqha.backends.clients.debug_log import warn_on_error
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base import dialling

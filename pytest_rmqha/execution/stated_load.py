@@ -15,12 +15,14 @@ from dataclasses import replace
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import matches_in_time, seconds
-from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
+from pytest_rmqha.checkers.messages.delivery import nothing_confirmed_is_lost
+from pytest_rmqha.checkers.verdict import judge
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.load import PREFIX, Load, LoadRun
+from pytest_rmqha.workload.load import PREFIX, LoadRun
 from pytest_rmqha.workload.session_wire import SessionWire
 
 MIN_RATE_SHARE = 0.95  # of the stated rate, which counts as reaching it

@@ -31,7 +31,7 @@ from pytest_rmqha.errors import (
 from pytest_rmqha.faults.background import Background
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.allowed_logs import AllowedLog
-from pytest_rmqha.model.expectations.problems import blaming
+from pytest_rmqha.model.findings.problems import blaming
 from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
 
 POLL_INTERVAL = 0.1  # seconds

@@ -16,7 +16,7 @@ from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError, PortRefused
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.protocols import Filter
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.dead_ends import explain_lasting_split

@@ -16,6 +16,8 @@ from pytest_rmqha.model.balancer_system import BalancerSystem
 
 Pairs = tuple[tuple[str, str], ...]
 HAPROXY = "haproxy"
+NAME_SERVER = "127.0.0.11"
+"""Where each host of a copy finds its name server, as in a Docker network. ``client/helpers/resolver`` serves it."""
 
 # How the brokers form a cluster: the values of Topology.joined_by
 BY_DISCOVERY = "peer discovery"

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.model.expectations.scenarios import describe_test, split_parameters
-from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.model.releases.scenarios import describe_test, split_parameters
 from pytest_rmqha.model.waits import Precision, WaitLength, find_longest, is_materially_longer
 from pytest_rmqha.results.model import (
     FAILED,

@@ -16,19 +16,19 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema, model_validator
 
-from pytest_rmqha.base.location import Location, format_locations
-from pytest_rmqha.deployment.describe import Description
-from pytest_rmqha.model.assumptions import Assumption
-from pytest_rmqha.model.known_failures import Baseline
-from pytest_rmqha.model.leads import Lead
-from pytest_rmqha.model.notes import Note
-from pytest_rmqha.model.severity import Severity
-from pytest_rmqha.model.subjects import NO_SUBJECTS, Subjects
+from pytest_rmqha.base.text.location import Location, format_locations
+from pytest_rmqha.importers.describe import Description
+from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.known_failures import Baseline
+from pytest_rmqha.model.findings.leads import Lead
+from pytest_rmqha.model.findings.missing_part import MissingPart
+from pytest_rmqha.model.findings.notes import Note
+from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.model.findings.subjects import NO_SUBJECTS, Subjects
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.waits import WaitLength
-from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
-from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.scenarios.catalogue import PROMISE
-from pytest_rmqha.workload.load import Load
+from pytest_rmqha.upgrade.findings import UpgradeStepReport
 
 FORMAT: Final = 3
 
@@ -492,7 +492,7 @@ class Untested:
     """Something that the result says nothing about."""
 
     code: str
-    """The kind of item: a key of ``TEXTS`` in ``results.untested``, or "note" or "withheld" for free text."""
+    """The kind of item: a key of ``TEXTS`` in ``results.verdict.untested``, or "note" or "withheld" for free text."""
     text: str
     names: tuple[str, ...] = ()
     """The queues, ports, files or tests that it concerns."""

@@ -7,14 +7,14 @@ from pathlib import Path
 from typing import Protocol, TypeVar
 
 from pytest_rmqha.base.clock import RemoteClock
-from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.protocols import ArpCache, BrokerApi, ClientWire, ServiceManager
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import Services, Topology
 from pytest_rmqha.stack.applications.application import ApplicationContainers
 from pytest_rmqha.stack.balancers import Balancer

@@ -1,4 +1,4 @@
-"""Runs the ordinary clients of one lease (see ``client.ordinary``), and collects what they have observed.
+"""Runs the ordinary clients of one lease (see ``client.amqp.ordinary``), and collects what they have observed.
 
 They have a vhost, a quorum queue and a client session of their own, so they are in none of the scenario's counts. Their
 queue is declared when the lease begins, so whatever a scenario does to get its own queues onto the disks covers it too.
@@ -15,13 +15,20 @@ from typing import Any, NamedTuple
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.base.waiting import Budget, matches_in_time, seconds
-from pytest_rmqha.checkers.ordinary_record import Hang, Lag, LostConnection, MissingMessages, OrdinaryRecord, Strike
-from pytest_rmqha.client.stall import CONSUMER, DIRECT_PUBLISHER, PUBLISHER
+from pytest_rmqha.checkers.availability.ordinary_record import (
+    Hang,
+    Lag,
+    LostConnection,
+    MissingMessages,
+    OrdinaryRecord,
+    Strike,
+)
+from pytest_rmqha.client.amqp.stall import CONSUMER, DIRECT_PUBLISHER, PUBLISHER
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS
 from pytest_rmqha.model.objectives import BROKER_KILL, HEARTBEAT, Objectives
 from pytest_rmqha.model.protocols import ClientWire
+from pytest_rmqha.model.releases.series import QUORUM_MEMBERS
 from pytest_rmqha.scenarios import clients
 from pytest_rmqha.scenarios.leased_stack import LeasedStack
 from pytest_rmqha.scenarios.queues import declare_quorum

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS
+from pytest_rmqha.model.releases.series import QUORUM_MEMBERS
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.workload.workload import Workload
 

@@ -18,18 +18,19 @@ from typing import Any
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, seconds
-from pytest_rmqha.checkers.logs import AllowedLog
-from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
-from pytest_rmqha.checkers.verdict import Verdict
-from pytest_rmqha.checkers.vip import interruptions, stretches
+from pytest_rmqha.checkers.audit.logs import AllowedLog
+from pytest_rmqha.checkers.availability.ordinary_record import OrdinaryRecord
+from pytest_rmqha.checkers.availability.vip import interruptions, stretches
 from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.detour import require_l7_check
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.findings.verdict import Verdict
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.protocols import ClientWire, ServiceManager
 from pytest_rmqha.model.queues.queue import LossyQueues, RecoveryPoint
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import Services
 from pytest_rmqha.scenarios import clients
 from pytest_rmqha.scenarios import queues as scenario_queues
@@ -44,7 +45,7 @@ from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Detour, Links
 from pytest_rmqha.stack.vip import Vip
 from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.load import Load, LoadRun
+from pytest_rmqha.workload.load import LoadRun
 from pytest_rmqha.workload.session_wire import SessionWire
 from pytest_rmqha.workload.workload import Workload
 

@@ -11,7 +11,9 @@ from pytest_rmqha.errors import ToolFailed
 def read_client_files() -> dict[str, bytes]:
     """Return the client program and the locally installed pika, so that nothing is downloaded."""
     source = Path(__file__).parents[1] / "client"
-    program = {f"client/{path.name}": path.read_bytes() for path in sorted(source.glob("*.py"))}
+    program = {}
+    for path in sorted(source.rglob("*.py")):
+        program[f"client/{path.relative_to(source).as_posix()}"] = path.read_bytes()
 
     library = {}
     for file in files("pika") or []:

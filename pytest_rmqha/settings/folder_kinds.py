@@ -7,14 +7,14 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from pytest_rmqha.base.advice import end_sentence
-from pytest_rmqha.base.escaping import join_lines
-from pytest_rmqha.config.loading.folder import check_folder, find_unused_files
-from pytest_rmqha.config.source import shipped
-from pytest_rmqha.deployment.compose.reading.files import read_project
-from pytest_rmqha.deployment.compose.topology_file import from_compose
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.base.text.advice import end_sentence
+from pytest_rmqha.base.text.escaping import join_lines
+from pytest_rmqha.deployment import shipped
+from pytest_rmqha.deployment.files.folder import check_folder, find_unused_files
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.importers.compose.selection.files import read_project
+from pytest_rmqha.importers.compose.topology_file import from_compose
+from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.settings import parsers, paths
 from pytest_rmqha.settings.options import DEFAULT_TOPOLOGY
 from pytest_rmqha.settings.settings import Settings

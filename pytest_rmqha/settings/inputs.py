@@ -8,15 +8,15 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.config.loading.configuration import read_layers
-from pytest_rmqha.config.loading.folder import check_folder
-from pytest_rmqha.config.source import shipped
-from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.deployment.cluster_state import align_khepri_flag
-from pytest_rmqha.deployment.compose.reading.files import read_project
-from pytest_rmqha.deployment.compose.topology_file import from_compose
-from pytest_rmqha.deployment.importer import Source
-from pytest_rmqha.deployment.loader import import_source, load_deployment
+from pytest_rmqha.deployment import shipped
+from pytest_rmqha.deployment.configuration import read_layers
+from pytest_rmqha.deployment.deployment import Deployment
+from pytest_rmqha.deployment.files.folder import check_folder
+from pytest_rmqha.importers.common.cluster_state import align_khepri_flag
+from pytest_rmqha.importers.compose.selection.files import read_project
+from pytest_rmqha.importers.compose.topology_file import from_compose
+from pytest_rmqha.importers.importer import Source
+from pytest_rmqha.importers.loader import import_source, load_deployment
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.settings import Settings, configuration_folders
 

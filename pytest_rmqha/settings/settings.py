@@ -13,11 +13,11 @@ from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pytest_rmqha.base.escaping import escape
-from pytest_rmqha.config.source import shipped
+from pytest_rmqha.base.text.escaping import escape
+from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model import releases
-from pytest_rmqha.model.expectations.series import (
+from pytest_rmqha.model.releases.series import (
     SERIES,
     Series,
     find_series,
@@ -27,7 +27,6 @@ from pytest_rmqha.model.expectations.series import (
     remove_patch,
 )
 from pytest_rmqha.model.topology import Topology
-from pytest_rmqha.procedures.upgrade.steps import UpgradeStep
 from pytest_rmqha.settings import exported
 from pytest_rmqha.settings.image_spec import ImageSpec, image_specs
 from pytest_rmqha.settings.options import LANGUAGES as LANGUAGES
@@ -36,6 +35,7 @@ from pytest_rmqha.settings.options import PROFILES as PROFILES
 from pytest_rmqha.settings.options import WHEN as WHEN
 from pytest_rmqha.settings.options import Option as Option
 from pytest_rmqha.settings.parsers import BadValue, ShardSelection
+from pytest_rmqha.upgrade.steps import UpgradeStep
 
 KNOBS = OPTIONS  # public alias
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.dialling import Address, ForwardingPath
-from pytest_rmqha.client.tls import create_unverified_context
+from pytest_rmqha.client.amqp.tls import create_unverified_context
 from pytest_rmqha.model.protocols import LinkProxies
 from pytest_rmqha.stack.links import SILENT, ProxiedPath
 

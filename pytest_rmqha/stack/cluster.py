@@ -14,8 +14,8 @@ from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, await_match, format_value, seconds, with_grace
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
-from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS
-from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.findings.notes import format_count
+from pytest_rmqha.model.releases.series import QUORUM_MEMBERS
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.stack.node import Node, count_unacknowledged, has_no_partitions_or_alarms, list_connections
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.model.expectations.series import KHEPRI_FLAG
+from pytest_rmqha.model.releases.series import KHEPRI_FLAG
 from pytest_rmqha.stack.node import Node
 
 TIMEOUT = 30  # seconds; the broker asks its peers

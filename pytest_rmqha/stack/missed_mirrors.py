@@ -12,7 +12,7 @@ import json
 
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import await_match, seconds
-from pytest_rmqha.model.known_risks import MISSED_MIRRORS, START_MIRRORS
+from pytest_rmqha.model.findings.known_risks import MISSED_MIRRORS, START_MIRRORS
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.steady import VHOST_PREFIX

@@ -17,8 +17,8 @@ from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import HarnessError, ToolFailed, UnsupportedSetting
-from pytest_rmqha.model.expectations.series import Series, find_series
 from pytest_rmqha.model.protocols import BrokerApi, Disks, Hosts, ServiceControl, ServiceState
+from pytest_rmqha.model.releases.series import Series, find_series
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, Services
 from pytest_rmqha.stack.member import HostedMember
 

@@ -8,23 +8,11 @@ has the same effect at once. No file, process or timer of the user's changes.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterator
 
+from pytest_rmqha.model.preemption import DelayedPreemption
 from pytest_rmqha.stack.advertisements import match_lower_priorities
 from pytest_rmqha.stack.balancers import Balancer
-
-
-@dataclass(frozen=True, kw_only=True)
-class DelayedPreemption:
-    """How one balancer takes a VIP from a healthy holder."""
-
-    delay: float
-    """Its ``preempt_delay``, in seconds."""
-    outranks: frozenset[str]
-    """The services from which it takes the VIP."""
-    priorities: Mapping[int, int]
-    """Its priority in each virtual router in which it may preempt. A sync group moves only if all of them do."""
 
 
 @contextlib.contextmanager

@@ -11,8 +11,8 @@ from typing import Any
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import Budget, EarlyEnd, Extender, await_match, format_error, format_value
 from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, StackNotUp
-from pytest_rmqha.model.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
-from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.findings.notes import format_count
+from pytest_rmqha.model.findings.problems import Problem, Symptom, blaming, find_misbehaving_hosts
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.model.replicas import Replicas

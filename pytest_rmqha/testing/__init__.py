@@ -2,28 +2,28 @@
 
 from pytest_rmqha.base import clock, dialling
 from pytest_rmqha.base.dialling import PortState
-from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.base.waiting import Budget, await_match, matches_in_time, poll_until, seconds, watch_for, with_grace
-from pytest_rmqha.checkers.availability import (
+from pytest_rmqha.checkers.audit.logs import AllowedLog
+from pytest_rmqha.checkers.availability.availability import (
     delivery_stalls_for_at_most,
     measure_stall_after,
     new_connections_are_served_within,
     publishing_stalls_for_at_most,
     quiet_clients_are_served_within,
 )
-from pytest_rmqha.checkers.delivery import (
+from pytest_rmqha.checkers.availability.vip import TRANSITION as VIP_TRANSITION
+from pytest_rmqha.checkers.availability.vip import one_holder_outside_transitions
+from pytest_rmqha.checkers.messages.delivery import (
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
     redeliveries_are_flagged,
     repeats_say_so,
 )
-from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.checkers.messages.ordering import order_is_kept
 from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, format_seconds, loss_is_seen
-from pytest_rmqha.checkers.ordering import order_is_kept
-from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict, judge, verify
-from pytest_rmqha.checkers.vip import TRANSITION as VIP_TRANSITION
-from pytest_rmqha.checkers.vip import one_holder_outside_transitions
+from pytest_rmqha.checkers.verdict import Checker, judge, verify
 from pytest_rmqha.client.events import ClientEventKind
 from pytest_rmqha.errors import (
     BudgetSpent,
@@ -60,9 +60,7 @@ from pytest_rmqha.faults.vip import (
 )
 from pytest_rmqha.faults.vip import host_killed as balancer_host_killed
 from pytest_rmqha.model.budgets import Budgets
-from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.expectations.series import Line, Series
-from pytest_rmqha.model.notes import (
+from pytest_rmqha.model.findings.notes import (
     ASSUMPTION,
     CONDITION,
     KNOWN_RISK,
@@ -72,6 +70,9 @@ from pytest_rmqha.model.notes import (
     format_count,
     format_list,
 )
+from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import (
     BALANCER_FAILOVER,
     BALANCER_HANDOVER,
@@ -90,8 +91,8 @@ from pytest_rmqha.model.objectives import (
 )
 from pytest_rmqha.model.protocols import BrokerApi, CommandResult, ServiceState
 from pytest_rmqha.model.releases import KHEPRI
+from pytest_rmqha.model.releases.series import Line, Series
 from pytest_rmqha.model.replicas import Replicas
-from pytest_rmqha.model.severity import Severity
 from pytest_rmqha.scenarios.catalogue import Scenario
 from pytest_rmqha.scenarios.experiment import experiment, observes
 from pytest_rmqha.scenarios.stage import LOAD_USER, LeasedStack, Stage

@@ -8,16 +8,17 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import NamedTuple, Protocol
 
-from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.waiting import Budget, to_budget
-from pytest_rmqha.checkers.delivery import select_suspects
-from pytest_rmqha.checkers.timers import excuse_slow_return
-from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
-from pytest_rmqha.config.diagnosis.rules import RULES
-from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.checkers.availability.timers import excuse_slow_return
+from pytest_rmqha.checkers.messages.delivery import select_suspects
+from pytest_rmqha.checkers.verdict import Checker
+from pytest_rmqha.model.findings.notes import format_count
+from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import describe_tick_time_cost
-from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.rules.catalogue import RULES
 from pytest_rmqha.scenarios.stage import LeasedStack
 from pytest_rmqha.workload.history import History
 

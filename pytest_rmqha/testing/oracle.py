@@ -7,26 +7,26 @@ from collections.abc import Mapping, Sequence
 import pytest
 
 from pytest_rmqha.base.waiting import Budget, to_budget
-from pytest_rmqha.checkers.availability import (
+from pytest_rmqha.checkers.availability.availability import (
     delivery_stalls_for_at_most,
     new_connections_are_served_within,
     publishing_stalls_for_at_most,
     quiet_clients_are_served_within,
 )
-from pytest_rmqha.checkers.delivery import (
+from pytest_rmqha.checkers.messages.delivery import (
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
     redeliveries_are_flagged,
 )
+from pytest_rmqha.checkers.messages.ordering import order_is_kept
 from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker
 from pytest_rmqha.errors import NoVerdict, UnsupportedSetting
 from pytest_rmqha.model import objectives
 from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from pytest_rmqha.model.budgets import Budgets
-from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.findings.notes import format_count
+from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.testing.checks import Diagnoser, attach_diagnosis, report_tick_time_cost, skip_diagnosis
 from pytest_rmqha.workload.history import Stream
 

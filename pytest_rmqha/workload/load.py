@@ -1,23 +1,14 @@
-"""The load that an agreement states, and what became of it in one experiment."""
+"""What became of the load that an agreement states, in one experiment."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.workload.history import History
 
 PREFIX = "rmqha-stated"
 """Part of the name of each of the load's queues and clients."""
-
-
-@dataclass(frozen=True)
-class Load:
-    """A level of load: messages per second, bytes per message, messages that wait in queues, and idle connections."""
-
-    rate: int = 150
-    message_size: int = 64
-    backlog: int = 0
-    connections: int = 0
 
 
 @dataclass

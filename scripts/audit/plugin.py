@@ -15,11 +15,11 @@ from pytest_rmqha.client import sabotage
 from pytest_rmqha.execution import scenario
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.plugin.markers import MARKS, read
+from pytest_rmqha.plugin.stash import CHOSEN, DESELECTED
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.session.markers import MARKS, read
-from pytest_rmqha.session.stash import CHOSEN, DESELECTED
 from pytest_rmqha.stack.applications.output import OutputLedger
 from scripts.audit.findings import DROP, PASSES, UNPROVEN, Finding, PassResult, judge_drop, judge_skip
 

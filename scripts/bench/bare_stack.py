@@ -20,8 +20,8 @@ from typing import Any, cast
 
 import requests
 
-from pytest_rmqha.backends.adapters.run_owner import RUN_LABEL
-from pytest_rmqha.backends.containers.adapters.engine import FileToPut
+from pytest_rmqha.backends.clients.run_owner import RUN_LABEL
+from pytest_rmqha.backends.containers.docker.engine import FileToPut
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.base import dialling

@@ -15,10 +15,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from pytest_rmqha.backends.common.files import load_configuration
-from pytest_rmqha.backends.containers.adapters.compose import read_config
 from pytest_rmqha.backends.containers.backend import make_stack, resolve_series
+from pytest_rmqha.backends.containers.docker.compose import read_config
 from pytest_rmqha.backends.containers.stack import Stack
-from pytest_rmqha.deployment.compose.topology_file import from_compose
+from pytest_rmqha.importers.compose.topology_file import from_compose
 from pytest_rmqha.settings.settings import Settings
 from scripts.bench.bare_stack import BareStack
 from scripts.bench.row import AT_MOST, Row

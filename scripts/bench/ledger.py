@@ -17,13 +17,13 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
-from pytest_rmqha.checkers.delivery import (
+from pytest_rmqha.checkers.availability.availability import publishing_stalls_for_at_most
+from pytest_rmqha.checkers.messages.delivery import (
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
     redeliveries_are_flagged,
 )
-from pytest_rmqha.checkers.ordering import order_is_kept
+from pytest_rmqha.checkers.messages.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.client.ledger import Bitmap, Ledger, StreamLedger
 from pytest_rmqha.client.meter import Meter

@@ -19,11 +19,11 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.backends.containers.docker import endpoint
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.results.exit_code import WRONG_USE
-from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.results.runs.manifest import MANIFEST, read_manifest
+from pytest_rmqha.results.verdict.exit_code import WRONG_USE
+from pytest_rmqha.results.verdict.overall import overall_result
 from scripts.bench import cpu, share
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -63,7 +63,7 @@ def explain_unsupported() -> str:
 
 def measure(checkout: Path, arguments: Sequence[str]) -> Profile:
     """Run ``rmqha verify`` from the checkout, and return its profile."""
-    if not (checkout / "pytest_rmqha" / "cli.py").is_file():
+    if not (checkout / "pytest_rmqha" / "__init__.py").is_file():
         raise UserInputError("--checkout", str(checkout), "a checkout of pytest-rmqha", "create one with git worktree")
     reports = checkout / _find_reports(arguments)
     earlier_manifests = set(reports.glob(f"*/{MANIFEST}"))

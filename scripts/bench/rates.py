@@ -15,10 +15,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.backends.containers.adapters.engine import FileToPut
+from pytest_rmqha.backends.containers.docker.engine import FileToPut
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.delivery import (
+from pytest_rmqha.checkers.messages.delivery import (
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
     redeliveries_are_flagged,
@@ -26,7 +26,7 @@ from pytest_rmqha.checkers.delivery import (
 from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.workload.workload import Workload
 from scripts.bench.row import AT_LEAST, Row

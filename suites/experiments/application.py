@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection
 import pytest
 
 from experiments.events import find_last_event
-from pytest_rmqha.session.runtest.inapplicable import deselect
+from pytest_rmqha.plugin.runtest.inapplicable import deselect
 from pytest_rmqha.stack.applications.activity import ACK, AUTO_ACK, PUBLISH, ROUTED, Activity
 from pytest_rmqha.stack.applications.application import CONNECT_WITHIN
 from pytest_rmqha.stack.applications.profile import Profile

@@ -12,13 +12,13 @@ from typing import Any
 import pytest
 
 from experiments.episode import run_episode
-from pytest_rmqha.procedures.campaign.draw import draw_schedules
-from pytest_rmqha.procedures.campaign.reader import read_schedule
-from pytest_rmqha.procedures.campaign.schedule import Schedule
-from pytest_rmqha.procedures.campaign.shrink import shrink
+from pytest_rmqha.campaign.draw import draw_schedules
+from pytest_rmqha.campaign.reader import read_schedule
+from pytest_rmqha.campaign.schedule import Schedule
+from pytest_rmqha.campaign.shrink import shrink
+from pytest_rmqha.plugin.runtest.episodes import FOLDER, Episodes
+from pytest_rmqha.plugin.stash import SETTINGS
 from pytest_rmqha.results.model import Reduction
-from pytest_rmqha.session.runtest.episodes import FOLDER, Episodes
-from pytest_rmqha.session.stash import SETTINGS
 from pytest_rmqha.testing import format_count
 
 ATTEMPTS = 3  # replays in which a failure may recur before there is nothing to shrink

@@ -7,8 +7,8 @@ from typing import NoReturn
 
 import pytest
 
-from pytest_rmqha.session.runtest.inapplicable import deselect
-from pytest_rmqha.session.runtest.notes import add_run_notes
+from pytest_rmqha.plugin.runtest.inapplicable import deselect
+from pytest_rmqha.plugin.runtest.notes import add_run_notes
 from pytest_rmqha.testing import Note
 
 

@@ -14,22 +14,22 @@ from queue_checks import QueueChecks
 from experiments.application import check_recovery, finish_checks
 from experiments.workloads.queue_load import QueueLoad, choose_lasting, list_coverage, to_target
 from experiments.workloads.user_queues import collect_affected_queues, load_access, user_queues
-from pytest_rmqha.checkers.forced_stops import list_forced_stop_notes
-from pytest_rmqha.checkers.vip import TRANSITION
-from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode
-from pytest_rmqha.execution.safety import choose_loss_symptom
-from pytest_rmqha.faults.node import all_nodes_joined
-from pytest_rmqha.model.queues.plan import Target
-from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
-from pytest_rmqha.procedures.campaign.analysis import (
+from pytest_rmqha.campaign.analysis import (
     METRICS,
     Injection,
     check_availability,
     leaves_service,
     list_periods,
 )
-from pytest_rmqha.procedures.campaign.faults import StepFaults
-from pytest_rmqha.procedures.campaign.schedule import DISK_FAULTS, Repertoire, Schedule
+from pytest_rmqha.campaign.faults import StepFaults
+from pytest_rmqha.campaign.schedule import DISK_FAULTS, Repertoire, Schedule
+from pytest_rmqha.checkers.audit.forced_stops import list_forced_stop_notes
+from pytest_rmqha.checkers.availability.vip import TRANSITION
+from pytest_rmqha.execution.experiments.episode import RAN, RECOVERS, Episode
+from pytest_rmqha.execution.safety import choose_loss_symptom
+from pytest_rmqha.faults.node import all_nodes_joined
+from pytest_rmqha.model.queues.plan import Target
+from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.testing import (
     BROKER_KILL,
     COLD_START,

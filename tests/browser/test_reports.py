@@ -23,10 +23,10 @@ from unittest.mock import Mock
 
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.execution import leasing, overload
-from pytest_rmqha.model.notes import KNOWN_RISK, Note
-from pytest_rmqha.session.runtest import stage_fixture
-from pytest_rmqha.session.runtest.notes import add_notes
-from pytest_rmqha.session.stack_fixture import STACK
+from pytest_rmqha.model.findings.notes import KNOWN_RISK, Note
+from pytest_rmqha.plugin.runtest import stage_fixture
+from pytest_rmqha.plugin.runtest.notes import add_notes
+from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from pytest_rmqha.testing import nothing_confirmed_is_lost, verify
 from tests.support.doubles.fake_publishing import publish
 from tests.support.doubles.fakes import FakeClient, FakeStack, World

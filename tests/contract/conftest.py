@@ -11,9 +11,9 @@ import docker.errors
 import pytest
 from docker.types import IPAMConfig, IPAMPool
 
-from pytest_rmqha.backends.adapters import tunnel
-from pytest_rmqha.backends.adapters.run_owner import RUN_LABEL
-from pytest_rmqha.backends.containers.adapters.engine import Engine
+from pytest_rmqha.backends.clients import tunnel
+from pytest_rmqha.backends.clients.run_owner import RUN_LABEL
+from pytest_rmqha.backends.containers.docker.engine import Engine
 from pytest_rmqha.backends.containers.images.store import require_present
 from pytest_rmqha.base import dialling
 from pytest_rmqha.settings.image_spec import image_specs

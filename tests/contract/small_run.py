@@ -14,10 +14,10 @@ from pathlib import Path
 import docker.errors
 from docker.models.networks import Network
 
-from pytest_rmqha.backends.adapters import run_owner
-from pytest_rmqha.backends.adapters.run_owner import RUN_LABEL
-from pytest_rmqha.backends.adapters.tunnel import Tunnel
-from pytest_rmqha.backends.containers.adapters.engine import Engine, FileToPut
+from pytest_rmqha.backends.clients import run_owner
+from pytest_rmqha.backends.clients.run_owner import RUN_LABEL
+from pytest_rmqha.backends.clients.tunnel import Tunnel
+from pytest_rmqha.backends.containers.docker.engine import Engine, FileToPut
 from pytest_rmqha.base import dialling
 from pytest_rmqha.errors import ToolFailed
 

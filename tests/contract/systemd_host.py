@@ -2,8 +2,8 @@
 
 import contextlib
 
-from pytest_rmqha.backends.containers.adapters.archives import FileToPut
-from pytest_rmqha.backends.containers.adapters.engine import SERVICE
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.backends.containers.docker.engine import SERVICE
 from tests.servers.imitation import SITES, build_image
 
 HAPROXY_CFG = b"frontend alive\n  mode http\n  timeout client 5s\n  bind 127.0.0.1:8405\n  monitor-uri /alive\n"

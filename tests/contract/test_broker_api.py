@@ -9,16 +9,16 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_rmqha.backends.adapters.management import Management
-from pytest_rmqha.backends.adapters.tunnel import Tunnel
+from pytest_rmqha.backends.clients.management import Management
+from pytest_rmqha.backends.clients.tunnel import Tunnel
 from pytest_rmqha.backends.common.accounts import ADMIN
-from pytest_rmqha.backends.containers.adapters.engine import FileToPut
+from pytest_rmqha.backends.containers.docker.engine import FileToPut
 from pytest_rmqha.backends.containers.startup.bring_up import ADD_ADMIN
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.waiting import await_match, seconds
-from pytest_rmqha.config.loading.member_files import load_member_files
-from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment import shipped
+from pytest_rmqha.deployment.files.member_files import load_member_files
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.protocols import BrokerApi
 from pytest_rmqha.stack.node import list_connections

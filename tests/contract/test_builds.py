@@ -6,13 +6,13 @@ import secrets
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.archives import FileToPut
-from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
-from pytest_rmqha.backends.containers.adapters.engine import Engine
-from pytest_rmqha.backends.containers.building import build_images
+from pytest_rmqha.backends.containers.docker import leftovers
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.backends.containers.docker.compose import ComposeProject
+from pytest_rmqha.backends.containers.docker.engine import Engine
+from pytest_rmqha.backends.containers.images.compose_builds import build_images
 from pytest_rmqha.backends.containers.images.store import require_present
-from pytest_rmqha.config.source.deployment import Build
+from pytest_rmqha.deployment.deployment import Build
 from pytest_rmqha.settings.image_spec import image_specs
 from tests.contract.small_run import owned
 

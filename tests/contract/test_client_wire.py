@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.adapters.load_client import Wire
+from pytest_rmqha.backends.clients.load_client import Wire
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.client.session import PROTOCOL

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.deployment.compose.reading.env_files import load_variables
-from pytest_rmqha.deployment.compose.reading.interpolation import interpolate
+from pytest_rmqha.formats.compose.env_files import load_variables
+from pytest_rmqha.formats.compose.interpolation import interpolate
 from tests.support.inputs.compose_variables import ENV_FILES, SHELL, TEMPLATES, WRONG, WRONG_ENV_FILES
 
 PIECES = ("$IP", "${IP}", "$$", "$NONE", "${EMPTY}", "x", " ", ":", "-", "+", "?", "#", "a.b", "'", '"', "\\", "é")

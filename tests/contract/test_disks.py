@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.docker import leftovers
 from pytest_rmqha.base.waiting import await_match, seconds, watch_for
 from pytest_rmqha.errors import ToolFailed
 from tests.support.loop_disks import start_disk

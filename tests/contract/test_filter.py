@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters.netfilter import PacketFilter
+from pytest_rmqha.backends.containers.network.netfilter import PacketFilter
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.protocols import Filter

@@ -4,8 +4,8 @@ import secrets
 
 import pytest
 
-from pytest_rmqha.backends.adapters import run_owner
-from pytest_rmqha.backends.containers.adapters import endpoint, leftovers, podman
+from pytest_rmqha.backends.clients import run_owner
+from pytest_rmqha.backends.containers.docker import endpoint, leftovers, podman
 from pytest_rmqha.backends.containers.images.store import require_present
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.settings.image_spec import image_specs

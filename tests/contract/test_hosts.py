@@ -16,12 +16,12 @@ from pathlib import Path
 import pytest
 from docker.types import IPAMConfig, IPAMPool
 
-from pytest_rmqha.backends.adapters import address_monitor, tunnel
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
-from pytest_rmqha.backends.containers.adapters.hosts import SWITCH, ContainerHosts, Host
-from pytest_rmqha.backends.containers.adapters.netfilter import NetworkRedirect, PacketFilter
-from pytest_rmqha.backends.containers.addresses import render_hosts_file
+from pytest_rmqha.backends.clients import address_monitor, tunnel
+from pytest_rmqha.backends.containers.docker import leftovers
+from pytest_rmqha.backends.containers.docker.engine import SERVICE, Engine
+from pytest_rmqha.backends.containers.network.addresses import render_hosts_file
+from pytest_rmqha.backends.containers.network.hosts import SWITCH, ContainerHosts, Host
+from pytest_rmqha.backends.containers.network.netfilter import NetworkRedirect, PacketFilter
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed

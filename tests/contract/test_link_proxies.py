@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.adapters.tunnel import Tunnel
-from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
+from pytest_rmqha.backends.clients.tunnel import Tunnel
+from pytest_rmqha.backends.containers.network.toxiproxy import Proxies
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.protocols import LinkProxies

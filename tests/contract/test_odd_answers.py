@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pytest_rmqha.backends.adapters.haproxy import StatisticsPage
-from pytest_rmqha.backends.adapters.management import Management
-from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
+from pytest_rmqha.backends.clients.haproxy import StatisticsPage
+from pytest_rmqha.backends.clients.management import Management
+from pytest_rmqha.backends.containers.network.toxiproxy import Proxies
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import WAIT_TIMEOUT

@@ -5,12 +5,12 @@ import secrets
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.archives import FileToPut
-from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
-from pytest_rmqha.backends.containers.adapters.hosts import ContainerHosts, Host, Neighbour
-from pytest_rmqha.backends.containers.adapters.netfilter import PacketFilter
-from pytest_rmqha.backends.containers.balancer_copy import SERVER_FILE
+from pytest_rmqha.backends.containers.differences.balancer_copy import SERVER_FILE
+from pytest_rmqha.backends.containers.docker import leftovers
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.backends.containers.docker.engine import SERVICE, Engine
+from pytest_rmqha.backends.containers.network.hosts import ContainerHosts, Host, Neighbour
+from pytest_rmqha.backends.containers.network.netfilter import PacketFilter
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.model.topology import HostSpec, Topology
 from tests.contract.small_run import owned

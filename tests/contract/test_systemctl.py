@@ -4,9 +4,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters.archives import FileToPut
-from pytest_rmqha.backends.containers.balancer_copy import SERVER_FILE
-from pytest_rmqha.backends.containers.balancer_gaps import ERRORS_FILE
+from pytest_rmqha.backends.containers.differences.balancer_copy import SERVER_FILE
+from pytest_rmqha.backends.containers.differences.balancer_gaps import ERRORS_FILE
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
 from pytest_rmqha.base.waiting import await_match, seconds
 from tests.contract.systemd_host import HAPROXY_CFG, NO_RESTART, run_systemd_host
 

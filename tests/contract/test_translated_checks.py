@@ -5,10 +5,10 @@ All checks are in one file, each tracked by an instance of its own, whose VIP sh
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters.archives import FileToPut
-from pytest_rmqha.backends.containers.balancer_copy import SERVER_FILE, list_changes
+from pytest_rmqha.backends.containers.differences.balancer_copy import SERVER_FILE, list_changes
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
 from pytest_rmqha.base.waiting import await_match, seconds
-from pytest_rmqha.config.source.line_changes import apply_changes
+from pytest_rmqha.formats.line_changes import apply_changes
 from tests.contract.systemd_host import HAPROXY_CFG, NO_RESTART, run_systemd_host
 from tests.support.inputs.balancer_copies import get_east, load_servers, with_version
 from tests.support.inputs.balancer_pair import EAST

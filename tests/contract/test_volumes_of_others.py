@@ -14,15 +14,15 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.compose import ComposeProject, read_config
-from pytest_rmqha.backends.containers.project import label
+from pytest_rmqha.backends.containers.docker import leftovers
+from pytest_rmqha.backends.containers.docker.compose import ComposeProject, read_config
+from pytest_rmqha.backends.containers.members.project import label
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.deployment.loader import load_deployment
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.model.releases.series import Series
 from tests.contract.small_run import SmallRun, owned
 
 CONTENT = "orders of ten years"

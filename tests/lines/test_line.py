@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
-from pytest_rmqha.checkers.delivery import (
+from pytest_rmqha.checkers.availability.availability import publishing_stalls_for_at_most
+from pytest_rmqha.checkers.messages.delivery import (
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
     redeliveries_are_flagged,

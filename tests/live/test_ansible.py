@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
-from pytest_rmqha.backends.servers.inventory import list_hosts
-from pytest_rmqha.deployment.collected import SshAccess
+from pytest_rmqha.backends.servers.ssh.inventory import list_hosts
+from pytest_rmqha.importers.collected import SshAccess
 from tests.support.advice import write_files
 
 INVENTORY = """

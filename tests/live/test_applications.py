@@ -14,7 +14,7 @@ from pytest_rmqha.checkers.verdict import judge
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.node import killed
-from pytest_rmqha.model.notes import KNOWN_RISK
+from pytest_rmqha.model.findings.notes import KNOWN_RISK
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.applications.application import Application
 from tests.support.applications import build_pika_image, consumers_broker_killed

@@ -19,7 +19,7 @@ import pytest
 import requests
 from candidates import candidates, configuration
 
-from pytest_rmqha.backends.adapters.haproxy import parse
+from pytest_rmqha.backends.clients.haproxy import parse
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import judge

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.docker import leftovers
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.manifest import read_evidence, read_manifest

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from tests.mutation.edits import OwnCopy
 from tests.mutation.mutant import Mutant
 

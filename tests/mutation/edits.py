@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from pytest_rmqha.backends.containers.certificate import generate_pem
+from pytest_rmqha.backends.containers.members.certificate import generate_pem
 
 
 class EditFailed(Exception):

@@ -10,11 +10,11 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.commands.fix import request as fix_request
-from pytest_rmqha.commands.fix.runs import NoResult, Runner
-from pytest_rmqha.procedures.fix.decisions import WITH_DECISIONS
-from pytest_rmqha.procedures.fix.proof import Proof
-from pytest_rmqha.procedures.fix.search import Search
+from pytest_rmqha.cli.commands.fix import request as fix_request
+from pytest_rmqha.cli.commands.fix.runs import NoResult, Runner
+from pytest_rmqha.fix.decisions import WITH_DECISIONS
+from pytest_rmqha.fix.proof import Proof
+from pytest_rmqha.fix.search import Search
 from tests.mutation.judging import PASSED_GATE, Result
 from tests.mutation.mutant import write_reference
 

@@ -9,11 +9,11 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.base.location import format_locations
+from pytest_rmqha.base.text.location import format_locations
 from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, ScenarioRecord
-from pytest_rmqha.results.overall import OpenReason, RunVerdict, overall_result
 from pytest_rmqha.results.runs.manifest import parse_manifest
+from pytest_rmqha.results.verdict.overall import OpenReason, RunVerdict, overall_result
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 
 # The outcomes, as stored in results.json.

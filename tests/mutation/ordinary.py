@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
-from pytest_rmqha.model.known_failures import PLACEHOLDER
+from pytest_rmqha.model.findings.known_failures import PLACEHOLDER
 from tests.live import imitation
 from tests.mutation import judging
 from tests.mutation.counted_gates import Gate, Kind, StartedGate, load_gates, summarise

@@ -7,13 +7,13 @@ import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.commands.fix import request as fix_request
-from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
-from pytest_rmqha.config.agreement.terms import AgreementTerms
-from pytest_rmqha.config.diagnosis.rule import Match
-from pytest_rmqha.config.diagnosis.suspects import locate_match
-from pytest_rmqha.config.source.findings import START
+from pytest_rmqha.agreement.predicting_rules import select_predicting_rules
+from pytest_rmqha.agreement.terms import AgreementTerms
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.cli.commands.fix import request as fix_request
+from pytest_rmqha.formats.findings import START
+from pytest_rmqha.rules.engine.rule import Match
+from pytest_rmqha.rules.engine.suspects import locate_match
 from tests.mutation.blame import THE_LINE, classify_first_suspect
 from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant

@@ -24,7 +24,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from pytest_rmqha.config.source.shipped import reference_agreement
+from pytest_rmqha.deployment.shipped import reference_agreement
 from tests.mutation import fixing, judging, table
 from tests.mutation.counted_gates import Kind, StartedGate
 from tests.mutation.harmless import CONTROLS, HARMLESS

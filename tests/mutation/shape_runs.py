@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import IO
 
-from pytest_rmqha.config.source.shipped import reference_agreement
+from pytest_rmqha.deployment.shipped import reference_agreement
 from tests.live import imitation
 from tests.mutation import judging
 from tests.mutation.counted_gates import Kind, StartedGate

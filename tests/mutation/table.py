@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from tests.mutation import blame, judging
 from tests.mutation.harmless import HARMLESS
 from tests.mutation.judging import Result

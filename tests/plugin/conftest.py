@@ -27,9 +27,10 @@ def pytest_rmqha_topology(config):
 
 HEAD = """
 import pytest
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
+from pytest_rmqha.checkers.verdict import judge
 from pytest_rmqha.errors import NotHealed
-from pytest_rmqha.session.stash import MEASURED
+from pytest_rmqha.plugin.stash import MEASURED
 from pytest_rmqha.results.model import Measured
 
 

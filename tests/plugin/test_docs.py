@@ -10,9 +10,9 @@ from unittest.mock import Mock
 import pytest
 import yaml
 
-from pytest_rmqha.deployment.collected import require_collected
-from pytest_rmqha.deployment.compose.topology_file import from_compose
 from pytest_rmqha.faults import Fault
+from pytest_rmqha.importers.collected import require_collected
+from pytest_rmqha.importers.compose.topology_file import from_compose
 from tests.plugin.conftest import CONFTEST, in_session
 from tests.support.doc_blocks import DOCS, Blocks, blocks, list_python_blocks
 

@@ -16,18 +16,19 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_rmqha.backends.adapters import http
-from pytest_rmqha.backends.adapters.management import Management
-from pytest_rmqha.backends.containers import backend, haproxy_image, stack
-from pytest_rmqha.backends.containers.adapters import compose
-from pytest_rmqha.backends.containers.next_version import BrokerVersion
+from pytest_rmqha.backends.clients import http
+from pytest_rmqha.backends.clients.management import Management
+from pytest_rmqha.backends.containers import backend, stack
+from pytest_rmqha.backends.containers.docker import compose
+from pytest_rmqha.backends.containers.images import haproxy_image
+from pytest_rmqha.backends.containers.maintenance.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.startup.definitions import import_file
 from pytest_rmqha.backends.protocol import Release
-from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding
-from pytest_rmqha.deployment.compose.reading.env_files import load_variables
-from pytest_rmqha.deployment.compose.reading.interpolation import interpolate_tree
 from pytest_rmqha.errors import StackNotUp
+from pytest_rmqha.formats.compose.env_files import load_variables
+from pytest_rmqha.formats.compose.interpolation import interpolate_tree
+from pytest_rmqha.formats.findings import ERROR, WARNING, Finding
 
 SAYS = "TEST_SAYS"
 UP = "TEST_UP"
@@ -154,7 +155,7 @@ def take_away_the_engine() -> None:
 
 def for_commands() -> None:
     """Replace all that needs Docker in a process that has imported the commands already."""
-    from pytest_rmqha.commands import config
+    from pytest_rmqha.cli.commands import config
 
     take_away_the_engine()
     config.preflight = fake_preflight

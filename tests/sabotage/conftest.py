@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.docker import leftovers
 from tests.sabotage.ending import run_to_completion
 from tests.support.installed import install_wheel
 

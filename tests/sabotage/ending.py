@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.backends.adapters.deferred_signals import defer_signals
+from pytest_rmqha.backends.clients.deferred_signals import defer_signals
 
 GRACE = 120.0
 

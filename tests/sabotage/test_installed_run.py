@@ -1,8 +1,8 @@
 """The installed wheel runs a scenario on containers, outside the checkout."""
 
-from pytest_rmqha.results.exit_code import NO_VERDICT
-from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT
+from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
 from tests.sabotage.ending import run_to_completion
 from tests.support.installed import find_foreign_lines
 

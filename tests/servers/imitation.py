@@ -18,10 +18,10 @@ from pathlib import Path
 
 from docker.types import IPAMConfig, IPAMPool
 
-from pytest_rmqha.backends.adapters import run_owner
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.archives import FileToPut
-from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
+from pytest_rmqha.backends.clients import run_owner
+from pytest_rmqha.backends.containers.docker import leftovers
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.backends.containers.docker.engine import SERVICE, Engine
 from pytest_rmqha.backends.containers.images import building
 from pytest_rmqha.backends.containers.images.store import find_missing, require_present
 from pytest_rmqha.settings.image_spec import ImageSpec, image_specs

@@ -6,7 +6,7 @@ import stat
 from cryptography import x509
 
 from pytest_rmqha.base.waiting import await_match, seconds
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.importers.loader import load_deployment
 from tests.servers.imitation import COOKIE, HOSTS
 
 PEM = "/etc/ssl/private/edge.pem"

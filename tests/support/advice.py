@@ -18,9 +18,9 @@ import yaml
 
 from pytest_rmqha.backends.common.files import adopt_deployment_series, read_deployment_topology
 from pytest_rmqha.backends.containers.backend import validate_files
-from pytest_rmqha.base.advice import Advice, Command, Correction, Draft, NewFile
-from pytest_rmqha.commands import collect
-from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.base.text.advice import Advice, Command, Correction, Draft, NewFile
+from pytest_rmqha.cli.commands import collect
+from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.settings.inputs import forget_deployments, import_deployment
 from pytest_rmqha.settings.settings import resolve
 

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.report.allure_files import VERDICT
+from pytest_rmqha.report.allure.files import VERDICT
 
 
 def read_test_results(folder: Path) -> list[dict[str, Any]]:

@@ -3,9 +3,9 @@
 import itertools
 import random
 
+from pytest_rmqha.campaign.draw import draw_schedules
+from pytest_rmqha.campaign.schedule import Repertoire
 from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
-from pytest_rmqha.procedures.campaign.draw import draw_schedules
-from pytest_rmqha.procedures.campaign.schedule import Repertoire
 
 BROKERS = tuple(BrokerSpec(f"rmq{n}", f"rmq{n}", f"198.18.40.{n}") for n in (1, 2, 3))
 BALANCERS = tuple(BalancerSpec(f"lb{n}", f"lb{n}", f"198.18.40.1{n}") for n in (1, 2))

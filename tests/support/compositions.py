@@ -5,9 +5,9 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pytest_rmqha.backends.containers import restart_loop
-from pytest_rmqha.backends.containers.composition import Composition
-from pytest_rmqha.config.source.config_file import MemberFiles
+from pytest_rmqha.backends.containers.members import restart_loop
+from pytest_rmqha.backends.containers.members.composition import Composition
+from pytest_rmqha.formats.config_file import MemberFiles
 from pytest_rmqha.model.topology import Topology
 from tests.support.inputs.configurations import make_configuration
 

@@ -2,12 +2,12 @@
 
 from datetime import date
 
-from pytest_rmqha.commands.fix import request as fix_request
-from pytest_rmqha.config.agreement.baseline import build_baseline
-from pytest_rmqha.config.agreement.reader import read_agreement
-from pytest_rmqha.config.agreement.terms import AgreementTerms
-from pytest_rmqha.config.diagnosis.stack_findings import list_findings
-from pytest_rmqha.model.known_failures import PLACEHOLDER
+from pytest_rmqha.agreement.baseline import build_baseline
+from pytest_rmqha.agreement.reader import read_agreement
+from pytest_rmqha.agreement.terms import AgreementTerms
+from pytest_rmqha.cli.commands.fix import request as fix_request
+from pytest_rmqha.model.findings.known_failures import PLACEHOLDER
+from pytest_rmqha.rules.engine.stack_findings import list_findings
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 
 DAY = date(2030, 1, 10)

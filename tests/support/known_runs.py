@@ -1,13 +1,13 @@
 """Builds the manifests of runs that are compared with known failures."""
 
-from pytest_rmqha.checkers.delivery import LOSS
-from pytest_rmqha.model.known_failures import (
+from pytest_rmqha.checkers.messages.delivery import LOSS
+from pytest_rmqha.model.findings.known_failures import (
     Baseline,
     FailureKey,
     KnownFailure,
     MemberNames,
 )
-from pytest_rmqha.model.subjects import Subjects
+from pytest_rmqha.model.findings.subjects import Subjects
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.model import (
     Check,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import docker.types
 
-from pytest_rmqha.backends.adapters import run_owner
-from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
-from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
+from pytest_rmqha.backends.clients import run_owner
+from pytest_rmqha.backends.containers.docker.engine import SERVICE, Engine
 from pytest_rmqha.backends.containers.images.store import require_present
+from pytest_rmqha.backends.containers.members.loop_disks import LoopDisks
 from pytest_rmqha.settings.image_spec import image_specs
 
 MEGABYTE = 1 << 20

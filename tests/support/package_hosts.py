@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.procedures.upgrade import script
+from pytest_rmqha.upgrade import script
 
 FUNCTIONS = Path(script.__file__).parent
 CONFIGURATION_FILE = "etc/rabbitmq/rabbitmq.conf"

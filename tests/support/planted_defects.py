@@ -9,8 +9,8 @@ from typing import Any, NamedTuple, NoReturn
 from toxiproxy.api import APIConsumer
 
 from pytest_rmqha.backends.common.watchers import Watch
-from pytest_rmqha.backends.containers.adapters.engine import Engine
-from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
+from pytest_rmqha.backends.containers.docker.engine import Engine
+from pytest_rmqha.backends.containers.network.toxiproxy import Proxies
 from pytest_rmqha.stack.links import Link
 
 _real_request = Proxies._request

@@ -6,7 +6,7 @@ import random
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile
 
 VARIANT_COUNT = 60
 COMMENT_PROBABILITY = 0.3

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 PASSING_SCENARIO = '@pytest.mark.rmq_scenario("N1")\ndef test_killed(): holds()'
-VERIFY = ("-p", "pytest_rmqha.commands.verification")
+VERIFY = ("-p", "pytest_rmqha.cli.verification")
 WITHOUT_ENGINE = """
 from pathlib import Path
 import pytest
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.session.collection import collecting
-from pytest_rmqha.session import stack_fixture
+from pytest_rmqha.backends.containers.docker import leftovers
+from pytest_rmqha.plugin.collection import collecting
+from pytest_rmqha.plugin.lifecycle import stack_fixture
 
 collecting._check_machine = lambda *_: None
 leftovers.take_down = lambda run: Path(f"removed-{run}").touch()
@@ -17,7 +17,7 @@ leftovers.take_down = lambda run: Path(f"removed-{run}").touch()
 
 ROLLOUT_SCENARIOS = """
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.session.runtest.notes import add_runbook
+from pytest_rmqha.plugin.runtest.notes import add_runbook
 
 @pytest.mark.rmq_scenario("R7")
 @pytest.mark.rmq_requires("rollout")

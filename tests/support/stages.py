@@ -7,10 +7,10 @@ from dataclasses import replace
 from typing import Any
 from unittest.mock import Mock, create_autospec
 
-from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.protocols import ServiceManager
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import Services
 from pytest_rmqha.scenarios.leased_stack import Guard
 from pytest_rmqha.scenarios.stage import Stage

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from pytest_rmqha.config.diagnosis.rule import Match, Rule
-from pytest_rmqha.config.diagnosis.stack_check import check_member_files, match_configuration
-from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.findings import Finding
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.origin import Files
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.rules.engine.rule import Match, Rule
+from pytest_rmqha.rules.engine.stack_check import check_member_files, match_configuration
+from pytest_rmqha.rules.engine.stack_context import TopologyFacts
 
 
 def check_members(

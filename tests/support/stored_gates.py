@@ -15,19 +15,20 @@ from types import SimpleNamespace
 import pytest
 from pydantic import TypeAdapter
 
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.checkers import availability
-from pytest_rmqha.checkers.delivery import LOSS
-from pytest_rmqha.checkers.verdict import RECOVERS, Outcome, Verdict, judge
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.checkers.availability import availability
+from pytest_rmqha.checkers.messages.delivery import LOSS
+from pytest_rmqha.checkers.verdict import judge
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.model.known_failures import Baseline
+from pytest_rmqha.model.findings.known_failures import Baseline
+from pytest_rmqha.model.findings.verdict import RECOVERS, Outcome, Verdict
+from pytest_rmqha.plugin.markers import MARKS, Marks
+from pytest_rmqha.plugin.runtest import own_lease, recorder
+from pytest_rmqha.plugin.runtest.safety_checks import OBSERVED_SAFETY, judge_safety_afterwards
+from pytest_rmqha.plugin.stash import RUN, SETTINGS
 from pytest_rmqha.results.model import WAIT_CHECKS
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
-from pytest_rmqha.session.markers import MARKS, Marks
-from pytest_rmqha.session.runtest import own_lease, recorder
-from pytest_rmqha.session.runtest.safety_checks import OBSERVED_SAFETY, judge_safety_afterwards
-from pytest_rmqha.session.stash import RUN, SETTINGS
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.workload.history import PROBER, Connect, History, Interval, Stream, TrafficGap
 from pytest_rmqha.workload.workload import NoProgress

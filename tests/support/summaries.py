@@ -6,8 +6,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.model.severity import Severity
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, Manifest, Measured, ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import PROMISE

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pytest_rmqha.config.diagnosis.suspects import suspects
-from pytest_rmqha.config.loading.member_files import load_member_files
-from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
-from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.deployment.files.member_files import load_member_files
+from pytest_rmqha.deployment.files.tree import TOPOLOGY_FILE
+from pytest_rmqha.deployment.origin import Files
+from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.rules.engine.suspects import suspects
 
 MEMBERS = {"rmq1": "broker", "rmq2": "broker", "rmq3": "broker", "lb1": "balancer", "lb2": "balancer"}
 

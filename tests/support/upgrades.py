@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.procedures.upgrade.sources import Sources
+from pytest_rmqha.upgrade.sources import Sources
 from tests.support.inputs.small_deployments import MINORITY, write_files
 
 ORDERS = "queue orders in vhost shop"

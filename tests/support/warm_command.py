@@ -20,11 +20,13 @@ from pathlib import Path
 from typing import IO
 
 from pytest_rmqha import cli
-from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment import shipped
 
 PRELOADED = (
-    *(f"commands.{name}" for name in (*cli.COMMANDS, "launcher", "verification", "output.console")),
-    *(f"session.{name}" for name in ("hooks", "collection.collecting", "stack_fixture", "runtest.stage_fixture")),
+    *(f"cli.commands.{name}" for name in cli.COMMANDS),
+    *(f"cli.{name}" for name in ("launcher", "verification", "output.console")),
+    *(f"plugin.{name}" for name in ("hooks", "collection.collecting", "lifecycle.stack_fixture")),
+    "plugin.runtest.stage_fixture",
 )
 TIMEOUT = 180
 
@@ -87,7 +89,8 @@ def _serve() -> None:
 
 
 def _run_command(words: list[str], folder: str, output: int) -> None:
-    from pytest_rmqha.commands import launcher, verify
+    from pytest_rmqha.cli import launcher
+    from pytest_rmqha.cli.commands import verify
 
     os.dup2(output, sys.stdout.fileno())
     os.dup2(output, sys.stderr.fileno())

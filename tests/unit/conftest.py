@@ -32,5 +32,5 @@ def nothing_real_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture
 def engine_grants_open_files(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "pytest_rmqha.backends.containers.member_setup.granted_limits", lambda *_: {"balancer": 524_288}
+        "pytest_rmqha.backends.containers.members.member_setup.granted_limits", lambda *_: {"balancer": 524_288}
     )

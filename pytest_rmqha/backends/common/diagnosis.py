@@ -28,23 +28,23 @@ from pytest_rmqha.backends.common.failed_checks import (
     select_requesting_checks,
 )
 from pytest_rmqha.backends.common.quotes import BalancerState, Quote, quote_broker, quote_haproxy, quote_keepalived
-from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import truncate
-from pytest_rmqha.config.diagnosis.differences import FileDifference, compare
-from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, WHOLE_FILE
-from pytest_rmqha.config.diagnosis.rules import RULES
-from pytest_rmqha.config.diagnosis.searched_lines import find_searched_files
-from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
-from pytest_rmqha.config.diagnosis.suspects import find_suspects, locate
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_member
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, get_member
+from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.protocols import ServiceControl
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import Services, Topology
+from pytest_rmqha.rules.catalogue import RULES
+from pytest_rmqha.rules.engine.rule import CHECK_SCRIPTS, WHOLE_FILE
+from pytest_rmqha.rules.engine.searched_lines import find_searched_files
+from pytest_rmqha.rules.engine.stack_context import TopologyFacts
+from pytest_rmqha.rules.engine.suspects import find_suspects, locate
+from pytest_rmqha.rules.text.differences import FileDifference, compare
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.node import Node
 

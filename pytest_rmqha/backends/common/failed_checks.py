@@ -8,15 +8,15 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import cast
 
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.timeline import Event, EventKind
-from pytest_rmqha.config.diagnosis.context import Context
-from pytest_rmqha.config.diagnosis.script_commands import list_requests
-from pytest_rmqha.config.diagnosis.stack_context import StackContext
-from pytest_rmqha.config.diagnosis.tracked_checks import SENDS_A_REQUEST, list_checks
-from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.source.findings import locate
+from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.faults.fault import FaultKind
+from pytest_rmqha.formats.findings import locate
+from pytest_rmqha.rules.engine.context import Context
+from pytest_rmqha.rules.engine.stack_context import StackContext
+from pytest_rmqha.rules.keepalived.scripts.script_commands import list_requests
+from pytest_rmqha.rules.keepalived.tracked_checks import SENDS_A_REQUEST, list_checks
 from pytest_rmqha.stack.readiness import SCRIPT_RESULT
 
 FAILED_ON_STANDBY = "this check failed on the standby too, which therefore could not hold the VIP"

@@ -7,32 +7,32 @@ from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 
-from pytest_rmqha.base.advice import (
+from pytest_rmqha.base.masking.known import exempt_name
+from pytest_rmqha.base.text.advice import (
     Draft,
     Untestable,
     advise,
 )
-from pytest_rmqha.base.masking.known import exempt_name
-from pytest_rmqha.config.haproxy.variables import expand_haproxy_config
-from pytest_rmqha.config.lint.logins import require_password_login
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.passwords import register_secrets
-from pytest_rmqha.config.rabbitmq.broker_environment import read_compose_arguments, reject_duplicate_node_names
-from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
-from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.deployment.cluster_state import refuse_impossible_store
-from pytest_rmqha.deployment.compose.broker_image import read_version
-from pytest_rmqha.deployment.damaged_files import reject_damaged_members
-from pytest_rmqha.deployment.importer import ImportRefused
-from pytest_rmqha.deployment.kubernetes.search import explain_other_cluster
-from pytest_rmqha.deployment.overrides import read_overrides
-from pytest_rmqha.deployment.problems import Problems
-from pytest_rmqha.deployment.versions import advise_unknown_version, choose_step_to_series, choose_testable_series
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.deployment import Deployment
+from pytest_rmqha.deployment.files.passwords import register_secrets
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.expectations.series import SERIES, Series, find_series, format_series, parse_version
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.formats.haproxy.variables import expand_haproxy_config
+from pytest_rmqha.formats.rabbitmq.broker_environment import read_compose_arguments, reject_duplicate_node_names
+from pytest_rmqha.formats.rabbitmq.plugins import require_management_plugin
+from pytest_rmqha.importers.common.cluster_state import refuse_impossible_store
+from pytest_rmqha.importers.common.versions import advise_unknown_version, choose_step_to_series, choose_testable_series
+from pytest_rmqha.importers.compose.images.broker_image import read_version
+from pytest_rmqha.importers.importer import ImportRefused
+from pytest_rmqha.importers.kubernetes.search import explain_other_cluster
+from pytest_rmqha.importers.overrides import read_overrides
+from pytest_rmqha.importers.problems import Problems
+from pytest_rmqha.importers.refusals.damaged_files import reject_damaged_members
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.limit import refuse_too_many_queues
+from pytest_rmqha.model.releases.series import SERIES, Series, find_series, format_series, parse_version
 from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.rules.preflight.logins import require_password_login
 from pytest_rmqha.settings.inputs import ComposeReader, import_deployment, import_for_series, read_topology
 from pytest_rmqha.settings.settings import DEFAULT, OF_IMAGE, Settings
 

@@ -10,8 +10,14 @@ from datetime import datetime
 from typing import NamedTuple
 
 from pytest_rmqha.base.timeline import EventKind, Timeline
-from pytest_rmqha.checkers.crashes import find_crash_reason
-from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs, find_known_bugs, find_unexpected_lines, format_log_lines
+from pytest_rmqha.checkers.audit.crashes import find_crash_reason
+from pytest_rmqha.checkers.audit.logs import (
+    AllowedLog,
+    BrokerBugs,
+    find_known_bugs,
+    find_unexpected_lines,
+    format_log_lines,
+)
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
 

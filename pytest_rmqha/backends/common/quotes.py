@@ -11,8 +11,8 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import truncate
-from pytest_rmqha.checkers.crashes import find_crash_reason
-from pytest_rmqha.checkers.logs import ENDED, find_failed_boots
+from pytest_rmqha.checkers.audit.crashes import find_crash_reason
+from pytest_rmqha.checkers.audit.logs import ENDED, find_failed_boots
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.readiness import SCRIPT_RESULT

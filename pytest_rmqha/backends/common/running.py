@@ -7,31 +7,31 @@ from itertools import chain
 from pathlib import Path
 from urllib.parse import quote
 
-from pytest_rmqha.backends.adapters.load_client import LoadClient
-from pytest_rmqha.backends.adapters.management import Management
+from pytest_rmqha.backends.clients.load_client import LoadClient
+from pytest_rmqha.backends.clients.management import Management
 from pytest_rmqha.backends.common import evidence
 from pytest_rmqha.backends.common.accounts import ADMIN, Secrets
 from pytest_rmqha.backends.common.diagnosis import diagnose
 from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.watchers import Watchers
-from pytest_rmqha.base.location import Diagnosis, Location
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs
-from pytest_rmqha.config.diagnosis.stack_context import TopologyFacts
-from pytest_rmqha.config.diagnosis.suspects import find_suspects
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.masked_digests import compute_masked_digests
-from pytest_rmqha.config.loading.passwords import extract_secrets
-from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.checkers.audit.logs import AllowedLog, BrokerBugs
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.files.masked_digests import compute_masked_digests
+from pytest_rmqha.deployment.files.passwords import extract_secrets
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.protocols import ClientWire, ServiceControl
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import ServiceEndpoint, Services, Topology
-from pytest_rmqha.procedures.rollout.state import State, read_state
 from pytest_rmqha.results.layout import build_layout
 from pytest_rmqha.results.runs import saved_config
 from pytest_rmqha.results.runs.commit import read_commit
 from pytest_rmqha.results.runs.records import Facts
+from pytest_rmqha.rollout.state import State, read_state
+from pytest_rmqha.rules.engine.stack_context import TopologyFacts
+from pytest_rmqha.rules.engine.suspects import find_suspects
 from pytest_rmqha.scenarios.leased_stack import Guard
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node

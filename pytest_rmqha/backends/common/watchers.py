@@ -8,9 +8,9 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.backends.adapters.address_monitor import COMMAND, AddressMonitor
-from pytest_rmqha.backends.adapters.frames import FramedSocket
-from pytest_rmqha.backends.adapters.haproxy import KeepsLastReading
+from pytest_rmqha.backends.clients.address_monitor import COMMAND, AddressMonitor
+from pytest_rmqha.backends.clients.frames import FramedSocket
+from pytest_rmqha.backends.clients.haproxy import KeepsLastReading
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import UNANSWERED, EventKind, Timeline
 from pytest_rmqha.errors import ToolFailed

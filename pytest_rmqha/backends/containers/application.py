@@ -11,26 +11,26 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from pytest_rmqha.backends.containers import project
-from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
-from pytest_rmqha.backends.containers.adapters.engine import as_tool_failure
-from pytest_rmqha.backends.containers.adapters.hosts import Host
-from pytest_rmqha.backends.containers.adapters.log_follower import LogFollower
-from pytest_rmqha.backends.containers.adapters.netfilter import sum_packets
-from pytest_rmqha.backends.containers.addresses import allocate, render_hosts_file
-from pytest_rmqha.backends.containers.building import build_images
+from pytest_rmqha.backends.containers.docker.compose import ComposeProject
+from pytest_rmqha.backends.containers.docker.engine import as_tool_failure
+from pytest_rmqha.backends.containers.docker.log_follower import LogFollower
+from pytest_rmqha.backends.containers.images.compose_builds import build_images
 from pytest_rmqha.backends.containers.images.store import find_missing
-from pytest_rmqha.backends.containers.member_setup import list_copies, read_owner
+from pytest_rmqha.backends.containers.members import project
+from pytest_rmqha.backends.containers.members.member_setup import list_copies, read_owner
+from pytest_rmqha.backends.containers.network.addresses import allocate, render_hosts_file
+from pytest_rmqha.backends.containers.network.hosts import Host
+from pytest_rmqha.backends.containers.network.netfilter import sum_packets
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.startup.definitions import copy_vhost
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.masking.known import learn
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.origin import is_user_supplied
-from pytest_rmqha.config.rabbitmq.definitions import read_definitions
-from pytest_rmqha.deployment.application import ApplicationFile, read_application
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.origin import is_user_supplied
 from pytest_rmqha.errors import MissingImages, ToolFailed, UserInputError
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.formats.definitions.definitions import read_definitions
+from pytest_rmqha.importers.application import ApplicationFile, read_application
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.model.topology import HostSpec
 from pytest_rmqha.settings.image_spec import ImageSpec

@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pytest_rmqha.agreement.reader import read_load
 from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.common.files import (
     adopt_deployment_series,
@@ -20,26 +21,26 @@ from pytest_rmqha.backends.common.files import (
     refuse_old_image,
     resolve_store,
 )
-from pytest_rmqha.backends.containers import broker_image, next_version
-from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers
-from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, Engine
-from pytest_rmqha.backends.containers.addresses import allocate
+from pytest_rmqha.backends.containers.differences.substitutions import describe_as_run, list_assumptions_as_run
+from pytest_rmqha.backends.containers.docker import endpoint, engine_check, leftovers
+from pytest_rmqha.backends.containers.docker.engine import ENGINE_ERRORS, Engine
+from pytest_rmqha.backends.containers.images import broker_image
 from pytest_rmqha.backends.containers.images import store as image_store
-from pytest_rmqha.backends.containers.substitutions import describe_as_run, list_assumptions_as_run
+from pytest_rmqha.backends.containers.maintenance import next_version
+from pytest_rmqha.backends.containers.network.addresses import allocate
 from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.config.agreement.reader import read_load
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.deployment.application import read_application
-from pytest_rmqha.deployment.cluster_state import has_stock_brokers, refuse_unknown_flags
-from pytest_rmqha.deployment.compose.broker_image import is_official, read_version
-from pytest_rmqha.deployment.describe import Description
-from pytest_rmqha.deployment.problems import Problems
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
-from pytest_rmqha.model.assumptions import Assumption
-from pytest_rmqha.model.expectations.series import find_series, is_patch_release, remove_patch
+from pytest_rmqha.importers.application import read_application
+from pytest_rmqha.importers.common.cluster_state import has_stock_brokers, refuse_unknown_flags
+from pytest_rmqha.importers.compose.images.broker_image import is_official, read_version
+from pytest_rmqha.importers.describe import Description
+from pytest_rmqha.importers.problems import Problems
+from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.releases.series import find_series, is_patch_release, remove_patch
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.runs.folder import refuse_unwritable
 from pytest_rmqha.settings.folder_kinds import mentioning_config_option
@@ -67,7 +68,7 @@ def declared_topology(settings: Settings, *, with_docker: bool = True) -> Topolo
     """Return the deployment's topology. ``with_docker`` lets Compose validate a file that runs as it is written."""
     read_with_compose = None
     if with_docker:
-        from pytest_rmqha.backends.containers.adapters import compose
+        from pytest_rmqha.backends.containers.docker import compose
 
         read_with_compose = compose.read_config
     with mentioning_config_option(settings):
@@ -145,9 +146,10 @@ def make_stack(
 
     With ``--rmq-reuse``, return the kept stack, with the secrets read from its containers.
     """
-    from pytest_rmqha.backends.containers import haproxy_image, kept
-    from pytest_rmqha.backends.containers.disks import measure_room
-    from pytest_rmqha.backends.containers.member_images import build_members
+    from pytest_rmqha.backends.containers import kept
+    from pytest_rmqha.backends.containers.images import haproxy_image
+    from pytest_rmqha.backends.containers.images.member_images import build_members
+    from pytest_rmqha.backends.containers.members.disks import measure_room
     from pytest_rmqha.backends.containers.stack import Stack
 
     topology = files.topology
@@ -227,7 +229,7 @@ def describe_machine() -> str:
 
 
 def warn_if_busy(settings: Settings, say: Callable[[str], None]) -> None:
-    from pytest_rmqha.backends.containers import doctor
+    from pytest_rmqha.backends.containers.docker import doctor
 
     if settings.reuse:  # a kept stack would count as other work
         return

@@ -13,23 +13,23 @@ from typing import Any
 
 import docker.errors
 
-from pytest_rmqha.backends.adapters.haproxy import STATS_PORT, STATS_URI
-from pytest_rmqha.backends.adapters.run_owner import RUN_LABEL
+from pytest_rmqha.backends.clients.haproxy import STATS_PORT, STATS_URI
+from pytest_rmqha.backends.clients.run_owner import RUN_LABEL
 from pytest_rmqha.backends.common.accounts import SECRETS_FILE, Secrets
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.disks import SYNCED
-from pytest_rmqha.backends.containers.adapters.engine import Engine
-from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
-from pytest_rmqha.backends.containers.disks import find_stray_data
+from pytest_rmqha.backends.containers.docker import leftovers
+from pytest_rmqha.backends.containers.docker.engine import Engine
+from pytest_rmqha.backends.containers.members.disks import find_stray_data
+from pytest_rmqha.backends.containers.members.loop_disks import SYNCED
+from pytest_rmqha.backends.containers.network.hosts import SWITCH
 from pytest_rmqha.backends.containers.parts import DIGEST, Parts, digest
 from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.backends.containers.startup.balancer_control import restore_gaps
 from pytest_rmqha.base.timeline import STEADY_STATE
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.config.source import shipped
-from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment import shipped
+from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputError
-from pytest_rmqha.model.expectations.series import REFERENCE
+from pytest_rmqha.model.releases.series import REFERENCE
 from pytest_rmqha.settings.options import DEFAULT_TOPOLOGY
 from pytest_rmqha.stack.member import CLIENT
 from pytest_rmqha.stack.steady import VHOST_PREFIX

@@ -14,61 +14,61 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.backends.adapters import tunnel
-from pytest_rmqha.backends.adapters.haproxy import STATS_PORT, STATS_URI, StatisticsPage
-from pytest_rmqha.backends.adapters.load_client import LoadClient
-from pytest_rmqha.backends.adapters.management import Management
-from pytest_rmqha.backends.adapters.run_owner import build_owner_labels
+from pytest_rmqha.backends.clients import tunnel
+from pytest_rmqha.backends.clients.haproxy import STATS_PORT, STATS_URI, StatisticsPage
+from pytest_rmqha.backends.clients.load_client import LoadClient
+from pytest_rmqha.backends.clients.management import Management
+from pytest_rmqha.backends.clients.run_owner import build_owner_labels
 from pytest_rmqha.backends.common.accounts import ADMIN, Secrets
 from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.running import RunningStack
 from pytest_rmqha.backends.common.watchers import Watchers
-from pytest_rmqha.backends.containers import disks, project
-from pytest_rmqha.backends.containers.adapters.archives import FileToPut
-from pytest_rmqha.backends.containers.adapters.arp_cache import ClientArpCache
-from pytest_rmqha.backends.containers.adapters.compose import (
+from pytest_rmqha.backends.containers.differences.balancer_gaps import GapFinder
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.backends.containers.docker.compose import (
     ComposeProject,
     hash_services,
     image_variables,
     read_config,
 )
-from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
-from pytest_rmqha.backends.containers.adapters.engine import Engine, as_tool_failure
-from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
-from pytest_rmqha.backends.containers.adapters.netfilter import NetworkRedirect, PacketFilter
-from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
-from pytest_rmqha.backends.containers.addresses import LinkAddress
-from pytest_rmqha.backends.containers.balancer_gaps import GapFinder
-from pytest_rmqha.backends.containers.certificate import Certificates
-from pytest_rmqha.backends.containers.composition import Composition
-from pytest_rmqha.backends.containers.next_version import BrokerVersion, UpgradePath
-from pytest_rmqha.backends.containers.project import Document
+from pytest_rmqha.backends.containers.docker.engine import Engine, as_tool_failure
+from pytest_rmqha.backends.containers.maintenance.next_version import BrokerVersion, UpgradePath
+from pytest_rmqha.backends.containers.members import disks, project
+from pytest_rmqha.backends.containers.members.certificate import Certificates
+from pytest_rmqha.backends.containers.members.composition import Composition
+from pytest_rmqha.backends.containers.members.loop_disks import LoopDisks
+from pytest_rmqha.backends.containers.members.project import Document
+from pytest_rmqha.backends.containers.network.addresses import LinkAddress
+from pytest_rmqha.backends.containers.network.arp_cache import ClientArpCache
+from pytest_rmqha.backends.containers.network.hosts import SWITCH
+from pytest_rmqha.backends.containers.network.netfilter import NetworkRedirect, PacketFilter
+from pytest_rmqha.backends.containers.network.toxiproxy import Proxies
 from pytest_rmqha.backends.containers.upkeep import BalancerUpkeep
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.timeline import EventKind, Timeline
-from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
-from pytest_rmqha.client.tls import present_certificate
-from pytest_rmqha.config.diagnosis.balancer_scripts import BalancerScripts, list_balancer_scripts
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.endpoints import find_metrics_servers
-from pytest_rmqha.config.loading.variable_gaps import list_variable_gaps
-from pytest_rmqha.config.source import shipped
-from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.config.source.deployment import StandIn
+from pytest_rmqha.client.amqp.proxy_header import ENDPOINTS_FILE
+from pytest_rmqha.client.amqp.tls import present_certificate
+from pytest_rmqha.deployment import shipped
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
+from pytest_rmqha.deployment.deployment import StandIn
+from pytest_rmqha.deployment.facts.endpoints import find_metrics_servers
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.model.notes import Note
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.model.findings.missing_part import MissingPart
+from pytest_rmqha.model.findings.notes import Note
+from pytest_rmqha.model.preemption import DelayedPreemption
 from pytest_rmqha.model.protocols import ArpCache
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
-from pytest_rmqha.results.missing_part import MissingPart
+from pytest_rmqha.rules.keepalived.scripts.balancer_scripts import BalancerScripts, list_balancer_scripts
 from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.settings.image_spec import find_haproxy_series
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.client_link import ClientLink
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Detour, Link, Links
-from pytest_rmqha.stack.preemption import DelayedPreemption
 from pytest_rmqha.stack.readiness import Readiness
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip

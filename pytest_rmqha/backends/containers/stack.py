@@ -10,16 +10,24 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pytest_rmqha.backends import machine
-from pytest_rmqha.backends.containers import adaptation, application, kept, rollout, variants
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS
-from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
+from pytest_rmqha.backends.containers import application, kept, variants
 from pytest_rmqha.backends.containers.application import RunningContainers
-from pytest_rmqha.backends.containers.balancer_notes import list_host_risks
-from pytest_rmqha.backends.containers.member_images import build_members
+from pytest_rmqha.backends.containers.differences.balancer_notes import list_host_risks
+from pytest_rmqha.backends.containers.differences.unset_variables import (
+    excusing_start,
+    list_missing_variables,
+    require_variables,
+)
+from pytest_rmqha.backends.containers.docker import leftovers
+from pytest_rmqha.backends.containers.docker.engine import ENGINE_ERRORS
+from pytest_rmqha.backends.containers.images.member_images import build_members
+from pytest_rmqha.backends.containers.maintenance import rollout
+from pytest_rmqha.backends.containers.maintenance.upgrade import Upgrade
+from pytest_rmqha.backends.containers.members import adaptation
+from pytest_rmqha.backends.containers.network.hosts import SWITCH
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.backends.containers.preflight import check_in_images, preflight
-from pytest_rmqha.backends.containers.preflight_gaps import raise_for_gaps
+from pytest_rmqha.backends.containers.preflight.gaps import raise_for_gaps
+from pytest_rmqha.backends.containers.preflight.preflight import check_in_images, preflight
 from pytest_rmqha.backends.containers.startup import bring_up, control, definitions, listening
 from pytest_rmqha.backends.containers.startup.balancer_control import confirm_scripts
 from pytest_rmqha.backends.containers.startup.exits import ExitMonitor
@@ -30,21 +38,19 @@ from pytest_rmqha.backends.containers.startup.initial_flags import (
 )
 from pytest_rmqha.backends.containers.startup.missing_parts import record_missing_parts
 from pytest_rmqha.backends.containers.startup.versions import check_running_version, image_tags, read_versions
-from pytest_rmqha.backends.containers.unset_variables import excusing_start, list_missing_variables, require_variables
-from pytest_rmqha.backends.containers.upgrade import Upgrade
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.base.clock import RemoteClock, now
 from pytest_rmqha.base.timeline import BRING_UP, EventKind
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.config.diagnosis.stack_check import check_importable
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.variable_gaps import list_variable_gaps
-from pytest_rmqha.config.source.findings import format_each_once, refuse
-from pytest_rmqha.deployment.application import read_application
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
-from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.procedures.rollout.state import State
+from pytest_rmqha.formats.findings import format_each_once, refuse
+from pytest_rmqha.importers.application import read_application
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.results.runs.records import Facts
+from pytest_rmqha.rollout.state import State
+from pytest_rmqha.rules.engine.stack_check import check_importable
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.features import read_enabled
 

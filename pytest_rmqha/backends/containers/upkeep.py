@@ -11,15 +11,15 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from pytest_rmqha.backends.containers.balancer_gaps import GapFinder
+from pytest_rmqha.backends.containers.differences.balancer_gaps import GapFinder
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.errors import GapInCopy, HarnessError, InvariantNotUpheld
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.model.expectations.problems import Symptom, blaming
-from pytest_rmqha.model.notes import KNOWN_RISK, Note, format_list
+from pytest_rmqha.model.findings.missing_part import MissingPart
+from pytest_rmqha.model.findings.notes import KNOWN_RISK, Note, format_list
+from pytest_rmqha.model.findings.problems import Symptom, blaming
 from pytest_rmqha.model.protocols import ServiceState
-from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.vip import Vip
 

@@ -9,8 +9,8 @@ from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import StackNotUp
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.stack.cluster import Node
 
 RESTART_WITHIN = seconds(120)

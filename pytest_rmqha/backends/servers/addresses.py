@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from pytest_rmqha.backends.servers.survey import Survey, on_each
-from pytest_rmqha.base.escaping import join_lines
-from pytest_rmqha.deployment import collected, overrides
-from pytest_rmqha.deployment.collected import Collected
-from pytest_rmqha.deployment.overrides import HostOverride, Overrides
+from pytest_rmqha.backends.servers.collect.survey import Survey, on_each
+from pytest_rmqha.base.text.escaping import join_lines
 from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.importers import collected, overrides
+from pytest_rmqha.importers.collected import Collected
+from pytest_rmqha.importers.overrides import HostOverride, Overrides
 
 ROUTE_SOURCE = re.compile(r" src (\S+)")
 """Matches in ``192.0.2.11 dev eth0 src 192.0.2.21``, which ``ip route get`` prints."""

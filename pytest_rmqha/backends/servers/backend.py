@@ -14,26 +14,26 @@ from pytest_rmqha.backends.common.files import (
     read_deployment_topology,
     resolve_store,
 )
-from pytest_rmqha.backends.servers import collect, survey
 from pytest_rmqha.backends.servers.addresses import require_stated_addresses
-from pytest_rmqha.backends.servers.inventory import list_hosts
+from pytest_rmqha.backends.servers.collect import collect, survey
 from pytest_rmqha.backends.servers.load_host import LoadHost
 from pytest_rmqha.backends.servers.safety.consent import Inspection, inspect_servers, require_no_traffic
 from pytest_rmqha.backends.servers.safety.proposal import propose
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.backends.servers.ssh.inventory import list_hosts
+from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.backends.servers.stack import ServerStack
-from pytest_rmqha.base.escaping import format_items
 from pytest_rmqha.base.masking.known import learn
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.deployment.collected import require_collected
-from pytest_rmqha.deployment.describe import Description, describe
-from pytest_rmqha.deployment.overrides import read_overrides
-from pytest_rmqha.deployment.problems import Problems
+from pytest_rmqha.base.text.escaping import format_items
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.model.assumptions import Assumption
-from pytest_rmqha.model.expectations.series import find_series
+from pytest_rmqha.importers.collected import require_collected
+from pytest_rmqha.importers.describe import Description, describe
+from pytest_rmqha.importers.overrides import read_overrides
+from pytest_rmqha.importers.problems import Problems
+from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.releases.series import find_series
 from pytest_rmqha.model.topology import HAPROXY, Topology
 from pytest_rmqha.results.model import ServerChange
 from pytest_rmqha.results.runs.folder import refuse_unwritable

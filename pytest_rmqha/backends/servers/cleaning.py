@@ -9,16 +9,16 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.backends.adapters import run_owner
-from pytest_rmqha.backends.servers import survey
+from pytest_rmqha.backends.clients import run_owner
+from pytest_rmqha.backends.servers.collect import survey
 from pytest_rmqha.backends.servers.safety.own_objects import find_created, find_namesakes
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
-from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.base import outputs
-from pytest_rmqha.base.keyed_digest import get_state_folder
+from pytest_rmqha.base.masking.keyed_digest import get_state_folder
 from pytest_rmqha.base.waiting import await_match, matches_in_time, poll_until, seconds
-from pytest_rmqha.deployment.collected import Collected, require_collected
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
+from pytest_rmqha.importers.collected import Collected, require_collected
 from pytest_rmqha.model.protocols import UnitState
 from pytest_rmqha.results.model import ServerChange
 

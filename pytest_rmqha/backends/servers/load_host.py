@@ -13,10 +13,10 @@ import zipfile
 from pathlib import Path
 from typing import IO
 
-from pytest_rmqha.backends.adapters.commands import ExecResult
-from pytest_rmqha.backends.adapters.frames import FRAME_HEADER, STDERR, STDOUT
-from pytest_rmqha.backends.servers.shell_protocol import Process
-from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.backends.clients.commands import ExecResult
+from pytest_rmqha.backends.clients.frames import FRAME_HEADER, STDERR, STDOUT
+from pytest_rmqha.backends.servers.ssh.shell_protocol import Process
+from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.settings.client_files import read_client_files

@@ -6,10 +6,10 @@ crashes while a paused broker resumes, the whole broker stays stopped.
 
 from __future__ import annotations
 
-from pytest_rmqha.backends.servers.survey import Evaluate, query_broker
+from pytest_rmqha.backends.servers.collect.survey import Evaluate, query_broker
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.findings.notes import format_list
 
 RESTART_WITHIN = seconds(150)
 """The agent crashes while the socket from before the partition exists. TCP retransmits on it at most 120 s apart."""

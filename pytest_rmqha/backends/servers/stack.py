@@ -12,15 +12,16 @@ from pathlib import Path
 from string import Template
 
 from pytest_rmqha.backends import machine
-from pytest_rmqha.backends.adapters import tunnel
-from pytest_rmqha.backends.adapters.deferred_signals import defer_signals
-from pytest_rmqha.backends.adapters.load_client import LoadClient
-from pytest_rmqha.backends.adapters.management import hash_password
+from pytest_rmqha.backends.clients import tunnel
+from pytest_rmqha.backends.clients.deferred_signals import defer_signals
+from pytest_rmqha.backends.clients.load_client import LoadClient
+from pytest_rmqha.backends.clients.management import hash_password
 from pytest_rmqha.backends.common.accounts import ADMIN, Secrets
 from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.running import RunningStack
 from pytest_rmqha.backends.common.watchers import Watchers
 from pytest_rmqha.backends.servers import cleaning
+from pytest_rmqha.backends.servers.collect.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.backends.servers.firewall import FirewallLinks, LinkPath, ServerFilter, make_path
 from pytest_rmqha.backends.servers.safety.comparison import compare
 from pytest_rmqha.backends.servers.safety.consent import Inspection
@@ -29,16 +30,15 @@ from pytest_rmqha.backends.servers.safety.guard import ServerGuard
 from pytest_rmqha.backends.servers.safety.own_objects import RUN_TAG, RestrictedManagement
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.services import ServerBalancer, ServerClientHost, ServerNode, ServerServices
-from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.backends.servers.units import SystemdManager
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import poll_until, seconds
-from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
-from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.client.amqp.proxy_header import ENDPOINTS_FILE
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
-from pytest_rmqha.model.notes import Note
+from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, ServiceEndpoint
 from pytest_rmqha.results.model import ServerDifference, ServerHost, ServersReport
 from pytest_rmqha.results.runs.records import Facts

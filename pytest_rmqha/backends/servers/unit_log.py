@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
-from pytest_rmqha.backends.servers.survey import RABBITMQ, Survey
+from pytest_rmqha.backends.servers.collect.survey import RABBITMQ, Survey
 from pytest_rmqha.base import clock
 
 MAX_LOG_AGE = 30 * 24 * 3600  # seconds

@@ -1,6 +1,6 @@
 """Finds secrets by the keyword that precedes them in a configuration file, a script or a message.
 
-A secret without a listed keyword is masked as opaque text instead; see ``config/loading/opaque.py``.
+A secret without a listed keyword is masked as opaque text instead; see ``deployment/files/opaque.py``.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
 
-from pytest_rmqha.model.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note
+from pytest_rmqha.model.findings.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note
 from pytest_rmqha.model.queues.plan import Inventory, Plan, Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import LossyQueues, Queue, UnjudgedQueues, describe, find_exemption
 from pytest_rmqha.model.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Route

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
 
-from pytest_rmqha.model.notes import ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
+from pytest_rmqha.model.findings.notes import ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
 from pytest_rmqha.model.objectives import RECONNECT, Objectives, delivery_after
 from pytest_rmqha.model.queues.queue import LossyQueues, Queue, UnjudgedQueues, describe, find_exemption
 from pytest_rmqha.model.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Entry, Route, Router

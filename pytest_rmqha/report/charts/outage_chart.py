@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from pytest_rmqha.report.document import Document
+from pytest_rmqha.report.html.document import Document
 from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import FaultOutage, Manifest, Phase, ScenarioRecord
 

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.base.text.text_width import shorten
 from pytest_rmqha.report.locales.translator import Words
-from pytest_rmqha.report.text_width import shorten
 from pytest_rmqha.results.model import StackHost, StackLayout
 
 # Lengths are in the units of the drawing. In print, one is about a quarter of a millimetre.

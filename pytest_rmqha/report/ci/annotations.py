@@ -10,23 +10,23 @@ from enum import StrEnum
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
-from pytest_rmqha.base.location import Location
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.model.assumptions import Assumption, group_assumptions
-from pytest_rmqha.procedures.fix.patch import find_base
-from pytest_rmqha.procedures.upgrade.findings import STEP_RAN
-from pytest_rmqha.report.assumptions import describe_assumption
-from pytest_rmqha.report.known_failures import list_new_assumptions
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.base.text.short_paths import find_base
+from pytest_rmqha.model.findings.assumptions import Assumption, group_assumptions
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.untested import MOST_NAMES, list_untested_lines
-from pytest_rmqha.report.upgrade import format_finding
+from pytest_rmqha.report.wording.assumptions import describe_assumption
+from pytest_rmqha.report.wording.known_failures import list_new_assumptions
+from pytest_rmqha.report.wording.untested import MOST_NAMES, list_untested_lines
+from pytest_rmqha.report.wording.upgrade import format_finding
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
 from pytest_rmqha.results.known.problems import find_standings
 from pytest_rmqha.results.model import FAILED, Manifest, RunProblem, ScenarioRecord
-from pytest_rmqha.results.problems import collect_problems
-from pytest_rmqha.results.untested import collect_untested
+from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.untested import collect_untested
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
+from pytest_rmqha.upgrade.findings import STEP_RAN
 
 
 class AnnotationLevel(StrEnum):

@@ -6,21 +6,19 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.model.known_failures import Baseline
-from pytest_rmqha.procedures.upgrade.findings import ReleaseNote
-from pytest_rmqha.report.answer import TO_REMOVE, Answer, answer_plan, answer_run
-from pytest_rmqha.report.assumptions import AssumptionList
-from pytest_rmqha.report.causes import CauseText
-from pytest_rmqha.report.caveats import list_assumptions, list_note_lines, list_substitutions
+from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.report.ci.saved_plan import SavedPlan
-from pytest_rmqha.report.document import Document
-from pytest_rmqha.report.known_draft import DRAFT, draft_run, is_partial
-from pytest_rmqha.report.known_failures import ComparedCause, describe_groups, is_unconfirmed, select_details
+from pytest_rmqha.report.html.document import Document
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
-from pytest_rmqha.report.ordinary import list_client_rows
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.report.upgrade import STEP_HEADS, UpgradeView
-from pytest_rmqha.results.exit_code import SAFE, UNSAFE
+from pytest_rmqha.report.wording.answer import TO_REMOVE, Answer, answer_plan, answer_run
+from pytest_rmqha.report.wording.assumptions import AssumptionList
+from pytest_rmqha.report.wording.causes import CauseText
+from pytest_rmqha.report.wording.caveats import list_assumptions, list_note_lines, list_substitutions
+from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, is_partial
+from pytest_rmqha.report.wording.known_failures import ComparedCause, describe_groups, is_unconfirmed, select_details
+from pytest_rmqha.report.wording.ordinary import list_client_rows
+from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
 from pytest_rmqha.results.model import (
@@ -31,6 +29,8 @@ from pytest_rmqha.results.model import (
     Manifest,
     RunbookStep,
 )
+from pytest_rmqha.results.verdict.exit_code import SAFE, UNSAFE
+from pytest_rmqha.upgrade.findings import ReleaseNote
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
 """Matches a character that Markdown, HTML or a mention would interpret, such as ``*`` or ``@``."""

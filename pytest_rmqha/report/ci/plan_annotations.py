@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.config.source.findings import ERROR, WARNING, FindingKind, describe_expected_failure
-from pytest_rmqha.model.known_failures import MADE_FOR
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.formats.findings import ERROR, WARNING, FindingKind, describe_expected_failure
+from pytest_rmqha.model.findings.known_failures import MADE_FOR
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.changes import CitedLine
 from pytest_rmqha.report.ci.annotations import Annotation, AnnotationLevel, Checkout, annotate_assumptions
 from pytest_rmqha.report.ci.saved_plan import PlanFinding, SavedPlan

@@ -6,10 +6,10 @@ from pathlib import Path
 
 from pydantic import BaseModel, ValidationError
 
-from pytest_rmqha.config.source.findings import FindingKind
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.assumptions import Assumption
-from pytest_rmqha.model.known_failures import FailureKey
+from pytest_rmqha.formats.findings import FindingKind
+from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.known_failures import FailureKey
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing, find_cause
 

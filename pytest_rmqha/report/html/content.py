@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import PurePath
 
-from pytest_rmqha.report.document import Document
-from pytest_rmqha.report.load import list_load_rows
+from pytest_rmqha.report.html.document import Document
 from pytest_rmqha.report.locales.translator import Words
-from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects, list_suspects
+from pytest_rmqha.report.wording.load import list_load_rows
+from pytest_rmqha.report.wording.repeated_suspects import DividedSuspects, ExplainedSuspects, list_suspects
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import (
     PASSED,

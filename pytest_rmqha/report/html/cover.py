@@ -11,21 +11,27 @@ import statistics
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.model.notes import ASSUMPTION, CONDITION, KNOWN_RISK, LOSS_BY_DESIGN, Note
-from pytest_rmqha.report.causes import CauseText
-from pytest_rmqha.report.caveats import SENTENCES, count_caveats, describe_scope, list_assumptions, list_substitutions
-from pytest_rmqha.report.document import Document
+from pytest_rmqha.base.text.text_width import count_columns
+from pytest_rmqha.model.findings.notes import ASSUMPTION, CONDITION, KNOWN_RISK, LOSS_BY_DESIGN, Note
 from pytest_rmqha.report.html import content
-from pytest_rmqha.report.load import describe_load, find_lowest_load
-from pytest_rmqha.report.ordinary import list_longer_waits
-from pytest_rmqha.report.overview import FaultRow, advise, list_fault_rows, summarise_risk, warn_of_mirrors
-from pytest_rmqha.report.text_width import count_columns
-from pytest_rmqha.report.untested import describe_general_limits, describe_untested
+from pytest_rmqha.report.html.document import Document
+from pytest_rmqha.report.wording.causes import CauseText
+from pytest_rmqha.report.wording.caveats import (
+    SENTENCES,
+    count_caveats,
+    describe_scope,
+    list_assumptions,
+    list_substitutions,
+)
+from pytest_rmqha.report.wording.load import describe_load, find_lowest_load
+from pytest_rmqha.report.wording.ordinary import list_longer_waits
+from pytest_rmqha.report.wording.overview import FaultRow, advise, list_fault_rows, summarise_risk, warn_of_mirrors
+from pytest_rmqha.report.wording.untested import describe_general_limits, describe_untested
 from pytest_rmqha.results.experiments import list_ids
-from pytest_rmqha.results.fault_groups import is_zero_doubtful
 from pytest_rmqha.results.model import ACCEPTED
-from pytest_rmqha.results.overall import OpenItem, OpenReason
-from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
+from pytest_rmqha.results.verdict.fault_groups import is_zero_doubtful
+from pytest_rmqha.results.verdict.overall import OpenItem, OpenReason
+from pytest_rmqha.results.verdict.worst_outages import WorstOutage, find_worst_outages
 
 LINES = 28
 """The lines that Letter paper, which is shorter than A4, has left for the sentences, the causes and the lists."""

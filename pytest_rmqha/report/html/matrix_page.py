@@ -7,8 +7,8 @@ from pathlib import Path
 
 from pytest_rmqha.base.outputs import OutputKind
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.report.document import SIGNS
 from pytest_rmqha.report.html import page
+from pytest_rmqha.report.html.document import SIGNS
 from pytest_rmqha.report.html.rendering import quote_path, render
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.compare.comparison import RunFolder

@@ -7,22 +7,22 @@ from functools import partial
 from pathlib import Path
 
 from pytest_rmqha.base.outputs import OutputKind
-from pytest_rmqha.report import known_failures
-from pytest_rmqha.report.answer import answer_run
-from pytest_rmqha.report.assumptions import describe_assumptions
-from pytest_rmqha.report.at_risk import explain_at_risk, list_risk_rows
-from pytest_rmqha.report.campaign import sum_coverage
-from pytest_rmqha.report.caveats import list_assumptions, list_substitutions
 from pytest_rmqha.report.charts.outage_chart import build_outage_chart
 from pytest_rmqha.report.charts.stack_diagram import build_stack_diagram
-from pytest_rmqha.report.document import Document, build_document
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.contents import Contents
 from pytest_rmqha.report.html.cover import build_cover
+from pytest_rmqha.report.html.document import Document, build_document
 from pytest_rmqha.report.html.rendering import quote_path, render
-from pytest_rmqha.report.ordinary import list_client_rows
-from pytest_rmqha.report.untested import translate_untested
-from pytest_rmqha.report.upgrade import STEP_HEADS
+from pytest_rmqha.report.wording import known_failures
+from pytest_rmqha.report.wording.answer import answer_run
+from pytest_rmqha.report.wording.assumptions import describe_assumptions
+from pytest_rmqha.report.wording.at_risk import explain_at_risk, list_risk_rows
+from pytest_rmqha.report.wording.campaign import sum_coverage
+from pytest_rmqha.report.wording.caveats import list_assumptions, list_substitutions
+from pytest_rmqha.report.wording.ordinary import list_client_rows
+from pytest_rmqha.report.wording.untested import translate_untested
+from pytest_rmqha.report.wording.upgrade import STEP_HEADS
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.layout import find_layout
 from pytest_rmqha.results.model import Manifest

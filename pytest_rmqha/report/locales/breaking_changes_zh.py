@@ -1,4 +1,4 @@
-"""The Chinese texts of ``model.breaking_changes``, by key."""
+"""The Chinese texts of ``model.releases.breaking_changes``, by key."""
 
 from __future__ import annotations
 

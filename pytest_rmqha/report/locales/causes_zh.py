@@ -1,7 +1,7 @@
-"""The Chinese title and remedy of each cause, by its id. The English ones are in ``config.diagnosis.rules``."""
+"""The Chinese title and remedy of each cause, by its id. The English ones are in ``rules.catalogue``."""
 
-from pytest_rmqha.config.diagnosis import remedies
-from pytest_rmqha.config.diagnosis.rule import Circumstance
+from pytest_rmqha.rules.engine import remedies
+from pytest_rmqha.rules.engine.rule import Circumstance
 
 _DRAIN_AND_REDECLARE = (
     "请先停止其发布者，让消费者消费完消息，然后才删除该队列并连同其绑定重新声明；客户端中的声明也要同样修改。"

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pytest_rmqha.model import known_hangs, known_risks
+from pytest_rmqha.model.findings import known_risks
+from pytest_rmqha.model.releases import known_hangs
 
 TEXTS: Mapping[str, str] = {
     # The cover

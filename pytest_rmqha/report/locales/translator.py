@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.base.short_paths import join_copies
-from pytest_rmqha.config.diagnosis.rule import Circumstance
-from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.base.text.short_paths import join_copies
 from pytest_rmqha.report.locales import breaking_changes_zh, causes_zh, texts_en, texts_zh
+from pytest_rmqha.rules.catalogue import RULES_BY_ID
+from pytest_rmqha.rules.engine.rule import Circumstance
 from pytest_rmqha.scenarios import catalogue
 
 

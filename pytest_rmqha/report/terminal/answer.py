@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.base.text_layout import wrap
-from pytest_rmqha.report.answer import Answer
-from pytest_rmqha.report.assumptions import AssumptionList
-from pytest_rmqha.report.known_failures import format_groups
+from pytest_rmqha.base.text.text_layout import wrap
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.causes import format_cause
+from pytest_rmqha.report.wording.answer import Answer
+from pytest_rmqha.report.wording.assumptions import AssumptionList
+from pytest_rmqha.report.wording.known_failures import format_groups
 
 
 def format_answer(answer: Answer, width: int) -> list[list[str]]:

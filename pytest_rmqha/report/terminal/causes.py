@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.base.text_layout import wrap
-from pytest_rmqha.report.causes import CauseText
+from pytest_rmqha.base.text.text_layout import wrap
 from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.wording.causes import CauseText
 
 INDENT = "    "
 HANGING = "  "

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.base.text_layout import format_table, wrap
-from pytest_rmqha.model.notes import format_count, format_list
+from pytest_rmqha.base.text.text_layout import format_table, wrap
+from pytest_rmqha.model.findings.notes import format_count, format_list
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import name_result
 from pytest_rmqha.results.compare.comparison import Comparison, ResultChange, RunFolder

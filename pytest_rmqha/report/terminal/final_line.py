@@ -11,26 +11,22 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import PurePath
 
-from pytest_rmqha.base.location import REJECTED_DEFINITION, Location
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
-from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.base.text.clauses import keep_first_clauses
+from pytest_rmqha.base.text.location import REJECTED_DEFINITION, Location
+from pytest_rmqha.checkers.messages.delivery import APPLICATION_LOSS
 from pytest_rmqha.errors import GapInCopy
-from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN
-from pytest_rmqha.model.notes import Note, format_count, format_list
-from pytest_rmqha.model.severity import Severity
-from pytest_rmqha.report.causes import describe_cause, omit_folder
-from pytest_rmqha.report.caveats import describe_audit, describe_caveat_counts, describe_caveats, describe_scope
-from pytest_rmqha.report.clauses import keep_first_clauses
+from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN
+from pytest_rmqha.model.findings.notes import Note, format_count, format_list
+from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.ordinary import find_longest_ordinary_outage, format_wait
-from pytest_rmqha.report.overview import summarise_risk, warn_of_mirrors
-from pytest_rmqha.report.repeated_suspects import list_suspects
-from pytest_rmqha.report.upgrade import view_upgrade
-from pytest_rmqha.results.causes import collect_causes
-from pytest_rmqha.results.exit_code import WRONG_USE
+from pytest_rmqha.report.wording.causes import describe_cause, omit_folder
+from pytest_rmqha.report.wording.caveats import describe_audit, describe_caveat_counts, describe_caveats, describe_scope
+from pytest_rmqha.report.wording.ordinary import find_longest_ordinary_outage, format_wait
+from pytest_rmqha.report.wording.overview import summarise_risk, warn_of_mirrors
+from pytest_rmqha.report.wording.repeated_suspects import list_suspects
+from pytest_rmqha.report.wording.upgrade import view_upgrade
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
-from pytest_rmqha.results.fault_groups import is_zero_doubtful
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
@@ -41,7 +37,11 @@ from pytest_rmqha.results.model import (
     RunProblem,
     ScenarioRecord,
 )
-from pytest_rmqha.results.overall import (
+from pytest_rmqha.results.runs.attempts import VERDICTS, lacks_messages
+from pytest_rmqha.results.verdict.causes import collect_causes
+from pytest_rmqha.results.verdict.exit_code import WRONG_USE
+from pytest_rmqha.results.verdict.fault_groups import is_zero_doubtful
+from pytest_rmqha.results.verdict.overall import (
     OpenItem,
     OpenReason,
     OverallResult,
@@ -50,10 +50,10 @@ from pytest_rmqha.results.overall import (
     list_conditions,
     overall_result,
 )
-from pytest_rmqha.results.problems import collect_problems, collect_test_problems
-from pytest_rmqha.results.runs.attempts import VERDICTS, lacks_messages
-from pytest_rmqha.results.upgrade import omit_upgrade_findings
-from pytest_rmqha.results.worst_outages import WorstOutage, find_worst_outages
+from pytest_rmqha.results.verdict.problems import collect_problems, collect_test_problems
+from pytest_rmqha.results.verdict.upgrade import omit_upgrade_findings
+from pytest_rmqha.results.verdict.worst_outages import WorstOutage, find_worst_outages
+from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
 
 MAX_IDS = 8

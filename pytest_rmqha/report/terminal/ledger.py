@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from pytest_rmqha.base.text_layout import format_table
+from pytest_rmqha.base.text.text_layout import format_table
 from pytest_rmqha.base.timeline import Event
-from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
-from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
+from pytest_rmqha.checkers.availability.ordinary_record import OrdinaryRecord
+from pytest_rmqha.client.amqp.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.ordinary import format_wait
+from pytest_rmqha.report.wording.ordinary import format_wait
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.gaps import closed_gaps, format_stall, is_open
 from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, latencies, milliseconds

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.base.text_layout import format_outage, format_table, wrap, wrap_all
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact, UpgradeStepReport
+from pytest_rmqha.base.text.text_layout import format_outage, format_table, wrap, wrap_all
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.upgrade import STEP_HEADS, UpgradeView, name_step, view_upgrade
+from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView, name_step, view_upgrade
 from pytest_rmqha.results.model import Manifest, RunbookStep, ScenarioRecord
-from pytest_rmqha.results.overall import overall_result
+from pytest_rmqha.results.verdict.overall import overall_result
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact, UpgradeStepReport
 
 MAX_FINDINGS = {
     UpgradeImpact.STOPS_UPGRADE: 10,

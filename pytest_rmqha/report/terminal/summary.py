@@ -7,28 +7,22 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.base.location import Diagnosis
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.base.short_paths import join_copies, shorten_paths
-from pytest_rmqha.base.text_layout import COLUMN_SEPARATOR, format_outage, format_table, measure_columns, wrap, wrap_all
-from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.base.text.location import Diagnosis
+from pytest_rmqha.base.text.short_paths import join_copies, shorten_paths
+from pytest_rmqha.base.text.text_layout import (
+    COLUMN_SEPARATOR,
+    format_outage,
+    format_table,
+    measure_columns,
+    wrap,
+    wrap_all,
+)
+from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.waits import Precision
-from pytest_rmqha.report.answer import answer_run, describe_other_defects
-from pytest_rmqha.report.assumptions import describe_assumptions
-from pytest_rmqha.report.at_risk import explain_at_risk
-from pytest_rmqha.report.campaign import sum_coverage
-from pytest_rmqha.report.causes import describe_cause_briefly, name_scenario
-from pytest_rmqha.report.caveats import list_note_lines
-from pytest_rmqha.report.document import describe_counts
-from pytest_rmqha.report.known_draft import DRAFT, draft_run, is_partial
-from pytest_rmqha.report.known_failures import format_items
-from pytest_rmqha.report.load import list_load_rows
+from pytest_rmqha.report.html.document import describe_counts
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.ordinary import list_client_rows
-from pytest_rmqha.report.overview import NO_FIGURE, advise, list_fault_rows
-from pytest_rmqha.report.queue_changes import describe_queue_changes
-from pytest_rmqha.report.repeated_suspects import DividedSuspects, ExplainedSuspects
 from pytest_rmqha.report.terminal.answer import format_answer, format_assumptions, format_queue_changes
 from pytest_rmqha.report.terminal.causes import format_cause
 from pytest_rmqha.report.terminal.final_line import (
@@ -39,7 +33,19 @@ from pytest_rmqha.report.terminal.final_line import (
     list_remarks,
 )
 from pytest_rmqha.report.terminal.steps import format_rollout, format_upgrade
-from pytest_rmqha.results.causes import collect_causes
+from pytest_rmqha.report.wording.answer import answer_run, describe_other_defects
+from pytest_rmqha.report.wording.assumptions import describe_assumptions
+from pytest_rmqha.report.wording.at_risk import explain_at_risk
+from pytest_rmqha.report.wording.campaign import sum_coverage
+from pytest_rmqha.report.wording.causes import describe_cause_briefly, name_scenario
+from pytest_rmqha.report.wording.caveats import list_note_lines
+from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, is_partial
+from pytest_rmqha.report.wording.known_failures import format_items
+from pytest_rmqha.report.wording.load import list_load_rows
+from pytest_rmqha.report.wording.ordinary import list_client_rows
+from pytest_rmqha.report.wording.overview import NO_FIGURE, advise, list_fault_rows
+from pytest_rmqha.report.wording.queue_changes import describe_queue_changes
+from pytest_rmqha.report.wording.repeated_suspects import DividedSuspects, ExplainedSuspects
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.model import (
@@ -56,8 +62,9 @@ from pytest_rmqha.results.model import (
     name_outcome,
     worst,
 )
-from pytest_rmqha.results.overall import overall_result
-from pytest_rmqha.results.problems import collect_problems
+from pytest_rmqha.results.verdict.causes import collect_causes
+from pytest_rmqha.results.verdict.overall import overall_result
+from pytest_rmqha.results.verdict.problems import collect_problems
 from pytest_rmqha.scenarios.catalogue import CHAPTERS, DEMONSTRATION, place
 
 DESELECTED = {

@@ -6,16 +6,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN
+from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.results.compare import files, times
 from pytest_rmqha.results.compare.losses import Loss, find_changed_losses
 from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Result, collect_ids, collect_results
 from pytest_rmqha.results.compare.times import PhaseChange, Time
-from pytest_rmqha.results.exit_code import IN_ANOTHER_RUN, NO_VERDICT, SAFE, UNSAFE
 from pytest_rmqha.results.model import FAILED, SAFETY_CHECKS, SUCCESSFUL, Check, FileChange, Manifest, ScenarioRecord
-from pytest_rmqha.results.overall import OpenReason, OverallResult, overall_result
 from pytest_rmqha.results.runs import identity
 from pytest_rmqha.results.runs.identity import SAME_SETTINGS, Aspect, compare_stacks
+from pytest_rmqha.results.verdict.exit_code import IN_ANOTHER_RUN, NO_VERDICT, SAFE, UNSAFE
+from pytest_rmqha.results.verdict.overall import OpenReason, OverallResult, overall_result
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
 
 SETTINGS = (*(name for name in SAME_SETTINGS if name != "seed"), "deployment", "config", "app", "agreement")

@@ -10,11 +10,11 @@ from difflib import unified_diff
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.folder import compute_digests
-from pytest_rmqha.config.loading.opaque import choose_syntax, mask_line
-from pytest_rmqha.config.source.comments import strip_comment
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.files.folder import compute_digests
+from pytest_rmqha.deployment.files.opaque import choose_syntax, mask_line
+from pytest_rmqha.formats.comments import strip_comment
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.results.model import FileChange, Manifest
 from pytest_rmqha.results.runs.identity import find_changed_inputs
 from pytest_rmqha.results.runs.saved_config import IMPORTED, masked, read_saved_text

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from pytest_rmqha.model.known_failures import compute_message_ceiling
+from pytest_rmqha.model.findings.known_failures import compute_message_ceiling
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.model import SUCCESSFUL, Manifest
 

@@ -10,13 +10,13 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.model.expectations.series import SERIES, Series, parse_version
+from pytest_rmqha.model.releases.series import SERIES, Series, parse_version
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Ids, Result, collect_ids, collect_results
-from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
 from pytest_rmqha.results.model import UNDECIDED, Manifest, Setting
-from pytest_rmqha.results.overall import OverallResult, RunVerdict, overall_result
 from pytest_rmqha.results.runs.merge import merge
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
+from pytest_rmqha.results.verdict.overall import OverallResult, RunVerdict, overall_result
 from pytest_rmqha.scenarios import catalogue
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, replace
 
-from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.results.compare.files import ADDED, CHANGED, GONE
 from pytest_rmqha.results.model import FileChange
 

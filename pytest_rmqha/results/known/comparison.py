@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
-from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN, Baseline
+from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN, Baseline
 from pytest_rmqha.results.known.defects import Defects, compare_size
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Entries, Standing, name_cause, normalise_key
 from pytest_rmqha.results.known.failures import Failures
 from pytest_rmqha.results.known.timers import KnownTimers
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Deselected, Manifest, ScenarioRecord
-from pytest_rmqha.results.repairs import mark_starved_checks
+from pytest_rmqha.results.verdict.repairs import mark_starved_checks
+from pytest_rmqha.rules.catalogue import RULES_BY_ID
 
 RANKS = {standing: rank for rank, standing in enumerate(Standing)}
 

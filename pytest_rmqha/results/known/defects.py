@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
-from pytest_rmqha.config.source import yaml_reader
-from pytest_rmqha.model.known_failures import MADE_FOR, Baseline, FailureKey, FileDefect, KnownFailure
+from pytest_rmqha.formats import yaml_reader
+from pytest_rmqha.model.findings.known_failures import MADE_FOR, Baseline, FailureKey, FileDefect, KnownFailure
 from pytest_rmqha.results.known.entries import ComparedFailure, Entries, Standing, find_cause, normalise_key
 from pytest_rmqha.results.known.subjects import normalise_subject
+from pytest_rmqha.rules.catalogue import RULES_BY_ID
 
 PORT = "port "
 """The start of a part such as "port 5672"."""

@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.model.known_failures import Baseline, Extent, FailureKey, KnownFailure, compute_message_ceiling
+from pytest_rmqha.model.findings.known_failures import (
+    Baseline,
+    Extent,
+    FailureKey,
+    KnownFailure,
+    compute_message_ceiling,
+)
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing
 from pytest_rmqha.results.known.timers import KnownTimers, compute_ceiling, imply_ceiling
 

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
-from pytest_rmqha.model.known_failures import NO_EXTENT, Baseline, Extent, FailureKey, KnownFailure
+from pytest_rmqha.model.findings.known_failures import NO_EXTENT, Baseline, Extent, FailureKey, KnownFailure
 from pytest_rmqha.results.known.observations import name_check
 from pytest_rmqha.results.known.subjects import normalise_subject
+from pytest_rmqha.rules.catalogue import RULES_BY_ID
 
 
 class Standing(StrEnum):

@@ -7,10 +7,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import product
 
-from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR
-from pytest_rmqha.checkers.verdict import CLEANS_UP, FINISHES, LOGS, RECOVERS, SAFETY_IS_CHECKED
-from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
-from pytest_rmqha.model.known_failures import WAITS, Baseline, FailureKey, KnownFailure, Race
+from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR
+from pytest_rmqha.model.findings.known_failures import WAITS, Baseline, FailureKey, KnownFailure, Race
+from pytest_rmqha.model.findings.verdict import CLEANS_UP, FINISHES, LOGS, RECOVERS, SAFETY_IS_CHECKED
 from pytest_rmqha.results.known.entries import NO_START, ComparedFailure, Entries, Standing, find_cause, normalise_key
 from pytest_rmqha.results.known.observations import (
     Observation,
@@ -23,7 +22,8 @@ from pytest_rmqha.results.known.observations import (
 from pytest_rmqha.results.known.subjects import SubjectNames, normalise_subject
 from pytest_rmqha.results.known.timers import KnownTimers
 from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, UNDECIDED, Deselected, ScenarioRecord
-from pytest_rmqha.results.overall import OPEN_BY_REASON
+from pytest_rmqha.results.verdict.overall import OPEN_BY_REASON
+from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids
 
 IMPLICIT_CHECKS = frozenset({"", FINISHES, CLEANS_UP, RECOVERS, LOGS, SAFETY_IS_CHECKED})

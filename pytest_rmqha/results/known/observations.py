@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from itertools import zip_longest
 
-from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, LOSS
-from pytest_rmqha.checkers.verdict import FINISHES, LOGS, RECOVERS, SAFETY_IS_CHECKED
-from pytest_rmqha.model.known_failures import NO_EXTENT, WAITS, Extent, FailureKey
-from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS
+from pytest_rmqha.model.findings.known_failures import NO_EXTENT, WAITS, Extent, FailureKey
+from pytest_rmqha.model.findings.notes import format_count
+from pytest_rmqha.model.findings.verdict import FINISHES, LOGS, RECOVERS, SAFETY_IS_CHECKED
 from pytest_rmqha.results.known.subjects import normalise_subject
 from pytest_rmqha.results.model import (
     FAILED,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_rmqha.model.known_failures import NO_DEFECT_IS_PROVEN
+from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing, find_cause
 from pytest_rmqha.results.known.observations import name_check, name_test
 from pytest_rmqha.results.known.subjects import normalise_subject

@@ -6,8 +6,8 @@ import re
 from collections.abc import Sequence
 
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.config.source.yaml_reader import UNICODE_SPACES
-from pytest_rmqha.model.known_failures import MemberNames
+from pytest_rmqha.formats.yaml_reader import UNICODE_SPACES
+from pytest_rmqha.model.findings.known_failures import MemberNames
 
 _TEST_QUEUE = re.compile(r"queue (ha|quorum|classic|stream)\.\S+( in vhost rmqha\S*)?")
 """Matches a queue that a test has declared, such as ``queue ha.pinned``. The first word is its type."""

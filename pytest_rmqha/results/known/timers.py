@@ -11,7 +11,7 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.model.known_failures import (
+from pytest_rmqha.model.findings.known_failures import (
     BALANCER,
     BROKER,
     NO_EXTENT,

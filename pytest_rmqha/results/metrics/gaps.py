@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from dataclasses import replace
 
-from pytest_rmqha.checkers.availability import IN_FLIGHT_SECONDS, gaps_under_load
-from pytest_rmqha.checkers.outages import get_end_time, is_ended_by_stop
+from pytest_rmqha.checkers.availability.availability import IN_FLIGHT_SECONDS, gaps_under_load
+from pytest_rmqha.checkers.availability.outages import get_end_time, is_ended_by_stop
 from pytest_rmqha.workload.fault_intervals import FaultInterval
 from pytest_rmqha.workload.history import Connect, History, TrafficGap, TrafficKind
 

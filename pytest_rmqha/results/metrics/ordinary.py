@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
-from pytest_rmqha.client.stall import CONSUMER
+from pytest_rmqha.checkers.availability.ordinary_record import OrdinaryRecord
+from pytest_rmqha.client.amqp.stall import CONSUMER
 from pytest_rmqha.model.waits import Precision, WaitLength, find_longest
 from pytest_rmqha.workload.history import TrafficGap
 

@@ -13,8 +13,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR
-from pytest_rmqha.model.known_failures import compute_message_ceiling
+from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR
+from pytest_rmqha.model.findings.known_failures import compute_message_ceiling
 from pytest_rmqha.results.experiments import Experiment
 from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, WORST_FIRST, Check, ScenarioRecord
 

@@ -14,15 +14,15 @@ from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 import pytest_rmqha
-from pytest_rmqha.base.keyed_digest import compute_keyed_digest, identify_key
-from pytest_rmqha.config.agreement.digest import compute_agreement_digest
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.folder import compute_digests
-from pytest_rmqha.config.loading.masked_digests import compute_masked_digests, mask_settings
-from pytest_rmqha.config.source import shipped
-from pytest_rmqha.config.source.config_file import ConfigFile, read_file
-from pytest_rmqha.config.source.deployment import Service
-from pytest_rmqha.deployment.application import read_application
+from pytest_rmqha.agreement.digest import compute_agreement_digest
+from pytest_rmqha.base.masking.keyed_digest import compute_keyed_digest, identify_key
+from pytest_rmqha.deployment import shipped
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.deployment import Service
+from pytest_rmqha.deployment.files.folder import compute_digests
+from pytest_rmqha.deployment.files.masked_digests import compute_masked_digests, mask_settings
+from pytest_rmqha.formats.config_file import ConfigFile, read_file
+from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.results.runs.identity import ALL_INPUTS, DISTRIBUTION, KeyedDigests
 from pytest_rmqha.results.runs.manifest import file_sha256
 from pytest_rmqha.results.runs.saved_config import IMPORTED

@@ -21,14 +21,15 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from pytest_rmqha.base import outputs
 from pytest_rmqha.base.masking.known import mask_file, masked_data
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.results import former_names, late_waits, legacy, repairs
 from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import ComparedFailure
+from pytest_rmqha.results.migrations import former_names, late_waits, legacy
 from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, RunProblem, ScenarioRecord, Untested
-from pytest_rmqha.results.problems import collect_problems
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.records import Run
-from pytest_rmqha.results.untested import collect_untested
+from pytest_rmqha.results.verdict import repairs
+from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.untested import collect_untested
 from pytest_rmqha.scenarios.catalogue import list_promises
 from pytest_rmqha.settings.parsers import EXPECTED_RUN
 from pytest_rmqha.settings.settings import Settings

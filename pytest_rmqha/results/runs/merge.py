@@ -14,9 +14,9 @@ from itertools import combinations
 from typing import Any
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.assumptions import Assumption
-from pytest_rmqha.model.known_failures import Baseline
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.known_failures import Baseline
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.results.model import (
     FORMAT,
     SUCCESSFUL,

@@ -8,7 +8,7 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.results.model import (
     SUCCESSFUL,
     Manifest,

@@ -7,12 +7,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypedDict
 
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.deployment.describe import Description
-from pytest_rmqha.model.assumptions import Assumption
-from pytest_rmqha.model.known_failures import Baseline
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.importers.describe import Description
+from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.known_failures import Baseline
+from pytest_rmqha.model.findings.missing_part import MissingPart
 from pytest_rmqha.results import model
-from pytest_rmqha.results.missing_part import MissingPart
 from pytest_rmqha.results.model import Deselected, Measured, Reason, ScenarioRecord, requires_profile
 
 __all__ = ["NOT_CHOSEN", "Deselected", "Measured", "Run", "ScenarioRecord", "requires_profile"]

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import (
     FAILED,
@@ -24,13 +24,13 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     StackIdentity,
 )
-from pytest_rmqha.results.overall import describe_unexplained_exit
 from pytest_rmqha.results.runs import identity
 from pytest_rmqha.results.runs.attempts import VERDICTS, combine_attempts, lacks_messages, omit_replaced
 from pytest_rmqha.results.runs.folder import find_run_folder
 from pytest_rmqha.results.runs.identity import Aspect, our_version
 from pytest_rmqha.results.runs.manifest import read_unaltered
 from pytest_rmqha.results.runs.merge import list_altered, merge_outages
+from pytest_rmqha.results.verdict.overall import describe_unexplained_exit
 from pytest_rmqha.settings.settings import DEFAULT, Settings
 
 OPTION = "--rmq-resume"

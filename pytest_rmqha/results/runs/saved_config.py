@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from pytest_rmqha.config.loading.opaque import choose_syntax, mask_line
-from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
-from pytest_rmqha.config.source.config_file import DROP_INS, ConfigFile, find_file, is_drop_in
+from pytest_rmqha.deployment.files.opaque import choose_syntax, mask_line
+from pytest_rmqha.deployment.files.tree import TOPOLOGY_FILE
+from pytest_rmqha.formats.config_file import DROP_INS, ConfigFile, find_file, is_drop_in
 
 FOLDER = "configuration"
 IMPORTED = "imported"

@@ -16,9 +16,10 @@ from dataclasses import dataclass, field, replace
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.waiting import Budget, seconds, to_budget
 from pytest_rmqha.checkers.observed import observed
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
+from pytest_rmqha.checkers.verdict import judge
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.model.notes import ASSUMPTION, CONDITION, KNOWN_RISK, Note, format_count, format_list
+from pytest_rmqha.model.findings.notes import ASSUMPTION, CONDITION, KNOWN_RISK, Note, format_count, format_list
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.stack.applications.activity import (
     PUBLISH,
     Activity,

@@ -11,8 +11,8 @@ from typing import Protocol
 
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.waiting import Budget, await_match
-from pytest_rmqha.checkers.verdict import MOST_EVIDENCE, Outcome, Verdict
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
+from pytest_rmqha.model.findings.verdict import MOST_EVIDENCE, Outcome, Verdict
 from pytest_rmqha.stack.applications.activity import (
     OWN_USER,
     Activity,

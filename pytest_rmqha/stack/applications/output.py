@@ -15,10 +15,10 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import truncate
-from pytest_rmqha.checkers.delivery import APPLICATION_LOSS, nothing_confirmed_is_lost
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.checkers.messages.delivery import APPLICATION_LOSS, nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.findings.notes import format_count
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.workload.history import MOST_GAPS, History, Stream, TrafficGap, TrafficKind
 
 KEPT_LINES = 20

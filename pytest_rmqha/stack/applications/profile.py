@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from itertools import pairwise
 
-from pytest_rmqha.model.notes import CONDITION, KNOWN_RISK, NOT_TESTED, Note, NoteKind
+from pytest_rmqha.model.findings.notes import CONDITION, KNOWN_RISK, NOT_TESTED, Note, NoteKind
 from pytest_rmqha.stack.applications.activity import (
     ACK,
     AUTO_ACK,

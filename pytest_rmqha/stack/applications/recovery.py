@@ -17,7 +17,7 @@ from itertools import pairwise
 
 from pytest_rmqha.base.waiting import Budget, with_grace
 from pytest_rmqha.checkers.observed import observed
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.stack.applications.activity import ACK, AUTO_ACK, Activity
 from pytest_rmqha.stack.applications.profile import (
     LISTEN,

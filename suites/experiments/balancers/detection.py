@@ -12,8 +12,8 @@ from dataclasses import replace
 from experiments.balancers.reaction import read_timers
 from experiments.events import find_last_injection, list_down_events
 from experiments.probes.amqp_ports import list_listeners
-from pytest_rmqha.config.haproxy.check_timers import CheckTimers
-from pytest_rmqha.config.rabbitmq.plugin_listeners import list_messaging_ports
+from pytest_rmqha.formats.haproxy.check_timers import CheckTimers
+from pytest_rmqha.formats.rabbitmq.plugin_listeners import list_messaging_ports
 from pytest_rmqha.testing import (
     Balancer,
     Budget,

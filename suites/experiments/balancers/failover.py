@@ -17,10 +17,10 @@ from experiments.balancers.worst_moment import inject_at_worst_moment
 from experiments.baseline.balancer_failover import LONGEST_WATCH, await_fail_back
 from experiments.events import find_last_event, list_events
 from experiments.waits import await_stable, count_confirms, makes_progress
-from pytest_rmqha.checkers.availability import gaps_under_load
-from pytest_rmqha.config.keepalived.election import read_advertisement_interval
-from pytest_rmqha.config.keepalived.parser import parse_statements, read
-from pytest_rmqha.model.expectations.problems import blaming
+from pytest_rmqha.checkers.availability.availability import gaps_under_load
+from pytest_rmqha.formats.keepalived.election import read_advertisement_interval
+from pytest_rmqha.formats.keepalived.parser import parse_statements, read
+from pytest_rmqha.model.findings.problems import blaming
 from pytest_rmqha.stack.advertisements import match_advertisements
 from pytest_rmqha.stack.balancers import list_processes
 from pytest_rmqha.testing import (

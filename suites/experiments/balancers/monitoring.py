@@ -18,7 +18,7 @@ from experiments.balancers.reaction import await_reaction
 from experiments.events import find_last_injection
 from experiments.probes.logins import Login, probe_login
 from pytest_rmqha.base import dialling
-from pytest_rmqha.config.loading.origin import SECONDS
+from pytest_rmqha.deployment.origin import SECONDS
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.testing import (
     Balancer,

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 from experiments.events import find_last_injection, list_down_events, list_events
 from experiments.waits import makes_progress
-from pytest_rmqha.config.haproxy.check_timers import CheckTimers, read_check_timers
-from pytest_rmqha.config.haproxy.parser import read_balancer_sections
-from pytest_rmqha.config.keepalived.rise_time import read_fall_time
+from pytest_rmqha.formats.haproxy.check_timers import CheckTimers, read_check_timers
+from pytest_rmqha.formats.haproxy.parser import read_balancer_sections
+from pytest_rmqha.formats.keepalived.rise_time import read_fall_time
 from pytest_rmqha.testing import (
     Balancer,
     EventKind,

@@ -13,9 +13,9 @@ import pytest
 
 from experiments.balancers.vip_members import list_untried_standbys
 from experiments.deselection import deselect_with_notes
-from pytest_rmqha.config.haproxy.parser import get_word, parse_duration, read_sections
-from pytest_rmqha.config.source.config_file import find_haproxy_config
 from pytest_rmqha.faults.vip import list_haproxy_workers
+from pytest_rmqha.formats.config_file import find_haproxy_config
+from pytest_rmqha.formats.haproxy.parser import get_word, parse_duration, read_sections
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     NOT_TESTED,

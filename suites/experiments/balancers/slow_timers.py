@@ -13,14 +13,14 @@ from experiments.balancers.reaction import read_timers
 from experiments.balancers.vip_members import find_instances
 from experiments.events import find_last_injection
 from experiments.waits import note_cut_short
-from pytest_rmqha.config.keepalived.election import (
+from pytest_rmqha.faults.fault import FaultKind
+from pytest_rmqha.formats.keepalived.election import (
     compute_takeover_time,
     read_advertisement_interval,
     read_preemption_delay,
 )
-from pytest_rmqha.config.keepalived.rise_time import read_detection_time
-from pytest_rmqha.config.keepalived.vrrp import VrrpInstance
-from pytest_rmqha.faults.fault import FaultKind
+from pytest_rmqha.formats.keepalived.rise_time import read_detection_time
+from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance
 from pytest_rmqha.stack.readiness import parse_script_results, read_recent_log
 from pytest_rmqha.testing import (
     Balancer,

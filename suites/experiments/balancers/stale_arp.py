@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from experiments.balancers.vip_members import find_instances
 from experiments.events import find_last_injection
 from experiments.waits import makes_progress
-from pytest_rmqha.config.keepalived.announcements import read_garp_refresh
-from pytest_rmqha.config.keepalived.election import read_advertisement_interval
 from pytest_rmqha.faults.vip import keepalived_reloaded
+from pytest_rmqha.formats.keepalived.announcements import read_garp_refresh
+from pytest_rmqha.formats.keepalived.election import read_advertisement_interval
 from pytest_rmqha.model.protocols import ArpCache
 from pytest_rmqha.scenarios.leased_stack import require_disposable
 from pytest_rmqha.stack.readiness import count_takeovers, read_recent_log

@@ -6,10 +6,10 @@ import re
 from collections.abc import Sequence
 
 from experiments.probes.amqp_ports import AmqpPort, has_access_rules, list_binds, list_listeners
-from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind
-from pytest_rmqha.config.keepalived.parser import parse_statements, read
-from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4, read_vrrp
-from pytest_rmqha.config.source.config_file import join_haproxy_configs
+from pytest_rmqha.formats.config_file import join_haproxy_configs
+from pytest_rmqha.formats.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind
+from pytest_rmqha.formats.keepalived.parser import parse_statements, read
+from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, is_ipv4, read_vrrp
 from pytest_rmqha.testing import NOT_TESTED, Balancer, Note, Stage, Vip
 
 NUMBER = re.compile(r"(?<![\w.])\d+(?![\w.])")  # only "5672" in "nc -z 127.0.0.1 5672"

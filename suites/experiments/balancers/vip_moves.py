@@ -7,7 +7,7 @@ import math
 
 from experiments.balancers.failover import takeover_time
 from experiments.balancers.vip_members import find_instances
-from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
+from pytest_rmqha.checkers.availability.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.testing import Balancer, Connect, Event, EventKind, History, Stage, clock, find_event
 
 WATCHER_DELAY = 1.0  # seconds by which clients may notice a move of the VIP before the timeline does

@@ -13,9 +13,9 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 
 from experiments.balancers.vip_members import find_instances
-from pytest_rmqha.config.keepalived.election import read_advertisement_interval
-from pytest_rmqha.config.keepalived.rise_time import read_longest_interval
 from pytest_rmqha.faults.fault import FaultKind
+from pytest_rmqha.formats.keepalived.election import read_advertisement_interval
+from pytest_rmqha.formats.keepalived.rise_time import read_longest_interval
 from pytest_rmqha.stack.advertisements import AH_PROTOCOL, VRRP_PROTOCOL
 from pytest_rmqha.stack.script_runs import count_page_faults_of_scripts
 from pytest_rmqha.testing import (

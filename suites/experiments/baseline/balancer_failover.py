@@ -32,9 +32,9 @@ from experiments.balancers.worst_moment import inject_at_worst_moment
 from experiments.events import find_last_injection
 from experiments.probes.amqp_ports import AmqpPort, probe_port
 from experiments.waits import makes_progress
-from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
-from pytest_rmqha.config.keepalived.parser import read
+from pytest_rmqha.checkers.availability.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.faults import vip as vip_faults
+from pytest_rmqha.formats.keepalived.parser import read
 from pytest_rmqha.stack.readiness import find_obstacle, read_recent_log, select_lines
 from pytest_rmqha.testing import (
     KNOWN_RISK,

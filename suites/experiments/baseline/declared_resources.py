@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, iter_policies, matches_queue, read_definitions
-from pytest_rmqha.config.source.config_file import ConfigFile, Export
+from pytest_rmqha.formats.config_file import ConfigFile, Export
+from pytest_rmqha.formats.definitions.definitions import find_entry_line, iter_policies, matches_queue, read_definitions
 from pytest_rmqha.model.queues.queue import LossyQueues
-from pytest_rmqha.session.stash import AGREEMENT
+from pytest_rmqha.plugin.stash import AGREEMENT
 from pytest_rmqha.testing import (
     Count,
     Diagnoser,

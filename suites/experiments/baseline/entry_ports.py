@@ -11,7 +11,7 @@ from experiments.probes.amqp_ports import AmqpPort, await_health_checks, find_un
 from experiments.probes.plugin_ports import PluginPort
 from experiments.probes.port_gaps import find_port_gaps
 from experiments.probes.port_survey import PortSurvey, survey_ports
-from pytest_rmqha.config.loading.variable_gaps import VariableGap
+from pytest_rmqha.deployment.copy.variable_gaps import VariableGap
 from pytest_rmqha.model.client_protocols import ClientProtocol
 from pytest_rmqha.testing import (
     BROKER_KILL,

@@ -10,12 +10,12 @@ import pytest
 
 from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.user_queues import is_judged, load_access, plan_load, restore_deleted, user_queues
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
 from pytest_rmqha.model.queues.plan import Target, limits_in_reach
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.session.stash import AGREEMENT
+from pytest_rmqha.plugin.stash import AGREEMENT
 from pytest_rmqha.testing import NOT_TESTED, TESTED, Note, Stage, Stream, ToolFailed
-from pytest_rmqha.workload.load import Load
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -16,11 +16,11 @@ from experiments.probes.amqp_ports import list_listeners
 from experiments.probes.certificates import TlsPort, read_tls_ports
 from experiments.probes.port_gaps import find_management_gaps, find_page_gaps, list_omitted_access_rules
 from experiments.workloads.user_queues import is_judged, user_queues
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.haproxy.binds import ListeningPorts, listens
-from pytest_rmqha.config.haproxy.parser import read_sections, split_words
-from pytest_rmqha.config.loading.variable_gaps import VariableGap
-from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.deployment.copy.variable_gaps import VariableGap
+from pytest_rmqha.formats.config_file import ConfigFile, join_haproxy_configs
+from pytest_rmqha.formats.haproxy.binds import ListeningPorts, listens
+from pytest_rmqha.formats.haproxy.parser import read_sections, split_words
 from pytest_rmqha.model.protocols import ClientWire
 from pytest_rmqha.model.queues.plan import note_unjudged
 from pytest_rmqha.model.queues.queue import Queue
@@ -51,7 +51,7 @@ GUEST_PATH = "/api/whoami"
 # without connection.tune (10.30) the login was refused; without connection.open-ok (10.41), only the vhost was.
 GUEST_BY_AMQP = """
 import json, sys
-from rmqha_client.patience import opened
+from rmqha_client.amqp.patience import opened
 try:
     opened({**json.loads(sys.argv[1]), "user": "guest", "password": "guest", "vhost": "/"}, "probe")
     print("in")

@@ -17,7 +17,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.base.waiting import EarlyEnd
-from pytest_rmqha.checkers.patience import (
+from pytest_rmqha.checkers.availability.patience import (
     ExcusedPeriod,
     Wait,
     find_excused_periods,
@@ -30,9 +30,9 @@ from pytest_rmqha.checkers.patience import (
 )
 from pytest_rmqha.errors import NoAnswer
 from pytest_rmqha.execution.scenario import AFTER_REPAIR
+from pytest_rmqha.plugin.planning.agreement import get_objectives
+from pytest_rmqha.plugin.runtest.notes import add_run_notes, describe_repetition
 from pytest_rmqha.scenarios.stage import LOAD_USER
-from pytest_rmqha.session.agreement import get_objectives
-from pytest_rmqha.session.runtest.notes import add_run_notes, describe_repetition
 from pytest_rmqha.stack.dead_ends import keep_silent_sessions
 from pytest_rmqha.testing import (
     SILENT_CLIENT,
@@ -56,9 +56,9 @@ RESULT_FILE = "/run/rmqha/patience.jsonl"
 IDLE_CLIENTS = 3  # one per broker; few, because autoheal counts connections
 SILENT_CLIENTS = 1
 GRACE = 20.0  # seconds that a silent client waits beyond its limit
-PROGRAM = "python3 -m rmqha_client.patience"
+PROGRAM = "python3 -m rmqha_client.amqp.patience"
 # Matches the background clients, and no other process: the host may be the operator's, with other runs on it.
-PROCESS = f"^[^ ]* -m rmqha_client.patience {REQUEST_FILE}"
+PROCESS = f"^[^ ]* -m rmqha_client.amqp.patience {REQUEST_FILE}"
 
 # A short run, in seconds, whose result is scaled up to the real heartbeat timeout.
 SHORT_HEARTBEAT = 1

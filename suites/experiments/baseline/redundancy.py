@@ -7,12 +7,12 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.rules.deployment_pods import KEEPS_DATA, STARTS_AGAIN
-from pytest_rmqha.config.diagnosis.stack_check import locate_defect
-from pytest_rmqha.session.harms import check_defects
-from pytest_rmqha.session.redundancy import check_pods, check_session
-from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS, TOPOLOGY
-from pytest_rmqha.session.upgrade import derive_gate_settings, load_gate_files
+from pytest_rmqha.plugin.planning.harms import check_defects
+from pytest_rmqha.plugin.planning.redundancy import check_pods, check_session
+from pytest_rmqha.plugin.planning.upgrade import derive_gate_settings, load_gate_files
+from pytest_rmqha.plugin.stash import CONFIGURATION, SETTINGS, TOPOLOGY
+from pytest_rmqha.rules.deployment.pods import KEEPS_DATA, STARTS_AGAIN
+from pytest_rmqha.rules.engine.stack_check import locate_defect
 from pytest_rmqha.testing import NOT_TESTED, Diagnosis, LeasedStack, Note, Outcome, Verdict, judge
 
 NO_MAJORITY = (

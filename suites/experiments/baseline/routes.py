@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from urllib.parse import quote
 
 from experiments.workloads.user_queues import TIMEOUT, delete, list_shovels
-from pytest_rmqha.config.diagnosis.suspects import locate
-from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.errors import NoAnswer
+from pytest_rmqha.formats.config_file import ConfigFile, find_file
 from pytest_rmqha.model.queues.plan import Inventory, build_routers
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.model.queues.routing import BUILT_IN, Route, Router
+from pytest_rmqha.rules.engine.suspects import locate
 from pytest_rmqha.stack.node import count_unacknowledged
 from pytest_rmqha.testing import (
     NOT_TESTED,

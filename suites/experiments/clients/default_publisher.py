@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.checkers.ordinary import may_be_known
-from pytest_rmqha.client.stall import PUBLISHER
+from pytest_rmqha.checkers.availability.ordinary import may_be_known
+from pytest_rmqha.client.amqp.stall import PUBLISHER
 from pytest_rmqha.model.waits import Precision
 from pytest_rmqha.results.metrics.ordinary import measure_outage
 from pytest_rmqha.testing import Stage

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from experiments.balancers.failover import await_preemption, await_takeover
-from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord
-from pytest_rmqha.client.stall import PUBLISHER
+from pytest_rmqha.checkers.availability.ordinary_record import OrdinaryRecord
+from pytest_rmqha.client.amqp.stall import PUBLISHER
 from pytest_rmqha.model.waits import Precision, WaitLength
 from pytest_rmqha.results.metrics.ordinary import measure_delay, measure_outage
 from pytest_rmqha.testing import (

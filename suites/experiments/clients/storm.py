@@ -8,9 +8,9 @@ import sys
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.capacity.judging import explain_excess, locate_shortfalls
 from pytest_rmqha.execution.overload import excuse_time_limit
-from pytest_rmqha.session.capacity import get_client_limits
+from pytest_rmqha.plugin.planning.capacity import get_client_limits
+from pytest_rmqha.rules.capacity.judging import explain_excess, locate_shortfalls
 from pytest_rmqha.testing import (
     Balancer,
     Budget,

@@ -25,9 +25,9 @@ from experiments.workloads.queue_load import QueueLoad
 from pytest_rmqha.backends.protocol import Release, get_change, get_rollout
 from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.model.topology import HAPROXY
-from pytest_rmqha.procedures.rollout.state import State, StateComparison, compare_states, find_temporary, read_state
-from pytest_rmqha.procedures.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start, plan_steps
-from pytest_rmqha.procedures.rollout.timers import time_health_checks, time_vrrp
+from pytest_rmqha.rollout.state import State, StateComparison, compare_states, find_temporary, read_state
+from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start, plan_steps
+from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
 from pytest_rmqha.testing import (
     Balancer,
     Event,

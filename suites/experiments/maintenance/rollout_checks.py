@@ -15,10 +15,10 @@ from experiments.maintenance.step_checks import (
     leave_undecided,
     to_runbook,
 )
-from pytest_rmqha.procedures.rollout.state import StateComparison, StateDifference
-from pytest_rmqha.procedures.rollout.steps import BROKERS, PROXIES
+from pytest_rmqha.plugin.runtest.notes import add_runbook
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.session.runtest.notes import add_runbook
+from pytest_rmqha.rollout.state import StateComparison, StateDifference
+from pytest_rmqha.rollout.steps import BROKERS, PROXIES
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,

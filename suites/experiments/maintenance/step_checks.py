@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from experiments.maintenance.traffic import Backlog
-from pytest_rmqha.checkers.availability import gaps_under_load
-from pytest_rmqha.checkers.vip import TRANSITION, Window
-from pytest_rmqha.procedures.rollout.steps import RolloutStep
+from pytest_rmqha.checkers.availability.availability import gaps_under_load
+from pytest_rmqha.checkers.availability.vip import TRANSITION, Window
 from pytest_rmqha.results.model import RunbookStep
+from pytest_rmqha.rollout.steps import RolloutStep
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     Budgets,

@@ -17,7 +17,7 @@ from experiments.workloads.user_queues import (
 )
 from pytest_rmqha.model.queues.plan import MESSAGE_BYTES, Target
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.procedures.rollout.backlog import get_lifetime, may_drop
+from pytest_rmqha.rollout.backlog import get_lifetime, may_drop
 from pytest_rmqha.testing import (
     NOT_TESTED,
     HarnessError,

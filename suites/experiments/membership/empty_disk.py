@@ -15,7 +15,7 @@ from enum import Enum, auto
 from urllib.parse import quote
 
 from experiments.waits import poll_for_last_answer, time_match
-from pytest_rmqha.checkers.logs import ENDED
+from pytest_rmqha.checkers.audit.logs import ENDED
 from pytest_rmqha.faults.membership import running_by_itself
 from pytest_rmqha.faults.node import has_exited
 from pytest_rmqha.scenarios.stage import LOAD_USER

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from pytest_rmqha.model.expectations import expect_promotion
-from pytest_rmqha.model.expectations.queues import QueueOutcome
-from pytest_rmqha.model.expectations.scenarios import MIRRORED
+from pytest_rmqha.model.releases.queues import QueueOutcome, expect_promotion
+from pytest_rmqha.model.releases.scenarios import MIRRORED
 from pytest_rmqha.testing import (
     Budget,
     Cluster,

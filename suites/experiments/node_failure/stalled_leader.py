@@ -4,7 +4,7 @@ import contextlib
 import re
 from collections.abc import Iterator
 
-from pytest_rmqha.execution.failure_causes import blame_version
+from pytest_rmqha.execution.experiments.failure_causes import blame_version
 from pytest_rmqha.testing import HarnessError, InvariantNotUpheld, Node, Stage
 
 # Mirrored queue 'orders' in vhost '/': Dropping queue mirror on node rabbit@rmq1

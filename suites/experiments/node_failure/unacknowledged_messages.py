@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from experiments.node_failure.failover import Failover, await_failover
 from experiments.probes.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
 from experiments.waits import await_connected, await_delivered, count_delivered, read_counter
-from pytest_rmqha.model.expectations.series import QUORUM_MEMBERS
 from pytest_rmqha.model.objectives import describe_consumer_timeout_cost
+from pytest_rmqha.model.releases.series import QUORUM_MEMBERS
 from pytest_rmqha.testing import (
     ClientEventKind,
     Cluster,

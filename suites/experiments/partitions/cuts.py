@@ -16,8 +16,8 @@ from experiments.workloads.backlog import LeaderBacklog
 from experiments.workloads.user_backlog import UserBacklog, UserTraffic
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import EarlyEnd
-from pytest_rmqha.model.expectations import PartitionOutcome, expect_partial_partition
 from pytest_rmqha.model.objectives import LATEST
+from pytest_rmqha.model.releases.partitions import PartitionOutcome, expect_partial_partition
 from pytest_rmqha.stack.dead_ends import explain_no_pause, has_noticed_isolation
 from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.testing import (

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from experiments.events import find_injection_time
 from experiments.waits import await_connected, await_delivered, count_delivered
 from pytest_rmqha.client.events import DISCONNECTS
-from pytest_rmqha.model.known_risks import SILENTLY_DELETED_QUEUE
+from pytest_rmqha.model.findings.known_risks import SILENTLY_DELETED_QUEUE
 from pytest_rmqha.model.releases import EXCLUSIVE_QUEUES_OUTLAST_PARTITIONS
 from pytest_rmqha.stack.dead_ends import has_noticed_isolation
 from pytest_rmqha.stack.node import NODE_NAME

@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from pytest_rmqha.base.waiting import EarlyEnd
-from pytest_rmqha.checkers.verdict import RECOVERS
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.faults.node import all_nodes_joined
+from pytest_rmqha.model.findings.verdict import RECOVERS
 from pytest_rmqha.stack.dead_ends import WITHOUT_PAUSE
 from pytest_rmqha.stack.node import NODE_NAME, STRATEGY, read_partition_strategy
 from pytest_rmqha.testing import (

@@ -18,12 +18,12 @@ from experiments.probes.plugin_ports import (
     resolve_advertised,
 )
 from experiments.probes.running_listeners import AdvertisedAddress, RunningBroker
-from pytest_rmqha.config.diagnosis.suspects import locate
-from pytest_rmqha.config.loading.broker_routes import ProxyRoute, resolve
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.config.rabbitmq.plugin_listeners import find_plugin_setting, is_own_machine
-from pytest_rmqha.config.source.route import RouteServer
+from pytest_rmqha.deployment.facts.broker_routes import ProxyRoute, resolve
+from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.formats.rabbitmq.plugin_listeners import find_plugin_setting, is_own_machine
+from pytest_rmqha.formats.route import RouteServer
 from pytest_rmqha.model.client_protocols import ClientProtocol, ListenerKind
+from pytest_rmqha.rules.engine.suspects import locate
 from pytest_rmqha.testing import KNOWN_RISK, NOT_TESTED, TESTED, Budget, Location, Note, Stage
 
 FIX = "Advertise a host and a port at which clients reach this broker's stream listener."

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_rmqha.config.loading.alarm_checks import AlarmCheck, find_alarm_checks
+from pytest_rmqha.deployment.facts.alarm_checks import AlarmCheck, find_alarm_checks
 from pytest_rmqha.testing import Stage, require_testable, watch_for
 
 REACTION_MARGIN = 2.0  # seconds for a health check's own duration

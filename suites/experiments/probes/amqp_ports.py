@@ -10,13 +10,13 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.config.diagnosis.suspects import locate
-from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind, is_open, read_binds
-from pytest_rmqha.config.haproxy.parser import list_backends, read_sections
-from pytest_rmqha.config.loading.nginx_streams import find_forwarded
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, read_listeners
+from pytest_rmqha.formats.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind, is_open, read_binds
+from pytest_rmqha.formats.haproxy.parser import list_backends, read_sections
+from pytest_rmqha.formats.nginx.nginx_streams import find_forwarded
+from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK, read_listeners
 from pytest_rmqha.model.topology import ServiceEndpoint
+from pytest_rmqha.rules.engine.suspects import locate
 from pytest_rmqha.testing import (
     NOT_TESTED,
     Balancer,

@@ -14,16 +14,16 @@ from pathlib import PurePosixPath
 
 from experiments.probes.amqp_ports import list_binds, list_listeners
 from pytest_rmqha.base import dialling
-from pytest_rmqha.checkers.certificates import Certificate, format_date, has_undecodable, read_chain
-from pytest_rmqha.client.tls import create_unverified_context
-from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, Bind
-from pytest_rmqha.config.keepalived.vrrp import is_ipv4
-from pytest_rmqha.config.loading.broker_routes import resolve
-from pytest_rmqha.config.loading.certificates import find_missing_certificates
-from pytest_rmqha.config.loading.haproxy_paths import HaproxyPaths, find_haproxy_paths, read_crt_list
-from pytest_rmqha.config.loading.nginx_streams import find_forwarded
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.checkers.audit.certificates import Certificate, format_date, has_undecodable, read_chain
+from pytest_rmqha.client.amqp.tls import create_unverified_context
+from pytest_rmqha.deployment.facts.broker_routes import resolve
+from pytest_rmqha.deployment.files.certificates import find_missing_certificates
+from pytest_rmqha.deployment.files.haproxy_paths import HaproxyPaths, find_haproxy_paths, read_crt_list
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.haproxy.binds import WILDCARD_HOSTS, Bind
+from pytest_rmqha.formats.keepalived.vrrp import is_ipv4
+from pytest_rmqha.formats.nginx.nginx_streams import find_forwarded
+from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     NOT_TESTED,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.config.diagnosis.capacity.judging import SPARE_CONNECTIONS
-from pytest_rmqha.config.diagnosis.capacity.limits import count_clients
-from pytest_rmqha.session.capacity import check_stated_connections, get_client_limits, get_stated_connections
-from pytest_rmqha.session.runtest.inapplicable import deselect
+from pytest_rmqha.model.findings.verdict import Outcome
+from pytest_rmqha.plugin.planning.capacity import check_stated_connections, get_client_limits, get_stated_connections
+from pytest_rmqha.plugin.runtest.inapplicable import deselect
+from pytest_rmqha.rules.capacity.judging import SPARE_CONNECTIONS
+from pytest_rmqha.rules.capacity.limits import count_clients
 from pytest_rmqha.testing import KNOWN_RISK, Note, UnsupportedSetting, Verdict, format_list
 
 

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from pytest_rmqha.base import dialling
-from pytest_rmqha.client.tls import create_unverified_context
+from pytest_rmqha.client.amqp.tls import create_unverified_context
 from pytest_rmqha.model.client_protocols import ClientProtocol
 
 TIMEOUT = 5.0

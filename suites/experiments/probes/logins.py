@@ -11,8 +11,8 @@ from dataclasses import dataclass
 
 from experiments.probes.port_gaps import find_management_gaps
 from pytest_rmqha.base import dialling
-from pytest_rmqha.client.tls import create_unverified_context
-from pytest_rmqha.config.loading.variable_gaps import VariableGap
+from pytest_rmqha.client.amqp.tls import create_unverified_context
+from pytest_rmqha.deployment.copy.variable_gaps import VariableGap
 from pytest_rmqha.model.topology import ServiceEndpoint
 from pytest_rmqha.testing import HarnessError, Stage, clock, matches_in_time, seconds
 

@@ -11,9 +11,9 @@ from dataclasses import dataclass, field, replace
 
 from experiments.probes.greetings import Greeting, GreetingFailure, greet
 from experiments.probes.running_listeners import RunningBroker
-from pytest_rmqha.client.tls import find_certificate
-from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS
-from pytest_rmqha.config.loading.broker_routes import ProxyRoute, resolve
+from pytest_rmqha.client.amqp.tls import find_certificate
+from pytest_rmqha.deployment.facts.broker_routes import ProxyRoute, resolve
+from pytest_rmqha.formats.haproxy.binds import WILDCARD_HOSTS
 from pytest_rmqha.model.client_protocols import ClientProtocol, ListenerKind
 from pytest_rmqha.model.topology import HAPROXY
 from pytest_rmqha.testing import NOT_TESTED, Budget, Note, Stage, matches_in_time

@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.haproxy.binds import list_bind_lines, parse_port_range
-from pytest_rmqha.config.haproxy.dependencies import list_needed_sections
-from pytest_rmqha.config.haproxy.parser import read_sections
-from pytest_rmqha.config.haproxy.removed_keywords import find_removed_keywords
-from pytest_rmqha.config.loading.site_settings import locate_line
-from pytest_rmqha.config.loading.variable_gaps import VariableGap, list_variable_gaps
-from pytest_rmqha.config.source.config_file import find_haproxy_config
-from pytest_rmqha.config.source.deployment import StandIn
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.deployment.copy.site_settings import locate_line
+from pytest_rmqha.deployment.copy.variable_gaps import VariableGap, list_variable_gaps
+from pytest_rmqha.deployment.deployment import StandIn
 from pytest_rmqha.errors import GapInCopy
+from pytest_rmqha.formats.config_file import find_haproxy_config
+from pytest_rmqha.formats.haproxy.binds import list_bind_lines, parse_port_range
+from pytest_rmqha.formats.haproxy.dependencies import list_needed_sections
+from pytest_rmqha.formats.haproxy.parser import read_sections
+from pytest_rmqha.formats.haproxy.removed_keywords import find_removed_keywords
 from pytest_rmqha.testing import Stage, format_list
 
 _OLD_ACCESS_RULE = re.compile(r"reqi?(?:deny|tarpit)|rspi?deny")

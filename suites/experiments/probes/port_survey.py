@@ -21,10 +21,10 @@ from experiments.probes.plugin_ports import (
     list_plugin_ports,
 )
 from experiments.probes.running_listeners import inspect_brokers
-from pytest_rmqha.config.diagnosis.suspects import locate
-from pytest_rmqha.config.loading.broker_routes import ProxyRoute, list_proxy_routes
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.facts.broker_routes import ProxyRoute, list_proxy_routes
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.client_protocols import ListenerKind
+from pytest_rmqha.rules.engine.suspects import locate
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     NOT_TESTED,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings, shows_warnings
+from pytest_rmqha.checkers.audit.ignored_settings import IgnoredSetting, find_ignored_settings, shows_warnings
 from pytest_rmqha.model.queues.queue import Queue, describe
 from pytest_rmqha.testing import KNOWN_RISK, NOT_TESTED, Node, Note
 

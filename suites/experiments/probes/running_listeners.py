@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from pytest_rmqha.config.loading.broker_routes import ProxyRoute
-from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
+from pytest_rmqha.deployment.facts.broker_routes import ProxyRoute
+from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.model.client_protocols import KINDS_BY_NAME, ClientProtocol, ListenerKind
 from pytest_rmqha.testing import Node, Stage, require
 

@@ -25,7 +25,7 @@ from experiments.workloads.counter_samples import (
 from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.user_queues import collect_affected_queues, load_access
 from pytest_rmqha.base.waiting import EarlyEnd
-from pytest_rmqha.model.expectations.problems import Problem
+from pytest_rmqha.model.findings.problems import Problem
 from pytest_rmqha.model.queues.plan import MAX_BACKLOG, Target
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.size import extend_for_queues

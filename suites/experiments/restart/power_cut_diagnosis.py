@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from experiments.restart.power_cut import PowerCut
 from experiments.workloads.queue_loss import QueueLoss
-from pytest_rmqha.model.expectations.problems import find_misbehaving_hosts
+from pytest_rmqha.model.findings.problems import find_misbehaving_hosts
 from pytest_rmqha.model.queues.plan import Target, list_represented
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import Diagnoser, Diagnosis, LeasedStack, Symptom, combine_diagnoses, diagnose_all

@@ -13,13 +13,14 @@ from dataclasses import replace
 from experiments.restart.power_cut import PowerCut
 from experiments.restart.recovery_points import MIN_LOAD_TIME, find_agreed_point
 from experiments.workloads.queue_loss import MAX_LOCATED, QueueLoss, name_losing_queues
-from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
-from pytest_rmqha.config.diagnosis.remedies import REDECLARE
-from pytest_rmqha.config.diagnosis.replication import UNMIRRORED_QUEUE, find_replication_rule
-from pytest_rmqha.config.diagnosis.rules.definitions_streams import ACCEPT_OR_REPLACE, UNSYNCED_STREAM
+from pytest_rmqha.checkers.messages.delivery import LOSS
+from pytest_rmqha.model.findings.verdict import RECOVERY_POINT
 from pytest_rmqha.model.queues.plan import list_represented
 from pytest_rmqha.model.queues.queue import Queue, RecoveryPoint
 from pytest_rmqha.model.queues.write_back import WRITEBACK, format_recovery_point, is_write_back_accepted
+from pytest_rmqha.rules.definitions.replication import UNMIRRORED_QUEUE, find_replication_rule
+from pytest_rmqha.rules.definitions.streams import ACCEPT_OR_REPLACE, UNSYNCED_STREAM
+from pytest_rmqha.rules.engine.remedies import REDECLARE
 from pytest_rmqha.testing import History, Outcome, Stage, Stream, Verdict, check, format_list
 
 REMEDY = (

@@ -19,7 +19,7 @@ from experiments.probes.port_gaps import find_management_gaps
 from experiments.restart.queue_recovery import recovering_queues
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
 from experiments.waits import note_held
-from pytest_rmqha.config.loading.variable_gaps import VariableGap
+from pytest_rmqha.deployment.copy.variable_gaps import VariableGap
 from pytest_rmqha.model import releases
 from pytest_rmqha.scenarios.experiment import Companion
 from pytest_rmqha.stack.node import read_partition_strategy

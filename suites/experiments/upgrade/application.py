@@ -8,8 +8,7 @@ from itertools import pairwise
 
 from experiments.application import check_recovery, shows_recovery
 from experiments.upgrade.record import StepRecord
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.testing import (
     BROKER_KILL,
     COLD_START,
@@ -23,6 +22,7 @@ from pytest_rmqha.testing import (
     blame,
     clock,
 )
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 
 CHANGE_APPLICATION = "Change what the application asks of the broker, or permit the deprecated feature that it uses."
 HARDEN_APPLICATION = (

@@ -10,13 +10,13 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.errors import UnsupportedSetting
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.procedures.upgrade.log_errors import LoggedError, read_errors
-from pytest_rmqha.procedures.upgrade.sources import Sources
-from pytest_rmqha.procedures.upgrade.suspects import Suspect, Suspects
 from pytest_rmqha.testing import Stage, clock, format_count, format_list, poll_until, require, seconds, watch_for
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.upgrade.inspection.log_errors import LoggedError, read_errors
+from pytest_rmqha.upgrade.inspection.suspects import Suspect, Suspects
+from pytest_rmqha.upgrade.sources import Sources
 
 STEADY_SECONDS = 20
 PAUSE_SECONDS = 5

@@ -19,9 +19,7 @@ from experiments.maintenance.step_checks import (
 from experiments.upgrade.record import Rehearsal, StepRecord, summarise
 from experiments.upgrade.rehearsal import UNREPLICATED, rehearse_upgrade
 from pytest_rmqha.errors import DiagnosedError
-from pytest_rmqha.procedures.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeImpact
-from pytest_rmqha.procedures.upgrade.steps import StepKind
-from pytest_rmqha.session.runtest.observations import OBSERVED
+from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
@@ -36,6 +34,8 @@ from pytest_rmqha.testing import (
     judge,
     nothing_confirmed_is_lost,
 )
+from pytest_rmqha.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeImpact
+from pytest_rmqha.upgrade.steps import StepKind
 
 
 def observe_rehearsal(observe: Callable[..., Rehearsal], request: pytest.FixtureRequest) -> Rehearsal:

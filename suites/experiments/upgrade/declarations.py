@@ -12,11 +12,11 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from urllib.parse import quote
 
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.protocols import BrokerApi
-from pytest_rmqha.procedures.rollout.state import NAMES, Entry, State, list_ends
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.procedures.upgrade.sources import RESERVED_PREFIX, Sources
+from pytest_rmqha.rollout.state import NAMES, Entry, State, list_ends
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.upgrade.sources import RESERVED_PREFIX, Sources
 
 SECTIONS = ("exchanges", "queues", "bindings")
 """In the order of declaration."""

@@ -16,16 +16,13 @@ from experiments.upgrade.procedure import Procedure
 from experiments.upgrade.record import Rehearsal
 from experiments.workloads.queue_load import FILLING, MAX_FILLED, QueueLoad, to_target
 from experiments.workloads.user_queues import load_access, plan_load
-from pytest_rmqha.config.rabbitmq.definitions import get_queue_type, matches_queue
 from pytest_rmqha.faults.upgrade import changed_for_good
+from pytest_rmqha.formats.definitions.definitions import get_queue_type, matches_queue
 from pytest_rmqha.model.queues.plan import MESSAGE_BYTES, Target
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.routing import Route
-from pytest_rmqha.procedures.rollout.backlog import may_drop
-from pytest_rmqha.procedures.rollout.steps import DEFINITIONS, plan_steps
-from pytest_rmqha.procedures.upgrade.corrections import Replacement
-from pytest_rmqha.procedures.upgrade.script.plan import ENABLE_FLAGS, REPLACE_QUEUES, UPDATE_DEFINITIONS, UPDATE_PROXIES
-from pytest_rmqha.procedures.upgrade.sources import Sources
+from pytest_rmqha.rollout.backlog import may_drop
+from pytest_rmqha.rollout.steps import DEFINITIONS, plan_steps
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     NOT_TESTED,
@@ -36,6 +33,9 @@ from pytest_rmqha.testing import (
     nothing_confirmed_is_lost,
     require_testable,
 )
+from pytest_rmqha.upgrade.corrections import Replacement
+from pytest_rmqha.upgrade.script.plan import ENABLE_FLAGS, REPLACE_QUEUES, UPDATE_DEFINITIONS, UPDATE_PROXIES
+from pytest_rmqha.upgrade.sources import Sources
 
 BACKLOG_ARRIVES = "backlog_reaches_the_new_queues"
 MAX_BACKLOG_AGE = 900  # seconds from the filling of a queue until it is read

@@ -9,12 +9,12 @@ from experiments.upgrade.application import WatchedApplication
 from experiments.upgrade.declarations import MAKE_DURABLE, TRANSIENT_QUEUES, locate_transient_queue
 from experiments.upgrade.record import StepRecord
 from pytest_rmqha.backends.protocol import get_upgrade
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.procedures.upgrade.sources import Sources
 from pytest_rmqha.testing import InvariantNotUpheld, Node, Stage
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.upgrade.sources import Sources
 
 BOOT_REPORT = re.compile(r"^BOOT FAILED\n=+\n(?P<report>.+?)\n\n", re.MULTILINE | re.DOTALL)
 """Matches the underlined heading on a broker's standard error, and the paragraph below it."""

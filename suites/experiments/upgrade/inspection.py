@@ -18,15 +18,10 @@ from experiments.upgrade.monitoring import Monitoring
 from experiments.upgrade.record import StepRecord
 from experiments.workloads.user_queues import list_shovels, with_policies
 from pytest_rmqha.backends.protocol import get_upgrade
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.execution.host_names import list_host_names
 from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue, describe
-from pytest_rmqha.procedures.rollout.state import find_temporary, read_state
-from pytest_rmqha.procedures.upgrade.backup import explain_rejected, omit_consequences
-from pytest_rmqha.procedures.upgrade.changes import ClusterSnapshot, find_changes, read_delivery_limits
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.procedures.upgrade.sources import Sources
-from pytest_rmqha.procedures.upgrade.static_shovels import find_static_shovels, find_unreadable_files, read_running
+from pytest_rmqha.rollout.state import find_temporary, read_state
 from pytest_rmqha.stack.features import is_permitted, read_deprecated_in_use
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 from pytest_rmqha.testing import (
@@ -42,6 +37,11 @@ from pytest_rmqha.testing import (
     require_testable,
     seconds,
 )
+from pytest_rmqha.upgrade.backup import explain_rejected, omit_consequences
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.upgrade.inspection.changes import ClusterSnapshot, find_changes, read_delivery_limits
+from pytest_rmqha.upgrade.inspection.static_shovels import find_static_shovels, find_unreadable_files, read_running
+from pytest_rmqha.upgrade.sources import Sources
 
 MIRRORING = "classic_queue_mirroring"
 """The policies show this deprecated feature, and have findings of their own."""

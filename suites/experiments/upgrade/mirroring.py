@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from urllib.parse import quote
 
-from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy, matches_queue
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.formats.definitions.definitions import is_mirroring_policy, matches_queue
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.protocols import BrokerApi
 from pytest_rmqha.model.queues.queue import Queue, describe
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.procedures.upgrade.sources import Sources
 from pytest_rmqha.stack.steady import VHOST_PREFIX
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.upgrade.sources import Sources
 
 KINDS = {"policies": "policy", "operator-policies": "operator_policy parameter"}
 """Maps each collection of the management API to the words with which a ``State`` describes its entries."""

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 from experiments.upgrade.record import summarise
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.procedures.upgrade import monitoring
-from pytest_rmqha.procedures.upgrade.alert_rules import AlertRule
-from pytest_rmqha.procedures.upgrade.api_fields import Fields, read_fields
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding
-from pytest_rmqha.procedures.upgrade.metrics import MAIN_ENDPOINT, REGISTRIES, Metrics, read_metrics
 from pytest_rmqha.testing import NOT_TESTED, Note, Stage, poll_until, seconds
+from pytest_rmqha.upgrade.findings import UpgradeFinding
+from pytest_rmqha.upgrade.inspection import monitoring
+from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule
+from pytest_rmqha.upgrade.inspection.api_fields import Fields, read_fields
+from pytest_rmqha.upgrade.inspection.metrics import MAIN_ENDPOINT, REGISTRIES, Metrics, read_metrics
 
 STATISTICS_WITHIN = seconds(15)
 """Three of the default statistics intervals."""

@@ -11,18 +11,18 @@ from experiments.upgrade.mirroring import list_mirroring
 from experiments.upgrade.record import StepRecord
 from experiments.workloads.queue_load import QueueLoad
 from pytest_rmqha.backends.protocol import UpgradeControl
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.source.findings import Finding
-from pytest_rmqha.model.expectations.series import KHEPRI, KHEPRI_FLAG
-from pytest_rmqha.procedures.rollout.steps import PROXIES, plan_steps
-from pytest_rmqha.procedures.upgrade.blockers import BUILD_SECOND_CLUSTER
-from pytest_rmqha.procedures.upgrade.corrections import plan_corrections
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.procedures.upgrade.script.plan import Installation, ScriptPlan
-from pytest_rmqha.procedures.upgrade.sources import Sources
-from pytest_rmqha.procedures.upgrade.steps import select_broker_steps
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.releases.series import KHEPRI, KHEPRI_FLAG
+from pytest_rmqha.rollout.steps import PROXIES, plan_steps
 from pytest_rmqha.stack.features import read_enabled, read_flags
 from pytest_rmqha.testing import ASSUMPTION, InvariantNotUpheld, Note, Stage
+from pytest_rmqha.upgrade.blockers import BUILD_SECOND_CLUSTER
+from pytest_rmqha.upgrade.corrections import plan_corrections
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.upgrade.script.plan import Installation, ScriptPlan
+from pytest_rmqha.upgrade.sources import Sources
+from pytest_rmqha.upgrade.steps import select_broker_steps
 
 REMOVE_SETTING = "Remove or replace the setting before this step, and rehearse the result with --new-config."
 ADD_LATER = "Leave the setting out at this step, as the rehearsal did, and add it with the next version."

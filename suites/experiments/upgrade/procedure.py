@@ -20,23 +20,9 @@ from experiments.workloads.queue_load import QueueLoad
 from pytest_rmqha.backends.protocol import get_upgrade
 from pytest_rmqha.execution.overload import explain_overload
 from pytest_rmqha.faults.upgrade import changed_for_good
-from pytest_rmqha.model.expectations.series import KHEPRI_FLAG, find_series
-from pytest_rmqha.procedures.rollout.steps import plan_replacement
-from pytest_rmqha.procedures.upgrade.script.plan import (
-    BACK_UP,
-    CHECK_FUNCTIONS,
-    CONFIRM,
-    COPY_FILES,
-    ENABLE_FLAGS,
-    MIGRATE,
-    REFUSE_REPLACEMENT,
-    UPDATE_PROXIES,
-    UPGRADE_BROKER,
-    ScriptAction,
-    ScriptPlan,
-)
-from pytest_rmqha.procedures.upgrade.steps import StepKind
+from pytest_rmqha.model.releases.series import KHEPRI_FLAG, find_series
 from pytest_rmqha.results.model import RunbookStep
+from pytest_rmqha.rollout.steps import plan_replacement
 from pytest_rmqha.stack.features import list_pending, read_enabled, read_flags
 from pytest_rmqha.testing import (
     InvariantNotUpheld,
@@ -49,6 +35,20 @@ from pytest_rmqha.testing import (
     killed,
     require,
 )
+from pytest_rmqha.upgrade.script.plan import (
+    BACK_UP,
+    CHECK_FUNCTIONS,
+    CONFIRM,
+    COPY_FILES,
+    ENABLE_FLAGS,
+    MIGRATE,
+    REFUSE_REPLACEMENT,
+    UPDATE_PROXIES,
+    UPGRADE_BROKER,
+    ScriptAction,
+    ScriptPlan,
+)
+from pytest_rmqha.upgrade.steps import StepKind
 
 REFUSED = 2
 TIMED_OUT = 3

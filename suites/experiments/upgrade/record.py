@@ -8,12 +8,12 @@ from dataclasses import dataclass, field, replace
 
 from experiments.maintenance.traffic import Backlog
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.checkers.vip import Window
+from pytest_rmqha.checkers.availability.vip import Window
 from pytest_rmqha.errors import DiagnosedError
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.procedures.upgrade.steps import UpgradeStep
 from pytest_rmqha.results.model import RunbookStep
 from pytest_rmqha.testing import Event, History, Note, Verdict, clock
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.upgrade.steps import UpgradeStep
 
 
 @dataclass(frozen=True)

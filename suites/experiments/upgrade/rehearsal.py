@@ -28,20 +28,14 @@ from experiments.upgrade.script_process import start_script
 from experiments.workloads.queue_load import to_target
 from experiments.workloads.user_queues import is_judged
 from pytest_rmqha.backends.protocol import UpgradeControl, get_upgrade
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import is_timeout
 from pytest_rmqha.errors import DiagnosedError
-from pytest_rmqha.execution.failure_causes import add_diagnosis
+from pytest_rmqha.execution.experiments.failure_causes import add_diagnosis
 from pytest_rmqha.execution.overload import explain_overload
 from pytest_rmqha.faults.upgrade import changed_for_good
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.size import extend_for_queues
-from pytest_rmqha.procedures.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.procedures.upgrade.script.hazards import explain_hazards
-from pytest_rmqha.procedures.upgrade.script.plan import ENABLE_FLAGS
-from pytest_rmqha.procedures.upgrade.script.rendering import render_script
-from pytest_rmqha.procedures.upgrade.sources import Sources
-from pytest_rmqha.procedures.upgrade.steps import StepKind
 from pytest_rmqha.testing import (
     ASSUMPTION,
     NOT_TESTED,
@@ -54,6 +48,12 @@ from pytest_rmqha.testing import (
     experiment,
     seconds,
 )
+from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.upgrade.script.hazards import explain_hazards
+from pytest_rmqha.upgrade.script.plan import ENABLE_FLAGS
+from pytest_rmqha.upgrade.script.rendering import render_script
+from pytest_rmqha.upgrade.sources import Sources
+from pytest_rmqha.upgrade.steps import StepKind
 
 SCRIPT_WAITS_WITHIN = seconds(120)
 UNREPLICATED = "classic.backlog"

@@ -9,13 +9,13 @@ import pytest
 
 from experiments.maintenance.step_checks import add_client_costs, measure_outage
 from experiments.upgrade.record import Rehearsal, StepRecord
-from pytest_rmqha.procedures.upgrade.findings import UpgradeStepReport
+from pytest_rmqha.plugin.lifecycle.upgrade_script import save_script
+from pytest_rmqha.plugin.planning.upgrade import add_checklist, list_step_names
+from pytest_rmqha.plugin.runtest.notes import add_runbook, add_upgrade_step
+from pytest_rmqha.plugin.stash import TOPOLOGY
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.session.runtest.notes import add_runbook, add_upgrade_step
-from pytest_rmqha.session.stash import TOPOLOGY
-from pytest_rmqha.session.upgrade import add_checklist, list_step_names
-from pytest_rmqha.session.upgrade_script import save_script
 from pytest_rmqha.testing import NOT_TESTED, Note
+from pytest_rmqha.upgrade.findings import UpgradeStepReport
 
 
 def parametrize_steps(metafunc: pytest.Metafunc) -> None:

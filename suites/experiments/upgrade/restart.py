@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from experiments.upgrade.application import WatchedApplication
 from experiments.upgrade.failed_boot import remove_cause
 from experiments.upgrade.record import StepRecord
-from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.checkers.audit.logs import AllowedLog
 from pytest_rmqha.faults.maintenance import revived_unless_stopped
 from pytest_rmqha.faults.upgrade import upgraded_and_booted
 from pytest_rmqha.testing import Fault, InvariantNotUpheld, Node, Stage, Workload, drained, require, seconds, stopped

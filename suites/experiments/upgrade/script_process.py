@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
-from pytest_rmqha.procedures.upgrade.script.plan import ScriptPlan
-from pytest_rmqha.procedures.upgrade.script.rendering import FILE_NAME, assign, set_result
 from pytest_rmqha.testing import Budget, NoVerdict
+from pytest_rmqha.upgrade.script.plan import ScriptPlan
+from pytest_rmqha.upgrade.script.rendering import FILE_NAME, assign, set_result
 
 ERROR_PREFIX = "upgrade.sh: "
 # The script has moved its standard input to descriptor 3. Its output goes to a file, which frees that pipe for calls.

@@ -6,22 +6,14 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.checkers.delivery import is_accounted_for
-from pytest_rmqha.config.diagnosis.queue_settings import (
-    is_about_missing_policy,
-    locate_settings,
-    omit_other_queues,
-    omit_working_policies,
-)
-from pytest_rmqha.config.diagnosis.remedies import SET_POLICY_OR_REDECLARE
-from pytest_rmqha.config.diagnosis.replication import (
-    CLASSIC_QUEUE,
-    UNMIRRORED_QUEUE,
-    advise_replication,
-    find_replication_rule,
-)
-from pytest_rmqha.config.diagnosis.rules.definitions_dead_lettering import DOWNGRADED, FALLS_BACK, REJECT_PUBLISH
-from pytest_rmqha.config.diagnosis.rules.definitions_dropping import (
+from pytest_rmqha.checkers.messages.delivery import is_accounted_for
+from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, ROUTING_KEY
+from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, MESSAGE_SIZES
+from pytest_rmqha.model.queues.plan import LONG_TIMER, Target, limits_in_reach, list_represented
+from pytest_rmqha.model.queues.queue import DEAD_LETTER_STRATEGY, Queue
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.rules.definitions.dead_lettering import DOWNGRADED, FALLS_BACK, REJECT_PUBLISH
+from pytest_rmqha.rules.definitions.dropping import (
     BREAK_CYCLE,
     CYCLE_IS_DROPPED,
     DEAD_LETTER_CYCLE,
@@ -29,13 +21,21 @@ from pytest_rmqha.config.diagnosis.rules.definitions_dropping import (
     REMOVE_AUTO_DELETE,
     TTL,
 )
-from pytest_rmqha.config.diagnosis.rules.definitions_routes import BIND_ROUTE, UNBOUND_ROUTE
-from pytest_rmqha.config.diagnosis.unapplied_policies import HIDDEN_POLICY, locate_unapplied
-from pytest_rmqha.config.rabbitmq.dead_letter_routes import EXCHANGE, ROUTING_KEY
-from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS, MESSAGE_SIZES
-from pytest_rmqha.model.queues.plan import LONG_TIMER, Target, limits_in_reach, list_represented
-from pytest_rmqha.model.queues.queue import DEAD_LETTER_STRATEGY, Queue
+from pytest_rmqha.rules.definitions.queue_settings import (
+    is_about_missing_policy,
+    locate_settings,
+    omit_other_queues,
+    omit_working_policies,
+)
+from pytest_rmqha.rules.definitions.replication import (
+    CLASSIC_QUEUE,
+    UNMIRRORED_QUEUE,
+    advise_replication,
+    find_replication_rule,
+)
+from pytest_rmqha.rules.definitions.routes import BIND_ROUTE, UNBOUND_ROUTE
+from pytest_rmqha.rules.definitions.unapplied_policies import HIDDEN_POLICY, locate_unapplied
+from pytest_rmqha.rules.engine.remedies import SET_POLICY_OR_REDECLARE
 from pytest_rmqha.testing import (
     History,
     LeasedStack,

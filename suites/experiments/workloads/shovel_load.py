@@ -13,14 +13,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from pytest_rmqha.checkers.delivery import LOSS, is_accounted_for
-from pytest_rmqha.config.diagnosis.suspects import locate
-from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, read_definitions
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.checkers.messages.delivery import LOSS, is_accounted_for
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
 from pytest_rmqha.model.queues.passages import Passage
 from pytest_rmqha.model.queues.plan import MESSAGE_BYTES
 from pytest_rmqha.model.queues.queue import Queue, describe
 from pytest_rmqha.model.queues.shovel import LossySetting, Shovel
+from pytest_rmqha.rules.engine.suspects import locate
 from pytest_rmqha.stack.node import count_unacknowledged
 from pytest_rmqha.testing import (
     Budget,

@@ -21,6 +21,7 @@ from experiments.workloads.backlog import await_further_confirms
 from experiments.workloads.queue_load import BACKLOG, LIVE, TRICKLE, QueueLoad, outlasts_experiments
 from experiments.workloads.user_queues import load_access, plan_load, user_queues
 from pytest_rmqha.model.backlog import MOST_PER_PUBLISHER, USER_BACKLOG, USER_TRAFFIC, divide_within
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.queues.plan import Target, list_represented
 from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE, Route
 from pytest_rmqha.testing import (
@@ -42,7 +43,6 @@ from pytest_rmqha.testing import (
     seconds,
     verify,
 )
-from pytest_rmqha.workload.load import Load
 
 MIN_CAPACITY = 100
 """A queue with a lower length limit has no room for the load."""

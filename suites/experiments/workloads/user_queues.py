@@ -21,8 +21,8 @@ from urllib.parse import quote
 
 from experiments.baseline.declared_resources import list_section, self_deleting_queues
 from experiments.workloads.look_alikes import declare_look_alikes, get_look_alike_prefix
-from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.execution.host_names import list_host_names
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.queues.assumed import EXPLANATION, assumed_definitions
 from pytest_rmqha.model.queues.passages import Passage, ShovelRouter
 from pytest_rmqha.model.queues.plan import Inventory, Plan, Target, make_plan

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pytest_rmqha.deployment.kubernetes.availability import USE_PARALLEL
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.importers.kubernetes.availability import USE_PARALLEL
 from tests.live.kubernetes.control_plane import PROGRAMS, kubectl, run_control_plane, wait_for
 from tests.support.advice import User, write_files
 

@@ -13,9 +13,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters import engine_check
-from pytest_rmqha.results.exit_code import NO_VERDICT
+from pytest_rmqha.backends.containers.docker import engine_check
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT
 from pytest_rmqha.settings.image_spec import TOXIPROXY, official_image
 from tests.support.pipelines.github import GitHubRun
 from tests.support.pipelines.gitlab import GitLabRun

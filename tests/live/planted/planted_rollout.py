@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters.archives import FileToPut
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
 
 
 @pytest.fixture(autouse=True)

@@ -6,8 +6,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.engine import Engine
+from pytest_rmqha.backends.containers.docker import leftovers
+from pytest_rmqha.backends.containers.docker.engine import Engine
 from tests.contract.small_run import free_subnet, owned
 from tests.live.upgrade_script.operator_tools import Clients, wait_until
 

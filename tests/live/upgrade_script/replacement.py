@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 import pika
 
-from pytest_rmqha.procedures.upgrade.script.rendering import render_script
+from pytest_rmqha.upgrade.script.rendering import render_script
 from tests.live.upgrade_script.operator_tools import Operator, wait_until
 from tests.support.upgrade_scripts import make_plan
 from tests.support.upgrades import load_files, write_cluster

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.procedures.upgrade import script
-from pytest_rmqha.procedures.upgrade.script.rendering import PRINT_VERSIONS
+from pytest_rmqha.upgrade import script
+from pytest_rmqha.upgrade.script.rendering import PRINT_VERSIONS
 from tests.live.upgrade_script.operator_tools import REFUSED
 from tests.live.upgrade_script.project import start_project
 from tests.live.upgrade_script.replacement import Case, Replacement

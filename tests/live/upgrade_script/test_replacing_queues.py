@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from pytest_rmqha.procedures.upgrade.script.hazards import explain_hazards
+from pytest_rmqha.upgrade.script.hazards import explain_hazards
 from tests.live.upgrade_script import queue_matrix as matrix
 from tests.live.upgrade_script.operator_tools import KILLED, STOPPED
 from tests.live.upgrade_script.project import start_project

@@ -24,7 +24,7 @@ from types import ModuleType
 from _pytest.config import default_plugins
 
 from pytest_rmqha.cli import COMMANDS
-from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment import shipped
 from tests.plugin.bad_input.forked_workers import prepare_workers
 
 NOBODY = 65534
@@ -36,22 +36,21 @@ MS_PRIVATE = 1 << 18
 PRELOADED = (
     "pytest",
     *(f"_pytest.{name}" for name in default_plugins),
+    *(f"pytest_rmqha.{name}" for name in ("plugin", "cli", "testing", "backends.servers.backend")),
     *(
-        f"pytest_rmqha.{name}"
-        for name in ("plugin", "session.hooks", "session.stack_fixture", "session.runtest.stage_fixture", "cli")
-    ),
-    *(
-        f"pytest_rmqha.{name}"
+        f"pytest_rmqha.plugin.{name}"
         for name in (
-            "session.collection.collecting",
-            "session.parallel.controller",
-            "session.parallel.worker",
-            "testing",
-            "backends.servers.backend",
+            "hooks",
+            "lifecycle.stack_fixture",
+            "runtest.stage_fixture",
+            "collection.collecting",
+            "parallel.controller",
+            "parallel.worker",
         )
     ),
-    *(f"pytest_rmqha.commands.{name}" for name in (*COMMANDS, "launcher", "verification", "output.console")),
-    *(f"pytest_rmqha.backends.containers.{name}" for name in ("stack", "doctor", "machine")),
+    *(f"pytest_rmqha.cli.commands.{name}" for name in COMMANDS),
+    *(f"pytest_rmqha.cli.{name}" for name in ("launcher", "verification", "output.console")),
+    *(f"pytest_rmqha.backends.containers.{name}" for name in ("stack", "docker.doctor", "docker.machine")),
     *("xdist.plugin", "xdist.looponfail", "allure_pytest.plugin", "pytest_rerunfailures", "pytest_timeout"),
     *("xdist.dsession", "xdist.remote", "pdb", "unittest"),  # pytest imports these when it is configured
 )
@@ -142,7 +141,7 @@ def _main(command: str, arguments: list[str]) -> int:
     import pytest
 
     from pytest_rmqha import cli
-    from pytest_rmqha.commands import launcher
+    from pytest_rmqha.cli import launcher
 
     if SHIPPED_SUITES in arguments:
         sys.modules.update(SHIPPED_MODULES)
@@ -171,14 +170,14 @@ def _main(command: str, arguments: list[str]) -> int:
 
 def keep_interpreter() -> None:
     """Make ``rmqha`` run pytest in this process, which has imported the plugin, instead of starting Python again."""
-    from pytest_rmqha.commands import verify
+    from pytest_rmqha.cli.commands import verify
 
     verify._become_pytest = partial(_main, "launcher")
 
 
 def skip_check_of_machine() -> None:
     """Leave out the preparation of the engine, which a scenario without a stack does not need."""
-    from pytest_rmqha.commands import verify
+    from pytest_rmqha.cli.commands import verify
 
     verify._prepare_machine = lambda *_, **__: None
     keep_interpreter()
@@ -186,7 +185,7 @@ def skip_check_of_machine() -> None:
 
 def use_suite_without_engine(suites: Path) -> None:
     """Replace the shipped scenarios with one that passes, and leave out the preparation of the engine."""
-    from pytest_rmqha.config.source import shipped
+    from pytest_rmqha.deployment import shipped
 
     shipped.suites_folder = lambda: suites
     skip_check_of_machine()

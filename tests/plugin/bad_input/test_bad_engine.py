@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters import engine_check
+from pytest_rmqha.backends.containers.docker import engine_check
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings.image_spec import image_specs
 from tests.plugin.bad_input import machine

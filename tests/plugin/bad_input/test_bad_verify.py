@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import pytest_rmqha
-from pytest_rmqha.results.exit_code import NO_VERDICT, WRONG_USE
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, WRONG_USE
 from tests.plugin.bad_input.conftest import World
 
 

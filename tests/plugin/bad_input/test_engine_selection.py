@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 import pytest_rmqha
-from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers
-from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
-from pytest_rmqha.backends.containers.adapters.engine import Engine
+from pytest_rmqha.backends.containers.docker import endpoint, engine_check, leftovers
+from pytest_rmqha.backends.containers.docker.compose import ComposeProject
+from pytest_rmqha.backends.containers.docker.engine import Engine
 from pytest_rmqha.backends.containers.images.pulling import Puller
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from tests.plugin.bad_input.conftest import World

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.config.source import shipped
-from pytest_rmqha.results.exit_code import get_exit_code
+from pytest_rmqha.deployment import shipped
+from pytest_rmqha.results.verdict.exit_code import get_exit_code
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.support.manifests import parse
 from tests.support.session_results import read_single_manifest
@@ -21,11 +21,11 @@ from experiments import campaign
 from test_9_campaign import pytest_generate_tests, stream, test_random_combinations_of_faults_lose_nothing
 from test_9_campaign import test_the_replay_of_a_schedule_loses_nothing
 
-from pytest_rmqha.procedures.campaign.analysis import Injection
+from pytest_rmqha.campaign.analysis import Injection
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.session.runtest import episodes as module
-from pytest_rmqha.session.stash import TOPOLOGY
+from pytest_rmqha.plugin.runtest import episodes as module
+from pytest_rmqha.plugin.stash import TOPOLOGY
 from pytest_rmqha.base.timeline import Timeline
 
 LOSS = Verdict(Outcome.BROKEN, "nothing_confirmed_is_lost", "3 confirmed messages were lost")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment import shipped
 from tests.plugin.conftest import in_session
 
 SCHEDULE = "steps: [{at: 0, fault: kill, target: leader, for: 5}]\ncheck: orders_arrive\n"

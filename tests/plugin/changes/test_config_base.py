@@ -122,7 +122,7 @@ def test_base_without_a_configuration_is_refused(session: Session, change: Chang
 
 
 UNEXPLAINED = """
-from pytest_rmqha.base.location import Diagnosis
+from pytest_rmqha.base.text.location import Diagnosis
 from pytest_rmqha.testing import check, judge
 
 @pytest.mark.rmq_scenario("V12")

@@ -12,8 +12,8 @@ from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.faults import Fault
-from pytest_rmqha.session.runtest import stage_fixture
-from pytest_rmqha.session.stack_fixture import STACK
+from pytest_rmqha.plugin.runtest import stage_fixture
+from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 
 backend.describe_machine = lambda: "no engine"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.commands.output.json_document import describe_result
+from pytest_rmqha.cli.output.json_document import describe_result
 from pytest_rmqha.report.ci.markdown import format_markdown
-from pytest_rmqha.report.document import build_document
+from pytest_rmqha.report.html.document import build_document
 from pytest_rmqha.results.runs.manifest import read_manifest
 from tests.support.client_limits import write_agreement, write_limited_folder
 from tests.support.inputs.small_deployments import run_in_checkout

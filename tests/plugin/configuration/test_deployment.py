@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.backends.containers.substitutions import describe_as_run
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.backends.containers.differences.substitutions import describe_as_run
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.report.ci.annotations import Checkout
 from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import Manifest, StackIdentity
@@ -21,7 +21,7 @@ from pytest_rmqha.results.runs.estimates import Estimates
 from pytest_rmqha.results.runs.identity import compare_stacks
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.results.untested import collect_untested
+from pytest_rmqha.results.verdict.untested import collect_untested
 from pytest_rmqha.settings.settings import resolve
 from tests.plugin.conftest import Session
 from tests.support.inputs.small_deployments import write_files
@@ -174,7 +174,7 @@ def test_a_base_that_cannot_be_imported_does_not_block_its_repair(session: Sessi
 def test_the_images_of_a_deployment_are_listed(
     shop: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("pytest_rmqha.commands.images.find_missing", list)
+    monkeypatch.setattr("pytest_rmqha.cli.commands.images.find_missing", list)
 
     assert cli.main(["images", "list", "--deployment", str(shop)]) == 0
     assert [line.split() for line in capsys.readouterr().out.splitlines() if "rmqha/" not in line] == [

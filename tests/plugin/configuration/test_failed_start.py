@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.commands.fix.runs import read_trial
-from pytest_rmqha.results.exit_code import UNSAFE, get_exit_code
+from pytest_rmqha.cli.commands.fix.runs import read_trial
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.verdict.exit_code import UNSAFE, get_exit_code
 from tests.plugin import without_engine
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import HEAD, installed

@@ -10,7 +10,7 @@ from tests.plugin.conftest import CONFTEST
 
 WITHOUT_CONTAINERS = """
 from unittest.mock import MagicMock
-from pytest_rmqha.session import stack_fixture
+from pytest_rmqha.plugin.lifecycle import stack_fixture
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.base.timeline import Timeline

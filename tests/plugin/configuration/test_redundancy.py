@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.deployment.loader import load_deployment
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.queues.queue import LossyQueues
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.rules.deployment.single_points import check_redundancy
 from tests.support.allure_results import read_test_results
 from tests.support.inputs.small_deployments import MINORITY, run_in_checkout, write_deployment
 
@@ -148,7 +148,7 @@ def test_the_shipped_single_broker_is_not_failed(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("options", [(), ("-p", "pytest_rmqha.commands.verification"), ("-n", "2")])
+@pytest.mark.parametrize("options", [(), ("-p", "pytest_rmqha.cli.verification"), ("-n", "2")])
 def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
     deployment, junit = write_deployment(tmp_path, 1), tmp_path / "junit.xml"
     reports = (f"--junitxml={junit}", f"--alluredir={tmp_path / 'allure'}")

@@ -9,8 +9,8 @@ from tests.plugin.conftest import CONFTEST, Session
 
 REFUSES = """
 from types import SimpleNamespace
-from pytest_rmqha.config.source.findings import Finding, refuse
-from pytest_rmqha.session import stack_fixture
+from pytest_rmqha.formats.findings import Finding, refuse
+from pytest_rmqha.plugin.lifecycle import stack_fixture
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.base.timeline import Timeline
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.results.exit_code import NO_VERDICT
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT
 
 STOPS = """
 from pytest_rmqha import errors
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 
 class UnsupportedSetting(errors.NoVerdict):
     locations = (Location("shop/rabbitmq.conf", 7, "vhost_max = 1"),)
@@ -32,7 +32,7 @@ def test_c(control): holds()
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [(), ("-n", "2", "--rmq-topology=3node")])
 def test_the_final_line_names_the_setting(session, options):
-    result = session(STOPS, "-p", "pytest_rmqha.commands.verification", *options)
+    result = session(STOPS, "-p", "pytest_rmqha.cli.verification", *options)
 
     [line] = [line for line in result.outlines if line.startswith("UNDECIDED: ")]
     assert result.ret == NO_VERDICT

@@ -5,8 +5,8 @@ import os
 
 import pytest
 
-from pytest_rmqha.session import usage
-from pytest_rmqha.session.markers import MARKERS
+from pytest_rmqha.plugin import usage
+from pytest_rmqha.plugin.markers import MARKERS
 from tests.plugin.conftest import HEAD, LATE_CONTROLLER, in_session, installed
 
 UNRELATED = """
@@ -20,9 +20,9 @@ def rmq_stack():
 @pytest.mark.rmq_integration
 def test_unrelated(rmq_stack):
     loaded = {name.removeprefix("pytest_rmqha.") for name in sys.modules if name.startswith("pytest_rmqha.")}
-    assert loaded - {"session.parallel"} == {"plugin", "base", "base.former_paths", "model", "model.releases", \
-"settings", "settings.options", "session", "session.activation", "session.fixtures", "session.hookspecs", \
-"session.pytest_internals", "session.unavailable", "session.usage"}
+    assert loaded - {"plugin.parallel"} == {"plugin", "model", "model.releases", \
+"settings", "settings.options", "plugin.activation", "plugin.fixtures", "plugin.hookspecs", \
+"plugin.pytest_internals", "plugin.unavailable", "plugin.usage"}
     assert not {"docker", "pika", "pydantic", "requests", "yaml"} & set(sys.modules)
     assert not any("rmqha" in type(finder).__module__ for finder in [*sys.meta_path, *sys.path_hooks])
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
@@ -200,7 +200,6 @@ def test_every_marker_activates_the_plugin():
 
 
 def test_names_of_the_hooks_module_are_importable_from_the_plugin():
-    from pytest_rmqha.plugin import read_settings
-    from pytest_rmqha.session import hooks
+    from pytest_rmqha.plugin import hooks, read_settings
 
     assert read_settings is hooks.read_settings

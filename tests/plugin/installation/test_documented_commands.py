@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.backends.servers.collect import write_folder
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.backends.servers.collect.collect import write_folder
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.results.model import Check, Manifest
 from pytest_rmqha.results.runs import manifest
 from tests.support.doc_blocks import BLOCK, NAMED

@@ -33,7 +33,7 @@ def test_scenario(rmq_stack): holds()
 """
 NOT_ACTIVE = """
 def test_plugin_is_not_active(pytestconfig):
-    assert not pytestconfig.pluginmanager.hasplugin("pytest_rmqha.session.hooks")
+    assert not pytestconfig.pluginmanager.hasplugin("pytest_rmqha.plugin.hooks")
 """
 SKIPS = {
     "marker": "pytestmark = pytest.mark.skipif(True, reason='no Docker')",
@@ -232,7 +232,7 @@ def test_invalid_marker_ends_only_its_test(pytester):
 
 def test_plain_test_never_gets_servers(pytester, monkeypatch):
     pytester.makeconftest(
-        "from pytest_rmqha.session import plain_tests\nplain_tests.is_disposable = lambda settings: False"
+        "from pytest_rmqha.plugin import plain_tests\nplain_tests.is_disposable = lambda settings: False"
     )
     pytester.makepyfile(test_broker="def test_order(rmq_stack): pass")
     monkeypatch.setenv("RMQ_DEPLOYMENT", str(EXAMPLES / "five-hosts"))
@@ -323,7 +323,7 @@ def test_lease_takes_the_signals_again(pytester, fake_stack):
     pytester.makepyfile(
         test_lease="""
         import signal, pytest
-        from pytest_rmqha.session.clean_stop import CLEAN_STOP
+        from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
 
         def test_lease(request, monkeypatch):
             def check_signals(*_):
@@ -332,7 +332,7 @@ def test_lease_takes_the_signals_again(pytester, fake_stack):
                 assert signal.getsignal(signal.SIGTERM) == stop._handle_signal
                 pytest.skip("the fake stack has no stage")
 
-            monkeypatch.setattr("pytest_rmqha.session.runtest.stage_fixture.make_ready", check_signals)
+            monkeypatch.setattr("pytest_rmqha.plugin.runtest.stage_fixture.make_ready", check_signals)
             request.getfixturevalue("rmq_stage")
         """
     )

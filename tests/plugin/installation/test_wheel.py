@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import sys
 from pathlib import Path
 
@@ -13,32 +12,6 @@ from tests.support.installed import COPIED_SCENARIOS, ROOT, copy_scenarios, run_
 
 pytestmark = pytest.mark.xdist_group("wheel")  # one worker builds the wheel for all tests
 SCENARIOS = ("N1", "S1", "P3", "B7", "C9", "V12", "K1")
-EARLIER_PROJECT = """
-import pkgutil
-from pathlib import Path
-
-from pytest_rmqha import dialling, testing
-from pytest_rmqha.waiting import Budget
-
-
-def test_every_released_path_can_be_imported():
-    for line in Path("public_signatures.txt").read_text().splitlines():
-        module, _, name = line.split()[0].partition(":")
-        pkgutil.resolve_name(f"pytest_rmqha.{module}:{name.partition('.')[0]}")
-    assert isinstance(testing.seconds(1), Budget)
-
-
-def test_patch_reaches_the_package(monkeypatch):
-    ports = []
-
-    def refuse(address, port, *arguments, **options):
-        ports.append(port)
-        raise ConnectionRefusedError
-
-    monkeypatch.setattr("pytest_rmqha.dialling.connect", refuse)
-    assert dialling.probe("127.0.0.1", 1) is not testing.PortState.OPEN
-    assert ports == [1]
-"""
 TYPED_PROJECT = """
 from typing import assert_type
 
@@ -90,7 +63,7 @@ def test_scenarios_are_collected_from_an_installed_wheel(fresh: Path, tmp_path: 
     places = run_installed(
         fresh / "python",
         "-c",
-        "from pytest_rmqha import plugin; from pytest_rmqha.config.source import shipped; "
+        "from pytest_rmqha import plugin; from pytest_rmqha.deployment import shipped; "
         "print(plugin.__file__); print(shipped.suites_folder()); print(shipped.engine_script()); "
         "print(*shipped.topologies())",
         cwd=tmp_path,
@@ -102,14 +75,6 @@ def test_scenarios_are_collected_from_an_installed_wheel(fresh: Path, tmp_path: 
         fresh / "python", "-m", "pytest", places[1], "--rmq-plan", "-v", "-p", "no:cacheprovider", cwd=tmp_path
     )
     assert [name for name in SCENARIOS if name not in plan] == []
-
-
-@pytest.mark.slow
-def test_project_with_former_import_paths_passes(fresh: Path, tmp_path: Path) -> None:
-    shutil.copy(ROOT / "tests/unit/project/public_signatures.txt", tmp_path)
-    (tmp_path / "test_earlier.py").write_text(EARLIER_PROJECT)
-
-    assert "2 passed" in run_installed(fresh / "python", "-m", "pytest", cwd=tmp_path)
 
 
 @pytest.mark.slow
@@ -134,7 +99,7 @@ def test_plan_loads_nothing_that_only_a_run_needs(fresh: Path, tmp_path: Path) -
     output = run_installed(fresh / "python", "-c", script, *arguments, cwd=tmp_path)
 
     modules = set(output.splitlines()[-1].split())
-    assert "pytest_rmqha.session.collection.collecting" in modules
+    assert "pytest_rmqha.plugin.collection.collecting" in modules
     assert modules.isdisjoint({"cryptography", "jinja2", "pika", "testcontainers"})
 
 
@@ -165,7 +130,7 @@ def test_no_path_leads_from_the_current_folder_into_the_installation(
     """The command line is that of ``rmqha verify``. A plugin fails the scenario before it needs an engine."""
     (tmp_path / "no_engine.py").write_text(CONFTEST + NO_ENGINE)
     script = (
-        "import subprocess, sys; from pytest_rmqha.commands.verify import command_line, parse_settings; "
+        "import subprocess, sys; from pytest_rmqha.cli.commands.verify import command_line, parse_settings; "
         "words = command_line(sys.argv[1:], parse_settings(sys.argv[1:]), reports=False); "
         "subprocess.run([sys.executable, '-m', 'pytest', *words])"
     )

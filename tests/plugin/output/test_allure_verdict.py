@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.report import allure
+from pytest_rmqha.report.allure import allure
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import CONFTEST, HEAD, REQUIRE_NO_PROMISES, Session
 from tests.support.allure_results import read_environment, read_test_results, read_verdict
@@ -32,8 +32,8 @@ def test_one(stack): holds()
 """
 WITH_RISK = """
 from pytest_rmqha.base.masking.known import learn
-from pytest_rmqha.model.notes import KNOWN_RISK, Note
-from pytest_rmqha.session.runtest.notes import add_notes
+from pytest_rmqha.model.findings.notes import KNOWN_RISK, Note
+from pytest_rmqha.plugin.runtest.notes import add_notes
 
 @pytest.mark.rmq_scenario("N1")
 def test_one(request):
@@ -45,7 +45,7 @@ def test_one(request):
 def test_two(): import os; os._exit(9)
 """
 WITH_DESELECTIONS = """
-from pytest_rmqha.session.runtest.inapplicable import deselect
+from pytest_rmqha.plugin.runtest.inapplicable import deselect
 
 @pytest.fixture
 def publisher(request): deselect(request.node, "requires a publisher")

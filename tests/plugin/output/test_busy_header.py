@@ -5,7 +5,8 @@ import pytest
 BODY = """
 from unittest.mock import Mock
 
-from pytest_rmqha.backends.containers import backend, doctor
+from pytest_rmqha.backends.containers import backend
+from pytest_rmqha.backends.containers.docker import doctor
 from pytest_rmqha.errors import ToolFailed
 
 backend.describe_machine = lambda: "a fake engine"

@@ -2,14 +2,14 @@
 
 import pytest
 
-from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.verdict.causes import collect_causes
 from tests.mutation.edits import OwnCopy, Replaced
 from tests.mutation.mutant import write_reference
 from tests.plugin.conftest import HEAD, in_session
 
 FAILS = """
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.masking.known import learn_environment
 
 def fail():

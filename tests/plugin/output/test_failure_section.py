@@ -1,7 +1,7 @@
 """A failed ordinary test lists its own faults, and says where the logs are."""
 
 from pytest_rmqha.base.timeline import Event, EventKind
-from pytest_rmqha.session.output.failure_evidence import describe_faults_and_logs
+from pytest_rmqha.plugin.output.failure_evidence import describe_faults_and_logs
 
 EVENTS = [Event(5.0, EventKind.FAULT_INJECTED, "an earlier fault"), Event(12.5, EventKind.FAULT_INJECTED, "lb1 killed")]
 

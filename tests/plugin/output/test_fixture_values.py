@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from pytest_rmqha.model.topology import Topology
-from pytest_rmqha.session import fixtures
+from pytest_rmqha.plugin import fixtures
 from tests.plugin.conftest import Session
 
 FIXTURES = [name for name in vars(fixtures) if name.startswith("rmq_")]
@@ -20,7 +20,7 @@ from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.backends.containers import backend
-from pytest_rmqha.session.stash import CONFIGURATION
+from pytest_rmqha.plugin.stash import CONFIGURATION
 from pytest_rmqha.stack.client_link import ClientLink
 from tests.support.doubles.fakes import World
 

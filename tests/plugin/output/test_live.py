@@ -14,8 +14,8 @@ from tests.plugin.conftest import Session, installed
 
 SLOW = '''
 import time
-from pytest_rmqha.session.output import live
-from pytest_rmqha.session.output.status import MessageRates
+from pytest_rmqha.plugin.output import live
+from pytest_rmqha.plugin.output.status import MessageRates
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import await_match, seconds
 
@@ -39,7 +39,7 @@ def test_next(): holds()
 
 def test_other(): pass
 '''
-FAST = "\nfrom pytest_rmqha.session.output import display, live\ndisplay.HEARTBEAT = 0.3\n"
+FAST = "\nfrom pytest_rmqha.plugin.output import display, live\ndisplay.HEARTBEAT = 0.3\n"
 
 
 @pytest.fixture
@@ -142,8 +142,8 @@ def test_a_terminal_that_tests_write_to_gets_plain_lines(fast: Session, pytester
 
 def test_status_counts_the_same_tests_as_the_summary(session):
     body = """
-        from pytest_rmqha.session.output.live import LIVE
-        from pytest_rmqha.session.runtest.inapplicable import deselect
+        from pytest_rmqha.plugin.output.live import LIVE
+        from pytest_rmqha.plugin.runtest.inapplicable import deselect
 
         @pytest.mark.rmq_scenario("N1")
         def test_first(request): deselect(request.node, "requires a publisher")

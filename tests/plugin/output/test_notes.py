@@ -10,8 +10,8 @@ from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.support.manifests import validate
 
 NOTED = """
-from pytest_rmqha.model.notes import NOT_TESTED, Note
-from pytest_rmqha.session.runtest.notes import add_notes
+from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
+from pytest_rmqha.plugin.runtest.notes import add_notes
 
 @pytest.mark.rmq_scenario("G4")
 def test_it(request):
@@ -19,8 +19,8 @@ def test_it(request):
     holds()
 """
 PLAIN_TEST = """
-from pytest_rmqha.model.notes import KNOWN_RISK, Note
-from pytest_rmqha.session.runtest.notes import add_notes
+from pytest_rmqha.model.findings.notes import KNOWN_RISK, Note
+from pytest_rmqha.plugin.runtest.notes import add_notes
 
 def test_plain(request, rmq_settings):
     add_notes(request.node, Note(KNOWN_RISK, "had to be killed", ("rmq3",)))

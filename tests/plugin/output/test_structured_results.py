@@ -11,9 +11,10 @@ from pytest_rmqha.results.runs.manifest import read_manifest
 from tests.support.manifests import validate
 
 SCENARIO = """
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
+from pytest_rmqha.checkers.verdict import judge
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 
 LINES = (Location("my stack/rabbitmq.conf", 2, "heartbeat = 0"), Location("my stack/haproxy.cfg", 7, "retries 0"))
 

@@ -13,10 +13,10 @@ from tests.support.manifests import validate
 from tests.support.session_scenarios import WITHOUT_ENGINE
 
 STEPS = """
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.masking.known import learn
-from pytest_rmqha.session.runtest.notes import add_upgrade_step
-from pytest_rmqha.procedures.upgrade.findings import UpgradeImpact, UpgradeFinding, UpgradeStepReport
+from pytest_rmqha.plugin.runtest.notes import add_upgrade_step
+from pytest_rmqha.upgrade.findings import UpgradeImpact, UpgradeFinding, UpgradeStepReport
 
 @pytest.mark.rmq_scenario("R9")
 @pytest.mark.parametrize("number", [1, 2])

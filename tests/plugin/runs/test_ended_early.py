@@ -89,7 +89,7 @@ def test_session_that_only_lists_tests_writes_no_manifest(
 
 DEADLINE_PASSES = """
 import time
-from pytest_rmqha.session.clean_stop import CLEAN_STOP
+from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
 
 
 @pytest.mark.rmq_scenario("N1")

@@ -20,7 +20,7 @@ BODY = """
 import os, signal, time
 from pathlib import Path
 from pytest_rmqha.base.masking.known import learn
-from pytest_rmqha.session.stash import RUN, SETTINGS
+from pytest_rmqha.plugin.stash import RUN, SETTINGS
 
 
 def save(config, name, text=""):

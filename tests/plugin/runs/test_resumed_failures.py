@@ -7,7 +7,7 @@ import pytest
 from tests.support.session_results import list_passed_letters, read_newest_manifest
 from tests.support.session_scenarios import SCENARIOS_WITH_ENDINGS
 
-VERIFY = ("-p", "pytest_rmqha.commands.verification")
+VERIFY = ("-p", "pytest_rmqha.cli.verification")
 
 
 @pytest.mark.slow

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.procedures.campaign import schedule
-from pytest_rmqha.procedures.campaign.reader import FORMER_CHECKS
-from pytest_rmqha.results import former_names
-from pytest_rmqha.results.former_names import CHECK, EXPERIMENT, KINDS, TEST, read_table, to_present_nodeid
+from pytest_rmqha.campaign import schedule
+from pytest_rmqha.campaign.reader import FORMER_CHECKS
+from pytest_rmqha.plugin.runtest.recorder import properties
+from pytest_rmqha.results.migrations import former_names
+from pytest_rmqha.results.migrations.former_names import CHECK, EXPERIMENT, KINDS, TEST, read_table, to_present_nodeid
 from pytest_rmqha.results.model import UNIVERSAL_CHECKS
 from pytest_rmqha.results.runs.manifest import read_manifest, write
-from pytest_rmqha.session.runtest.recorder import properties
 from tests.plugin.bad_input import machine
 
 ROOT = Path(__file__).parents[3]

@@ -4,15 +4,15 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
+from pytest_rmqha.results.verdict.overall import overall_result
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
 from tests.support.session_scenarios import VERIFY, WITHOUT_ENGINE
 
 BODY = """
 import contextlib, os
-from pytest_rmqha.session.runtest.inapplicable import deselect
+from pytest_rmqha.plugin.runtest.inapplicable import deselect
 
 @pytest.fixture
 def stack():

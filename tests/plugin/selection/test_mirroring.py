@@ -6,12 +6,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.deployment.loader import load_deployment
-from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.session.mirroring import may_mirror
-from pytest_rmqha.session.runtest import notes
-from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.plugin.lifecycle.mirroring import may_mirror
+from pytest_rmqha.plugin.runtest import notes
+from pytest_rmqha.plugin.stash import CONFIGURATION, SETTINGS
 from tests.support.inputs.small_deployments import MINORITY, run_in_checkout, write_deployment
 
 POLICY = {"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}

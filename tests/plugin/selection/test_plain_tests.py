@@ -29,7 +29,7 @@ def test_waits(rmq_settings):
 BUSY_MACHINE = """
 import contextlib
 from pytest_rmqha.errors import BudgetSpent, NoVerdict
-from pytest_rmqha.session.runtest import stage_fixture
+from pytest_rmqha.plugin.runtest import stage_fixture
 
 def excuse(_describe_overload):
     try:

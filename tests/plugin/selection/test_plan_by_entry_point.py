@@ -17,7 +17,7 @@ PLANNED = re.compile(r"^ +\d+ ((?:[A-Z]\d+ )+) *(?:demonstration|promise)\b", re
 PLUGIN = """
 from dataclasses import replace
 
-from pytest_rmqha.session.stash import SETTINGS
+from pytest_rmqha.plugin.stash import SETTINGS
 from pytest_rmqha.backends.containers.backend import declared_topology
 
 

@@ -5,16 +5,16 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
+from pytest_rmqha.results.verdict.overall import overall_result
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.support.allure_results import read_environment
 
 BODY = """
 from pytest_rmqha.results.model import ServerChange, ServerDifference, ServerHost, ServersReport
-from pytest_rmqha.session.output import allure_view
-from pytest_rmqha.session.stash import RUN
+from pytest_rmqha.plugin.output import allure_view
+from pytest_rmqha.plugin.stash import RUN
 
 
 @pytest.fixture(scope="session")

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.commands import verify
-from pytest_rmqha.config.source import shipped
+from pytest_rmqha.cli.commands import verify
+from pytest_rmqha.deployment import shipped
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import HEAD
 from tests.support.doubles.fake_servers import RECORD, install_program
@@ -39,7 +39,7 @@ def refuse(*_):
     error = {}
     raise pytest.UsageError(str(error)) from error
 
-from pytest_rmqha.session.collection import collecting
+from pytest_rmqha.plugin.collection import collecting
 collecting.settle = refuse
 """
 PREVIOUS_REPORTS = {

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment import shipped
 from tests.plugin.conftest import in_session
 from tests.support.doubles.fake_servers import RECORD, install_program
 

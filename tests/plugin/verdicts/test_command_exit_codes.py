@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
+from pytest_rmqha.results.verdict.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
 
 SEED = 20_611
 COMMANDS = (
@@ -23,7 +23,7 @@ OPTIONS_WITH_VALUES = ("--version", "--reports", "--junitxml", "--seed", "--scen
 STRAY_WORDS = (
     *("", " ", "-", "--", "-V", "-VV", "-xV", "-xh", "-host", "--vers", "--hel", "--help=", "--pla", "--plan="),
     *("--setup-plan", "--setup-only", "--fixture", "--marker", "--cache-show", "--collect", "@arguments", "--lf"),
-    *("-pno:rmqha", "-pno:python", "-pno:runner", "-pno:main", "-pno:pytest_rmqha.commands.verification"),
+    *("-pno:rmqha", "-pno:python", "-pno:runner", "-pno:main", "-pno:pytest_rmqha.cli.verification"),
 )
 HARMLESS_WORDS = ("-q", "-v", "-x", "-s", "-rA", "--tb=no")
 """With these, only a variable can keep the scenario from running."""

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, SAFE, UNSAFE, WRONG_USE
+from pytest_rmqha.results.verdict.exit_code import INTERRUPTED, NO_VERDICT, SAFE, UNSAFE, WRONG_USE
 from tests.plugin.bad_input import machine
 
 FIVE_HOSTS = str(Path(__file__).parents[3] / "examples" / "five-hosts")

@@ -11,8 +11,8 @@ from unittest.mock import Mock
 
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.scenarios.experiment import Companion, experiment
-from pytest_rmqha.session.runtest import stage_fixture
-from pytest_rmqha.session.stack_fixture import STACK
+from pytest_rmqha.plugin.runtest import stage_fixture
+from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 
 

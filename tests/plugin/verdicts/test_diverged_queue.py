@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.commands.fix.runs import read_trial
-from pytest_rmqha.execution.divergence import FIX
+from pytest_rmqha.cli.commands.fix.runs import read_trial
+from pytest_rmqha.execution.experiments.divergence import FIX
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.causes import collect_causes
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.verdict.causes import collect_causes
 from pytest_rmqha.workload import load
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
 
@@ -16,11 +16,11 @@ STRATEGY = "rabbitmq.partition-strategy"
 BODY = """
 from unittest.mock import Mock
 
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.execution import safety
-from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.session.runtest import stage_fixture
-from pytest_rmqha.session.stack_fixture import STACK
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.plugin.runtest import stage_fixture
+from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from pytest_rmqha.testing import Symptom, build_safety_checkers, check, verify
 from pytest_rmqha.testing.checks import make_diagnoser
 from tests.support.doubles.fakes import FakeClient, FakeStack, World

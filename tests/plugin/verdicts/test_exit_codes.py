@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
+from pytest_rmqha.results.verdict.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
 from tests.plugin.conftest import REQUIRE_NO_PROMISES, Session
 
-VERIFY = ("-p", "pytest_rmqha.commands.verification")
+VERIFY = ("-p", "pytest_rmqha.cli.verification")
 TWO = """
 {whole}
 
@@ -74,7 +74,7 @@ def test_rerun_hint_names_the_same_command(session: Session) -> None:
 @pytest.mark.slow
 def test_verify_does_not_name_the_engine_a_second_time(session: Session) -> None:
     body = """
-        from pytest_rmqha.session.collection import collecting
+        from pytest_rmqha.plugin.collection import collecting
 
         def settle(config, items, original=collecting.settle):
             original(config, items)

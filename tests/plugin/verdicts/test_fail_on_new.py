@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, LOSS
-from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE
+from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.manifests import validate
 
 LISTED = ["--fail-on-new", "--agreement=agreement.yaml"]
@@ -176,7 +176,7 @@ def test_merge_refuses_a_run_that_stopped_at_its_first_failures(rmqha, tmp_path)
 
 def plant_safety_check(check, outcome):
     return (
-        "from pytest_rmqha.session.runtest.safety_checks import OBSERVED_SAFETY\n"
+        "from pytest_rmqha.plugin.runtest.safety_checks import OBSERVED_SAFETY\n"
         f"request.node.stash[OBSERVED_SAFETY] = [Verdict(Outcome.{outcome}, {check!r}, 'seen by the lease')]\n"
     )
 

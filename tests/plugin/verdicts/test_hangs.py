@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.model.known_hangs import UNANNOUNCED_LEADER
+from pytest_rmqha.model.releases.known_hangs import UNANNOUNCED_LEADER
 from pytest_rmqha.model.waits import Precision, WaitLength
-from pytest_rmqha.report.allure_verdict import RESULT_FILE, write_verdict
+from pytest_rmqha.report.allure.verdict import RESULT_FILE, write_verdict
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import WAIT_CHECKS
 from pytest_rmqha.results.runs.manifest import read_manifest
@@ -17,12 +17,14 @@ BODY = """
 from dataclasses import replace
 from unittest.mock import Mock
 
-from pytest_rmqha.checkers.ordinary_record import Hang, LostConnection, MissingMessages, OrdinaryRecord, Strike
-from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
+from pytest_rmqha.checkers.availability.ordinary_record import (
+    Hang, LostConnection, MissingMessages, OrdinaryRecord, Strike
+)
+from pytest_rmqha.client.amqp.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.scenarios.experiment import experiment
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
-from pytest_rmqha.session.runtest import stage_fixture
-from pytest_rmqha.session.stack_fixture import STACK
+from pytest_rmqha.plugin.runtest import stage_fixture
+from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from pytest_rmqha.workload.history import History, TrafficGap
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 from tests.support.doubles.fake_publishing import publish

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, get_exit_code
 from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest
 from pytest_rmqha.results.runs.merge import merge
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, get_exit_code
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.plugin.verdicts.test_power_cuts import WITH_STACK
 from tests.support.inputs.balancer_pair import HAPROXY, write_pair

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, UNSAFE
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.inputs.balancer_copies import SCRIPT, with_check, with_global
 from tests.support.inputs.balancer_pair import HAPROXY, with_script, write_pair
 from tests.support.manifests import validate

@@ -5,18 +5,18 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.plugin.output.allure_view import render_scenario
 from pytest_rmqha.report.ci.markdown import format_markdown
-from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import page
+from pytest_rmqha.report.html.document import build_document
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.comparison import format_comparison
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
-from pytest_rmqha.results.exit_code import NO_VERDICT, get_exit_code
-from pytest_rmqha.results.overall import OpenReason, overall_result
 from pytest_rmqha.results.runs.manifest import DOCUMENT, parse_manifest, read_manifest
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.session.output.allure_view import render_scenario
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, get_exit_code
+from pytest_rmqha.results.verdict.overall import OpenReason, overall_result
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 
 AGREED = """
@@ -34,8 +34,8 @@ def test_cut(request):
 ACCEPTED = "log lost 40 of 900 messages; accepted up to 30 s: replayed"
 WITH_STACK = """
 from unittest.mock import MagicMock, Mock
-from pytest_rmqha.session.collection import collecting
-from pytest_rmqha.session import stack_fixture
+from pytest_rmqha.plugin.collection import collecting
+from pytest_rmqha.plugin.lifecycle import stack_fixture
 
 stack = MagicMock(cluster=Mock(nodes=[Mock(without_disk={obstacle!r})]), notes=[])
 stack.describe_files = dict

@@ -7,8 +7,8 @@ import re
 
 import pytest
 
-from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
 from tests.plugin.bad_input import machine
 from tests.support.inputs.small_deployments import MINORITY, write_deployment, write_files
 

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from pytest_rmqha.results.exit_code import SAFE, UNSAFE
+from pytest_rmqha.results.verdict.exit_code import SAFE, UNSAFE
 
 PLAN = ["verify", "config", "--plan", "--fail-on-new"]
 PIPELINE = {"RMQ_AGREEMENT": "agreement.yaml", "RMQ_CONFIG_BASE": "deployed"}

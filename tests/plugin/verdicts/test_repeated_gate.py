@@ -8,7 +8,7 @@ import subprocess
 import pytest
 import yaml
 
-from pytest_rmqha.results.exit_code import SAFE, UNSAFE
+from pytest_rmqha.results.verdict.exit_code import SAFE, UNSAFE
 from tests.support.doc_blocks import DOCS
 
 STEP_COMMAND = re.compile(r"^ {7}(\S.*)$", re.MULTILINE)  # a command that is indented beneath a numbered step

@@ -16,10 +16,10 @@ from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoAnswer, NoVerdict, StackNotUp
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.scenarios.experiment import Companion, experiment
-from pytest_rmqha.session.collection import collecting
-from pytest_rmqha.session.runtest import repetition
-from pytest_rmqha.session.runtest import stage_fixture
-from pytest_rmqha.session.stack_fixture import STACK
+from pytest_rmqha.plugin.collection import collecting
+from pytest_rmqha.plugin.runtest import repetition
+from pytest_rmqha.plugin.runtest import stage_fixture
+from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from tests.support.doubles.fake_publishing import publish
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 

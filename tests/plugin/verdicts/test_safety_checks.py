@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.source.shipped import suites_folder
+from pytest_rmqha.deployment.shipped import suites_folder
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.exit_code import get_exit_code
-from pytest_rmqha.results.overall import OpenItem, overall_result
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
+from pytest_rmqha.results.verdict.exit_code import get_exit_code
+from pytest_rmqha.results.verdict.overall import OpenItem, overall_result
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES, in_session
 
 BODY = """
@@ -18,8 +18,8 @@ import os
 from unittest.mock import Mock
 
 from pytest_rmqha.errors import FaultWithheld, NoVerdict
-from pytest_rmqha.session.runtest import stage_fixture
-from pytest_rmqha.session.stack_fixture import STACK
+from pytest_rmqha.plugin.runtest import stage_fixture
+from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 from tests.support.doubles.fake_publishing import publish
 
@@ -99,7 +99,7 @@ def test_scenario_passes_only_with_evidence(run, case, outcome):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("options", [(), ("-p", "pytest_rmqha.commands.output.console")], ids=["pytest", "command"])
+@pytest.mark.parametrize("options", [(), ("-p", "pytest_rmqha.cli.output.console")], ids=["pytest", "command"])
 def test_loss_beside_another_failure_is_repeated_only_in_junit(run, capsys, options):
     run("fails", "--junitxml=junit.xml", *options)
 

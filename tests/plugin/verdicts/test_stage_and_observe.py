@@ -17,9 +17,9 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import FaultNotInjected, NoVerdict, ToolFailed
 from pytest_rmqha.execution import leasing, overload, stated_load
 from pytest_rmqha.scenarios.experiment import experiment
-from pytest_rmqha.session.runtest import stage_fixture
-from pytest_rmqha.session.stack_fixture import STACK
-from pytest_rmqha.session.stash import RUN
+from pytest_rmqha.plugin.runtest import stage_fixture
+from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
+from pytest_rmqha.plugin.stash import RUN
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.workload.history import History, Stream
 from tests.support.doubles.fakes import FakeClient, FakeStack, World

@@ -13,12 +13,12 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.scenarios.experiment import experiment
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.execution import overload, scenario, stated_load
-from pytest_rmqha.session.runtest import stage_fixture
-from pytest_rmqha.session.stack_fixture import STACK
+from pytest_rmqha.plugin.runtest import stage_fixture
+from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.workload.history import History, Stream
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters.engine import FileToPut
+from pytest_rmqha.backends.containers.docker.engine import FileToPut
 from pytest_rmqha.base import clock
 from pytest_rmqha.client import sabotage
-from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment import shipped
 
 sys.path.append(str(shipped.suites_folder()))  # for the shipped experiments
 

@@ -6,7 +6,7 @@ import pytest
 import test_10_application as shipped
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
+from pytest_rmqha.checkers.messages.delivery import APPLICATION_LOSS
 from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.scenarios.stage import Stage

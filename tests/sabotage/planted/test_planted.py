@@ -12,15 +12,15 @@ import pytest
 from conftest import replaced
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import await_match, seconds
-from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
-from pytest_rmqha.checkers.delivery import (
+from pytest_rmqha.checkers.availability.availability import publishing_stalls_for_at_most
+from pytest_rmqha.checkers.availability.vip import one_holder_outside_transitions
+from pytest_rmqha.checkers.messages.delivery import (
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
     redeliveries_are_flagged,
 )
-from pytest_rmqha.checkers.ordering import order_is_kept
+from pytest_rmqha.checkers.messages.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import judge, verify
-from pytest_rmqha.checkers.vip import one_holder_outside_transitions
 from pytest_rmqha.client import sabotage
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.faults.node import killed

@@ -3,9 +3,9 @@
 from dataclasses import replace
 from functools import partial
 
-from pytest_rmqha.backends.containers.balancer_gaps import ERRORS_FILE, GapFinder
+from pytest_rmqha.backends.containers.differences.balancer_gaps import ERRORS_FILE, GapFinder
 from pytest_rmqha.backends.containers.upkeep import BalancerUpkeep
-from pytest_rmqha.config.diagnosis.balancer_scripts import list_balancer_scripts
+from pytest_rmqha.rules.keepalived.scripts.balancer_scripts import list_balancer_scripts
 from pytest_rmqha.stack.balancers import BOOT_SCRIPT, SIGNAL_SCRIPT
 from tests.support.doubles.fakes import Answer, World
 from tests.support.inputs.balancer_copies import SHIPPED_IMAGE

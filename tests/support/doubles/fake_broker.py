@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import unquote
 
-from pytest_rmqha.backends.adapters.queue_depth import QueueTimeout
+from pytest_rmqha.backends.clients.queue_depth import QueueTimeout
 from pytest_rmqha.errors import PortRefused, ToolFailed
 
 

@@ -8,7 +8,7 @@ import struct
 import threading
 from typing import Any
 
-from pytest_rmqha.client import patience
+from pytest_rmqha.client.amqp import patience
 
 OPEN = 40
 

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import docker
 
-from pytest_rmqha.backends.containers.adapters import engine_check
+from pytest_rmqha.backends.containers.docker import engine_check
 from pytest_rmqha.backends.containers.images.pulling import Puller
 
 NO_HOST = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.docker.io: no such host'

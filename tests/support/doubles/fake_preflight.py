@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_rmqha.commands import config
-from pytest_rmqha.config.source.findings import Finding
+from pytest_rmqha.cli.commands import config
+from pytest_rmqha.formats.findings import Finding
 
 
 @pytest.fixture
@@ -23,11 +23,11 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> list[Finding]:
     def preflight_stub(*_: object, **__: object) -> list[Finding]:
         return findings
 
-    monkeypatch.setattr("pytest_rmqha.backends.containers.adapters.compose.read_config", compose)
+    monkeypatch.setattr("pytest_rmqha.backends.containers.docker.compose.read_config", compose)
     monkeypatch.setattr(
         "pytest_rmqha.backends.containers.images.store.require_present",
         lambda specs: {spec.role: spec.tag for spec in specs},
     )
     monkeypatch.setattr(config, "preflight", preflight_stub)
-    monkeypatch.setattr("pytest_rmqha.backends.containers.haproxy_image.check_in_images", preflight_stub)
+    monkeypatch.setattr("pytest_rmqha.backends.containers.images.haproxy_image.check_in_images", preflight_stub)
     return findings

@@ -12,15 +12,21 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.base import waiting
-from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.checkers.logs import AllowedLog, BrokerBugs, find_known_bugs, find_unexpected_lines, format_log_lines
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.checkers.audit.logs import (
+    AllowedLog,
+    BrokerBugs,
+    find_known_bugs,
+    find_unexpected_lines,
+    format_log_lines,
+)
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.model.notes import Note
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.protocols import ClientWire
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.stack.balancers import LIST_PROCESSES_SCRIPT, Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node

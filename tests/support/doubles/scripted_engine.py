@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from pytest_rmqha.backends.adapters.frames import FRAME_HEADER
+from pytest_rmqha.backends.clients.frames import FRAME_HEADER
 
 
 class ScriptedEngine(socketserver.ThreadingUnixStreamServer):

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from pytest_rmqha.procedures.fix.check_power import read_powers
-from pytest_rmqha.procedures.fix.trials import START, Failure, OpenTest, Trial
+from pytest_rmqha.fix.patch.check_power import read_powers
+from pytest_rmqha.fix.trials import START, Failure, OpenTest, Trial
 
 GATE = ("G3", "G8", "V12")
 UNDECIDED = "undecided"

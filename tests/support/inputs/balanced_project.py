@@ -2,10 +2,10 @@
 
 from pathlib import Path
 
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.deployment.loader import load_deployment
-from pytest_rmqha.procedures.fix.workspace import copy_folder
-from pytest_rmqha.report.terminal.deploy_commands import format_deployment
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.fix.output.deploy_commands import format_deployment
+from pytest_rmqha.fix.patch.workspace import copy_folder
+from pytest_rmqha.importers.loader import load_deployment
 
 COMPOSE = """\
 x-haproxy: &haproxy

@@ -2,9 +2,9 @@
 
 import yaml
 
-from pytest_rmqha.config.diagnosis.balancer_scripts import list_balancer_scripts
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.rules.keepalived.scripts.balancer_scripts import list_balancer_scripts
 from pytest_rmqha.settings.image_spec import specify_balancer
 from tests.support.inputs.balancer_pair import (
     COMMAND,

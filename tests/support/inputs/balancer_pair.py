@@ -1,7 +1,7 @@
 """A sound folder of server files with two balancers, which a test changes to see what the plan says about them."""
 
-from pytest_rmqha.commands.fix import request as fix_request
-from pytest_rmqha.config.diagnosis.stack_findings import list_findings
+from pytest_rmqha.cli.commands.fix import request as fix_request
+from pytest_rmqha.rules.engine.stack_findings import list_findings
 
 HAPROXY = "haproxy.cfg"
 EAST = "east/etc/keepalived/keepalived.conf"

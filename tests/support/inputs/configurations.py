@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from pytest_rmqha.config.loading.configuration import Configuration, Files, read_layers
-from pytest_rmqha.config.source import shipped
-from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.deployment.importer import Source
-from pytest_rmqha.deployment.loader import import_source
+from pytest_rmqha.deployment import shipped
+from pytest_rmqha.deployment.configuration import Configuration, Files, read_layers
+from pytest_rmqha.deployment.deployment import Deployment
+from pytest_rmqha.importers.importer import Source
+from pytest_rmqha.importers.loader import import_source
 from pytest_rmqha.model.topology import Topology
 
 

@@ -4,13 +4,13 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from pytest_rmqha.commands.fix import request as fix_request
-from pytest_rmqha.config.agreement.predicting_rules import select_predicting_rules
-from pytest_rmqha.config.agreement.terms import AgreementTerms
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
-from pytest_rmqha.model.expectations.series import Series
-from pytest_rmqha.procedures.fix.repairs import repair
-from pytest_rmqha.procedures.fix.search import Search
+from pytest_rmqha.agreement.predicting_rules import select_predicting_rules
+from pytest_rmqha.agreement.terms import AgreementTerms
+from pytest_rmqha.cli.commands.fix import request as fix_request
+from pytest_rmqha.fix.patch.repairs import repair
+from pytest_rmqha.fix.search import Search
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.rules.catalogue import ALL_RULES
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 PRINTED = EXAMPLES / "howto-2016/printed"

@@ -4,10 +4,10 @@ import shutil
 
 import pytest
 
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.importers.loader import load_deployment
 from tests.support.inputs.fix_folders import EXAMPLES, replace_text
 
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import declared_topology
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.rules.engine.suspects import find_suspects, suspects
 from pytest_rmqha.settings.settings import resolve
 from tests.support.static_checks import check_members
 

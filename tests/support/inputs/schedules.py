@@ -1,6 +1,6 @@
 """A stack's repertoire and short ways to write schedules."""
 
-from pytest_rmqha.procedures.campaign.schedule import FAULTS, Repertoire, Schedule, Step
+from pytest_rmqha.campaign.schedule import FAULTS, Repertoire, Schedule, Step
 
 THREE = Repertoire(tuple(FAULTS), ("leader", "follower-1", "follower-2"), ("vip-holder", "standby"))
 

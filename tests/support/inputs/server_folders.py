@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.deployment import Deployment
+from pytest_rmqha.importers.loader import load_deployment
 
 NET = "198.18.7"
 BROKERS = {f"mq{n}": f"{NET}.{n}0" for n in (1, 2, 3)}

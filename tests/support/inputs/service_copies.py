@@ -7,10 +7,10 @@ from typing import Any
 
 import yaml
 
-from pytest_rmqha.config.source.deployment import Service
-from pytest_rmqha.deployment.compose.reading.files import read_project
-from pytest_rmqha.deployment.compose.service import copy_service
-from pytest_rmqha.deployment.notes import Notes
+from pytest_rmqha.deployment.deployment import Service
+from pytest_rmqha.importers.compose.members.service import copy_service
+from pytest_rmqha.importers.compose.selection.files import read_project
+from pytest_rmqha.importers.notes import Notes
 
 
 def make_service_copy(

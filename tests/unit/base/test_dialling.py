@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_rmqha.backends.adapters import http
+from pytest_rmqha.backends.clients import http
 from pytest_rmqha.base import dialling
 from pytest_rmqha.errors import ToolFailed
 

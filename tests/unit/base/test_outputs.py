@@ -17,29 +17,29 @@ PACKAGE = Path(pytest_rmqha.__file__).parent
 DESTRUCTIVE_CALLS = {"rmtree", "unlink", "write_text", "write_bytes", "copytree", "copyfile"}
 IN_OWN_PLACES = {
     "a temporary folder or file": (
-        "backends/containers/adaptation.py",
-        "backends/containers/building.py",
-        "backends/servers/ssh.py",
-        "deployment/completion.py",
-        "session/parallel/worker.py",
+        "backends/containers/members/adaptation.py",
+        "backends/containers/images/compose_builds.py",
+        "backends/servers/ssh/ssh.py",
+        "importers/refusals/completion.py",
+        "plugin/parallel/worker.py",
     ),
     "a folder that the command has just created": (
         "backends/common/evidence.py",
         "base/masking/known.py",
         "base/timeline.py",
-        "commands/fix/delivery.py",
-        "execution/presentation.py",
-        "report/known_draft.py",
+        "cli/commands/fix/delivery.py",
+        "execution/experiments/presentation.py",
+        "report/wording/known_draft.py",
         "results/runs/mirror.py",
         "results/runs/saved_config.py",
-        "session/runtest/episodes.py",
-        "session/upgrade_script.py",
+        "plugin/runtest/episodes.py",
+        "plugin/lifecycle/upgrade_script.py",
         "settings/exported.py",
     ),
-    "the load client's own host": ("client/disk.py", "client/patience.py"),
+    "the load client's own host": ("client/helpers/disk.py", "client/amqp/patience.py"),
     "our folder of state": ("backends/servers/cleaning.py", "backends/servers/stack.py"),
-    "the files that it has recognised": ("base/outputs.py", "report/allure_files.py"),
-    "a copy, and for 'fix --write' the files that were tested": ("procedures/fix/workspace.py",),
+    "the files that it has recognised": ("base/outputs.py", "report/allure/files.py"),
+    "a copy, and for 'fix --write' the files that were tested": ("fix/patch/workspace.py",),
 }
 """The modules that write or delete directly, by where they do so. Any other must use ``base.outputs``."""
 

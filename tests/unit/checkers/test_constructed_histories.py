@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pika
 import pytest
 
-from pytest_rmqha.backends.adapters.load_client import convert_times
+from pytest_rmqha.backends.clients.load_client import convert_times
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers import (
@@ -21,8 +21,9 @@ from pytest_rmqha.checkers import (
     publishing_stalls_for_at_most,
     redeliveries_are_flagged,
 )
-from pytest_rmqha.client import consumer, ledger, message, meter, publisher
-from pytest_rmqha.client.connection import ConnectionTarget
+from pytest_rmqha.client import ledger, message, meter
+from pytest_rmqha.client.amqp import consumer, publisher
+from pytest_rmqha.client.amqp.connection import ConnectionTarget
 from pytest_rmqha.workload.fault_intervals import list_disturbances
 from pytest_rmqha.workload.history import History, Interval
 

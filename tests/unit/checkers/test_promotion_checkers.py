@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.promotion import election, promoted
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.checkers.messages.promotion import election, promoted
+from pytest_rmqha.model.findings.verdict import Outcome
 
 A, B, C = "rabbit@rmq1", "rabbit@rmq2", "rabbit@rmq3"
 

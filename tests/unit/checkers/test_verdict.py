@@ -6,21 +6,10 @@ import math
 
 import pytest
 
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.checkers.verdict import (
-    Acceptance,
-    Checker,
-    Hooks,
-    Outcome,
-    Verdict,
-    format_ranges,
-    judge,
-    recorded,
-    recording,
-    truncate_lines,
-    verify,
-)
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.checkers.verdict import Checker, Hooks, format_ranges, judge, recorded, recording, verify
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.model.findings.verdict import Acceptance, Outcome, Verdict, truncate_lines
 from pytest_rmqha.workload.history import History
 
 EMPTY = History(())

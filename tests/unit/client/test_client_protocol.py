@@ -17,11 +17,11 @@ import pytest
 from pika.adapters.utils.connection_workflow import AMQPConnectorSocketConnectError
 
 from pytest_rmqha.client import message, sabotage, wire
-from pytest_rmqha.client.connection import BACK_OFF, ConnectionTarget, back_off, format_error
-from pytest_rmqha.client.consumer import Consumer, Starvation
+from pytest_rmqha.client.amqp.connection import BACK_OFF, ConnectionTarget, back_off, format_error
+from pytest_rmqha.client.amqp.consumer import Consumer, Starvation
+from pytest_rmqha.client.amqp.publisher import Publisher, PublisherOptions
 from pytest_rmqha.client.ledger import Ledger, StreamLedger
 from pytest_rmqha.client.meter import Meter
-from pytest_rmqha.client.publisher import Publisher, PublisherOptions
 from pytest_rmqha.client.session import InvalidRequest, Session
 from tests.support.waits import WAIT_TIMEOUT
 
@@ -540,7 +540,7 @@ def test_defect_ends_when_its_file_is_removed(planted: Any) -> None:
 
 def test_publisher_reconnects_after_eight_seconds_of_rejections(monkeypatch: pytest.MonkeyPatch) -> None:
     at = [100.0]
-    monkeypatch.setattr("pytest_rmqha.client.publisher.time.monotonic", lambda: at[0])
+    monkeypatch.setattr("pytest_rmqha.client.amqp.publisher.time.monotonic", lambda: at[0])
     publisher = make_publisher(window=2, limit=4)
     publisher._publish_due()
     answer(publisher, 2, is_ack=False, multiple=True)
@@ -561,7 +561,7 @@ def test_confirm_timeout_is_configurable(
     monkeypatch: pytest.MonkeyPatch, options: dict[str, Any], patience: float
 ) -> None:
     at = [100.0]
-    monkeypatch.setattr("pytest_rmqha.client.publisher.time.monotonic", lambda: at[0])
+    monkeypatch.setattr("pytest_rmqha.client.amqp.publisher.time.monotonic", lambda: at[0])
     publisher = make_publisher(window=2, limit=2, **options)
     publisher._publish_due()
 

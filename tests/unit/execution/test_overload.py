@@ -8,12 +8,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import await_match, seconds
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution import overload
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.workload.history import History, Stream
 
 

@@ -8,11 +8,11 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.docker import leftovers
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.model.topology import BrokerSpec, Topology
-from pytest_rmqha.session.runtest.stage_fixture import MAX_REBUILDS, make_ready
+from pytest_rmqha.plugin.runtest.stage_fixture import MAX_REBUILDS, make_ready
 from tests.support.inputs.configurations import read_configuration
 
 

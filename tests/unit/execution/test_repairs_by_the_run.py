@@ -6,14 +6,14 @@ import pytest
 
 from pytest_rmqha.backends.containers.upkeep import GRACE
 from pytest_rmqha.base.timeline import Event
-from pytest_rmqha.checkers.verdict import RECOVERS
-from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.model.findings.verdict import RECOVERS
 from pytest_rmqha.results.model import FaultOutage
-from pytest_rmqha.results.repairs import add_waits
+from pytest_rmqha.results.verdict.repairs import add_waits
+from pytest_rmqha.rules.engine.suspects import find_suspects
 from tests.support.doubles.fake_balancers import RunningBalancers
 from tests.support.doubles.fakes import FakeClock, FakeStack, World
 from tests.support.inputs.balancer_copies import load_servers

@@ -7,19 +7,24 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.base import clock
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.checkers.delivery import ACCOUNTED_FOR, LOSS, PHANTOM
-from pytest_rmqha.checkers.logs import NOT_RESUMED, BrokerBugs, find_known_bugs
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.checkers.vip import ONE_HOLDER, TRANSITION, one_holder_outside_transitions, vip_is_not_held_twice
+from pytest_rmqha.checkers.audit.logs import NOT_RESUMED, BrokerBugs, find_known_bugs
+from pytest_rmqha.checkers.availability.vip import (
+    ONE_HOLDER,
+    TRANSITION,
+    one_holder_outside_transitions,
+    vip_is_not_held_twice,
+)
+from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS, PHANTOM
 from pytest_rmqha.client import sabotage
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.execution.leasing import explain_by_known_bugs, lease
 from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.workload.history import Stream
 from tests.support.doubles.fake_publishing import publish

@@ -17,11 +17,12 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.execution import overload, stated_load
 from pytest_rmqha.execution.stated_load import carry_load, describe_shortfall, judge_load
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.topology import ServiceEndpoint, Services
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.workload.history import History, Stream
-from pytest_rmqha.workload.load import Load, LoadRun
+from pytest_rmqha.workload.load import LoadRun
 from tests.support.doubles.fake_amqp import FakeAmqp
 from tests.support.doubles.fakes import World
 from tests.support.stages import make_stage

@@ -3,12 +3,12 @@
 import pytest
 
 from pytest_rmqha.base.timeline import EventKind, Timeline
-from pytest_rmqha.checkers.patience import find_excused_periods
+from pytest_rmqha.checkers.availability.patience import find_excused_periods
 from pytest_rmqha.errors import FaultNotInjected, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.plugin.output.failure_evidence import describe_faults_and_logs
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.session.output.failure_evidence import describe_faults_and_logs
 from pytest_rmqha.workload.history import History
 
 

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.backends.common.member_logs import between
-from pytest_rmqha.backends.containers.project import DATA, add_data_volume
+from pytest_rmqha.backends.containers.members.project import DATA, add_data_volume
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.upgrade import upgraded
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.stack.cluster import Node
 from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
 

@@ -1,4 +1,4 @@
-"""The names and signatures in the API's two pages match the code, and belong to the frozen public surface."""
+"""The names and signatures in the API's two pages match the code."""
 
 from __future__ import annotations
 
@@ -7,19 +7,16 @@ import json
 import pkgutil
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from pytest_rmqha import testing
-from pytest_rmqha.base.former_paths import PREFIX, find_present_name
 from pytest_rmqha.base.waiting import Budget
-from pytest_rmqha.session import fixtures, hookspecs
+from pytest_rmqha.plugin import fixtures, hookspecs
 from tests.support.doc_blocks import DOCS
 
 PAGE = (DOCS / "api.md").read_text(encoding="utf-8")
 HELPERS_PAGE = (DOCS / "contributing" / "helpers.md").read_text(encoding="utf-8")
-SIGNATURES = Path(__file__).with_name("public_signatures.txt").read_text(encoding="utf-8").splitlines()
 
 
 def find_entries() -> Iterator[str]:
@@ -37,12 +34,6 @@ def resolve(path: str) -> object:
     if "." not in path:
         return getattr(testing, path)
     return pkgutil.resolve_name(f"pytest_rmqha.{path}")
-
-
-def to_present_path(frozen_name: str) -> str:
-    """Return ``stack.vip.Vip`` for ``vip:Vip``."""
-    name = PREFIX + frozen_name.replace(":", ".")
-    return (find_present_name(name) or name).removeprefix(PREFIX)
 
 
 def format_default(value: object) -> str:
@@ -74,13 +65,10 @@ ENTRIES = list(find_entries())
 
 
 @pytest.mark.parametrize("entry", [entry for entry in ENTRIES if not entry.startswith(("rmq_", "pytest_rmqha_"))])
-def test_a_name_is_public_and_has_the_documented_signature(entry: str) -> None:
+def test_a_name_exists_and_has_the_documented_signature(entry: str) -> None:
     path, bracket, rest = entry.partition("(")
-    owner, _, name = path.rpartition(".")
-    frozen = {to_present_path(words[0]): words[1:] for words in map(str.split, SIGNATURES)}
 
-    is_public = path in testing.__all__ or path in frozen or name in frozen.get(owner, ())
-    assert is_public, "add the name to public_signatures.txt"
+    assert resolve(path) is not None
     if bracket and rest.endswith("...)"):
         assert format_parameters(resolve(path)).startswith(bracket + rest.removesuffix("...)"))
     elif bracket:

@@ -15,7 +15,7 @@ import pytest
 
 from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.containers.stack import Stack
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
 from scripts.bench import __main__ as bench
 from scripts.bench import bare_client, bare_stack, bring_up, ledger, rates, share

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pytest_rmqha.config.diagnosis.import_problems import ImportDefect
-from pytest_rmqha.config.diagnosis.rule import Certainty
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
+from pytest_rmqha.rules.catalogue import ALL_RULES
+from pytest_rmqha.rules.definitions.import_problems import ImportDefect
+from pytest_rmqha.rules.engine.rule import Certainty
 
 MUTATION = Path(__file__).parents[2] / "mutation"
 BASES = yaml.safe_load((MUTATION / "defect_basis.yaml").read_bytes())

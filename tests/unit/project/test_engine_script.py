@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from pytest_rmqha.config.source import shipped
+from pytest_rmqha.deployment import shipped
 
 DEBIAN_12 = {"docker.io": "dockerd docker"}
 DEBIAN_13 = {"docker.io": "dockerd", "docker-cli": "docker", "docker-compose": "compose"}

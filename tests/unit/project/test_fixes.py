@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.rule import DECLARED
-from pytest_rmqha.config.diagnosis.rules import RULES
+from pytest_rmqha.rules.catalogue import RULES
+from pytest_rmqha.rules.engine.rule import DECLARED
 
 ROOT = Path(__file__).parents[3]
-READS_STORED_RUNS = ROOT / "pytest_rmqha" / "results" / "legacy.py"
+READS_STORED_RUNS = ROOT / "pytest_rmqha" / "results" / "migrations" / "legacy.py"
 POSITION_OF_FIX = {"Location": 4, "locate": 4, "locate_settings": 4}
 WORTH_PARSING = re.compile(r"Location|locate|\bfix\b")
 

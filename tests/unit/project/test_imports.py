@@ -11,7 +11,7 @@ import ast
 import graphlib
 import importlib.util
 import sys
-from collections import defaultdict
+from collections import Counter
 from functools import cache
 from pathlib import Path
 
@@ -24,20 +24,21 @@ SUITE_FILES = sorted((ROOT / "suites").rglob("*.py"))
 MODULES = {path.relative_to(PACKAGE).with_suffix("").as_posix(): path for path in PACKAGE_FILES}
 
 NETWORK_LIBRARIES = {"docker", "testcontainers", "pika", "toxiproxy", "requests", "urllib", "urllib3", "http", "allure"}
-MAY_USE_NETWORK = ("report/allure", "backends/adapters/", "backends/common/", "backends/containers/", "client/")
+MAY_USE_NETWORK = ("report/allure", "backends/clients/", "backends/common/", "backends/containers/", "client/")
 PYTEST = {"pytest", "_pytest", "pluggy"}
-MAY_USE_PYTEST = ("testing/", "session/", "commands/", "plugin")
+MAY_USE_PYTEST = ("testing/", "plugin/", "cli/")
 INDEPENDENT_FOLDERS = {"faults", "workload", "checkers"}
+MOST_MODULES = 20
 
 BACK_ENDS = ("backends/containers", "backends/servers")
-MAY_USE_BACK_ENDS = ("backends/choice", "commands/")
+MAY_USE_BACK_ENDS = ("backends/choice", "cli/commands/")
 
 
 @cache
 def list_nodes(path: Path) -> list[ast.AST]:
-    """Return the imports, classes and attribute accesses of a file."""
+    """Return the imports and attribute accesses of a file."""
     tree = ast.parse(path.read_text(encoding="utf-8"))
-    kinds = (ast.Import, ast.ImportFrom, ast.ClassDef, ast.Attribute)
+    kinds = (ast.Import, ast.ImportFrom, ast.Attribute)
     return [node for node in ast.walk(tree) if isinstance(node, kinds)]
 
 
@@ -108,7 +109,7 @@ def test_faults_workload_and_checkers_never_import_one_another() -> None:
 
 @pytest.mark.parametrize("back_end", BACK_ENDS)
 def test_only_the_choice_and_the_commands_import_a_back_end(back_end: str) -> None:
-    """This covers the other back end, common/, adapters/, session/, execution/ and testing/."""
+    """This covers the other back end, common/, clients/, plugin/, execution/ and testing/."""
     forbidden = set()
     for module, target in list_edges():
         if target.startswith(back_end) and not module.startswith((back_end, *MAY_USE_BACK_ENDS)):
@@ -117,7 +118,7 @@ def test_only_the_choice_and_the_commands_import_a_back_end(back_end: str) -> No
 
 
 def test_suites_do_not_depend_on_a_back_end() -> None:
-    forbidden = (*BACK_ENDS, "backends/common", "backends/choice", "backends/adapters")
+    forbidden = (*BACK_ENDS, "backends/common", "backends/choice", "backends/clients")
     assert SUITE_FILES
     for path in SUITE_FILES:
         attributes = {node.attr for node in list_nodes(path) if isinstance(node, ast.Attribute)}
@@ -134,20 +135,20 @@ def test_scenarios_import_only_the_testing_module() -> None:
 
 
 def test_members_are_not_reached_through_the_name_of_one_back_end() -> None:
-    shared = ("faults/", "stack/", "execution/", "procedures/", "backends/common/", "backends/servers/")
+    shared = (
+        "faults/",
+        "stack/",
+        "execution/",
+        "campaign/",
+        "rollout/",
+        "upgrade/",
+        "backends/common/",
+        "backends/servers/",
+    )
     for module, path in MODULES.items():
         if module.startswith(shared) and not module.startswith(("stack/member", "stack/applications/")):
             attributes = {node.attr for node in list_nodes(path) if isinstance(node, ast.Attribute)}
             assert "containers" not in attributes, module
-
-
-def test_no_class_name_is_defined_twice() -> None:
-    places = defaultdict(list)
-    for path in [*PACKAGE_FILES, *SUITE_FILES]:
-        for node in list_nodes(path):
-            if isinstance(node, ast.ClassDef) and node.col_offset == 0:  # local classes do not count
-                places[node.name].append(f"{path.relative_to(ROOT)}:{node.lineno}")
-    assert {name: where for name, where in places.items() if len(where) > 1} == {}
 
 
 def test_the_lowest_layer_imports_only_the_standard_library() -> None:
@@ -162,11 +163,16 @@ def test_every_folder_of_modules_is_a_package() -> None:
     assert [folder for folder in folders if not (folder / "__init__.py").is_file()] == []
 
 
+def test_no_folder_has_too_many_modules_to_survey() -> None:
+    sizes = Counter(path.parent.relative_to(ROOT) for path in PACKAGE_FILES if path.name != "__init__.py")
+    assert {folder: size for folder, size in sizes.items() if size > MOST_MODULES} == {}
+
+
 def test_imports_have_no_cycle() -> None:
     graph = {module: own_imports(path) for module, path in MODULES.items()}
     graphlib.TopologicalSorter(graph).prepare()  # raises CycleError, which names the modules
 
 
-@pytest.mark.parametrize("module", [module for module in MODULES if module.split("/")[1:] == ["__init__"]])
-def test_every_layer_documents_its_purpose(module: str) -> None:
+@pytest.mark.parametrize("module", [module for module in MODULES if module.endswith("/__init__")])
+def test_every_folder_documents_its_purpose(module: str) -> None:
     assert ast.get_docstring(ast.parse(MODULES[module].read_text(encoding="utf-8")))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from tests.mutation.blame import ELSEWHERE, ITS_FILE, NOTHING, THE_LINE, classify_first_suspect
 from tests.mutation.mutant import LINES, REFERENCE
 from tests.mutation.mutants import BY_ID

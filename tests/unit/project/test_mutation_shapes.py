@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from pytest_rmqha.config.source.shipped import reference_agreement
+from pytest_rmqha.deployment.shipped import reference_agreement
 from tests.mutation import counted_gates, judging, run_mutants, shape_runs, shapes, table
 from tests.mutation.shapes import SHAPES, build_files
 from tests.plugin.bad_input import machine

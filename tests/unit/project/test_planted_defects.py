@@ -10,7 +10,7 @@ import pytest
 from toxiproxy.api import APIConsumer
 
 from pytest_rmqha.backends.common.watchers import Watch
-from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
+from pytest_rmqha.backends.containers.network.toxiproxy import Proxies
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed

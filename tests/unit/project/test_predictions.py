@@ -2,10 +2,10 @@
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import RECOVERS
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
-from pytest_rmqha.config.source.findings import START
-from pytest_rmqha.model.known_failures import WAITS
+from pytest_rmqha.formats.findings import START
+from pytest_rmqha.model.findings.known_failures import WAITS
+from pytest_rmqha.model.findings.verdict import RECOVERS
+from pytest_rmqha.rules.catalogue import ALL_RULES
 from pytest_rmqha.scenarios.catalogue import list_promises
 from tests.mutation import judging
 from tests.mutation.mutant import Mutant

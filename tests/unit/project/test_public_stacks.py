@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from tests.mutation.blame import ITS_FILE, THE_LINE, changes, classify_first_suspect
 from tests.mutation.harmless import CONTROLS, HARMLESS
 from tests.mutation.mutant import REFERENCE, Harmless, Mutant

@@ -1,4 +1,4 @@
-"""Only ``session/pytest_internals`` may use a private part of pytest or pytest-xdist."""
+"""Only ``plugin/pytest_internals`` may use a private part of pytest or pytest-xdist."""
 
 import ast
 
@@ -6,7 +6,7 @@ import pytest
 
 from tests.unit.project.test_imports import PACKAGE, PACKAGE_FILES, SUITE_FILES, imported_packages
 
-INTERNALS = PACKAGE / "session/pytest_internals.py"
+INTERNALS = PACKAGE / "plugin/pytest_internals.py"
 PRIVATE_PACKAGES = {"_pytest", "xdist"}
 PRIVATE_PLUGINS = {"dsession", "terminaldistreporter"}
 NAMED_TUPLE_METHODS = {"_replace", "_asdict", "_fields"}
@@ -56,7 +56,7 @@ def test_private_use_is_recognised(code):
 def test_private_parts_are_used_in_one_module():
     uses = {}
     for path in [*PACKAGE_FILES, *SUITE_FILES]:
-        is_in_session = path.is_relative_to(PACKAGE / "session")
+        is_in_session = path.is_relative_to(PACKAGE / "plugin")
         may_meet_pytest = is_in_session or imported_packages(path) & {"pytest", *PRIVATE_PACKAGES}
         if may_meet_pytest and (found := list_private_uses(path.read_text(encoding="utf-8"))):
             uses[path] = found

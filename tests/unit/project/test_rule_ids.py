@@ -5,10 +5,10 @@ from collections.abc import Collection
 from pathlib import Path
 
 import pytest_rmqha
-from pytest_rmqha.checkers.logs import KNOWN_BUGS
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES
-from pytest_rmqha.results import legacy
+from pytest_rmqha.checkers.audit.logs import KNOWN_BUGS
+from pytest_rmqha.results.migrations import legacy
 from pytest_rmqha.results.model import SAFETY_CHECKS
+from pytest_rmqha.rules.catalogue import ALL_RULES
 
 PACKAGE = Path(pytest_rmqha.__file__).parent
 RULE_IDS = {rule.id for rule in ALL_RULES}
@@ -33,7 +33,7 @@ def test_only_the_reader_of_older_runs_rates_checks_by_name() -> None:
     # The safety checks are the framework's own, and run after every scenario.
     checks_of_scenarios = legacy._SEVERITIES.keys() - SAFETY_CHECKS
 
-    assert find_files_naming(checks_of_scenarios, "results") == {"results/legacy.py"}
+    assert find_files_naming(checks_of_scenarios, "results") == {"results/migrations/legacy.py"}
 
 
 def test_known_bugs_name_only_rules_that_exist() -> None:

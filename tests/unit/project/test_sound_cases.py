@@ -2,10 +2,10 @@
 
 import pytest
 
-from pytest_rmqha.commands.fix import request as fix_request
-from pytest_rmqha.config.agreement.harms import DECISIONS
-from pytest_rmqha.config.diagnosis.stack_findings import list_findings
-from pytest_rmqha.config.source.findings import FindingKind
+from pytest_rmqha.agreement.harms import DECISIONS
+from pytest_rmqha.cli.commands.fix import request as fix_request
+from pytest_rmqha.formats.findings import FindingKind
+from pytest_rmqha.rules.engine.stack_findings import list_findings
 from tests.mutation.mutant import Harmless
 from tests.mutation.run_mutants import CASES
 from tests.mutation.shapes import SHAPES

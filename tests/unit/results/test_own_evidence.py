@@ -10,16 +10,16 @@ from dataclasses import replace
 import pytest
 from pydantic import TypeAdapter
 
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.config.source.findings import Finding
-from pytest_rmqha.model.known_failures import FileDefect
-from pytest_rmqha.model.subjects import Subjects
-from pytest_rmqha.report.causes import describe_cause
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.findings.known_failures import FileDefect
+from pytest_rmqha.model.findings.subjects import Subjects
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.results.causes import collect_causes
+from pytest_rmqha.report.terminal.findings import format_problems
+from pytest_rmqha.report.wording.causes import describe_cause
 from pytest_rmqha.results.model import Check, Manifest
-from pytest_rmqha.session.output.findings import format_problems
+from pytest_rmqha.results.verdict.causes import collect_causes
 from tests.mutation.scenarios import SUITES
 from tests.support import stored_gates
 from tests.support.stored_gates import FOLDER, GATES, StoredTest, read_baseline, read_gate, replay

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.base.timeline import Event
-from pytest_rmqha.execution.measurement import to_fault_outages
+from pytest_rmqha.execution.experiments.measurement import to_fault_outages
 from pytest_rmqha.report.terminal.ledger import format_ledger
-from pytest_rmqha.results.legacy import parse_ledger
 from pytest_rmqha.results.metrics.milestones import outages
+from pytest_rmqha.results.migrations.legacy import parse_ledger
 from pytest_rmqha.results.model import FaultOutage, Phase
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge

@@ -2,13 +2,13 @@
 
 import pytest
 
-from pytest_rmqha.checkers.delivery import AT_RISK
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.checkers.messages.delivery import AT_RISK
 from pytest_rmqha.client.ledger import Ledger
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.execution.measurement import measure
-from pytest_rmqha.execution.observation import Observed
+from pytest_rmqha.execution.experiments.measurement import measure
+from pytest_rmqha.execution.experiments.observation import Observed
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.model.findings.verdict import Outcome
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 from tests.support.leases import open_lease
 

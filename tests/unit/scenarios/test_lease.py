@@ -10,9 +10,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.logs import AllowedLog
+from pytest_rmqha.checkers.audit.logs import AllowedLog
 from pytest_rmqha.errors import (
     FaultNotInjected,
     HarnessError,
@@ -29,8 +29,8 @@ from pytest_rmqha.errors import (
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.model.expectations.problems import Symptom, blaming
-from pytest_rmqha.session.runtest.recorder import to_error
+from pytest_rmqha.model.findings.problems import Symptom, blaming
+from pytest_rmqha.plugin.runtest.recorder import to_error
 from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
 from tests.support.leases import VHOST, open_lease
 

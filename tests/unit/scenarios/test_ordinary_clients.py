@@ -10,13 +10,13 @@ import pytest
 
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import await_match, seconds, watch_for
-from pytest_rmqha.checkers.ordinary import NO_HANG, NO_LOSS, SERVED, check_ordinary_clients
-from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.client import ordinary, stall
+from pytest_rmqha.checkers.availability.ordinary import NO_HANG, NO_LOSS, SERVED, check_ordinary_clients
+from pytest_rmqha.client.amqp import ordinary, stall
+from pytest_rmqha.client.amqp.stall import CONSUMER, DIRECT_PUBLISHER, PUBLISHER
 from pytest_rmqha.client.session import Session
-from pytest_rmqha.client.stall import CONSUMER, DIRECT_PUBLISHER, PUBLISHER
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.node import frozen, host_killed, killed
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.objectives import BROKER_KILL, Objectives
 from pytest_rmqha.scenarios import ordinary_clients
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients

@@ -8,12 +8,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters.engine import Engine
+from pytest_rmqha.backends.containers.docker.engine import Engine
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, StackNotUp
 from pytest_rmqha.execution import overload, scenario
-from pytest_rmqha.session.start_failure import explain_start_failure
+from pytest_rmqha.plugin.lifecycle.start_failure import explain_start_failure
 from pytest_rmqha.workload.history import History, Stream
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 from tests.support.leases import open_lease

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.backends.containers.images.store import default_series
-from pytest_rmqha.deployment.overrides import read_overrides
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.session.runtest import notes
-from pytest_rmqha.session.stash import RUN, SETTINGS
+from pytest_rmqha.importers.overrides import read_overrides
+from pytest_rmqha.plugin.runtest import notes
+from pytest_rmqha.plugin.stash import RUN, SETTINGS
 from pytest_rmqha.settings.image_spec import image_specs
 from pytest_rmqha.settings.settings import resolve
 from tests.support.run_settings import make_settings

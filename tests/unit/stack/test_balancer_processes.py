@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.adapters.commands import ExecResult
+from pytest_rmqha.backends.clients.commands import ExecResult
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.protocols import ServiceState

@@ -9,7 +9,7 @@ from pytest_rmqha.base.waiting import is_timeout, seconds
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.faults import network
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.stack.dead_ends import explain_unavailable_queues, find_unreplicated
 from tests.support.doubles.fake_evidence import MANUAL, A, B, Evidence

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.model.known_risks import MISSED_MIRRORS, START_MIRRORS
+from pytest_rmqha.model.findings.known_risks import MISSED_MIRRORS, START_MIRRORS
 from pytest_rmqha.stack.missed_mirrors import COUNT_BOOTED, QUERY, start_missed_mirrors
 from tests.support.doubles.fakes import FakeClock
 

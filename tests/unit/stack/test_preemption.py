@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.config.keepalived.election import compute_election_times, find_delayed_preemptions
-from pytest_rmqha.config.keepalived.vrrp import read_vrrp
-from pytest_rmqha.stack.preemption import DelayedPreemption
+from pytest_rmqha.formats.keepalived.election import compute_election_times, find_delayed_preemptions
+from pytest_rmqha.formats.keepalived.vrrp import read_vrrp
+from pytest_rmqha.model.preemption import DelayedPreemption
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.rewritten import file
 

@@ -6,9 +6,9 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.config.keepalived.rise_time import read_rise_time
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed
 from pytest_rmqha.faults.vip import haproxy_frozen, host_killed
+from pytest_rmqha.formats.keepalived.rise_time import read_rise_time
 from pytest_rmqha.stack.readiness import Readiness, find_obstacle
 from pytest_rmqha.stack.steady import SteadyState
 from tests.support.doubles.fakes import FakeClock, World

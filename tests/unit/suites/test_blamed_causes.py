@@ -8,21 +8,22 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
-from pytest_rmqha.config.diagnosis.redundancy import check_redundancy
-from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
-from pytest_rmqha.config.diagnosis.stack_context import StackContext, TopologyFacts
-from pytest_rmqha.config.diagnosis.stack_findings import list_findings
-from pytest_rmqha.config.diagnosis.suspects import find_suspects
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.checkers.verdict import recording
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.execution.safety import choose_loss_symptom
+from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model import objectives
-from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.rules.catalogue import RULES_BY_ID
+from pytest_rmqha.rules.deployment.single_points import check_redundancy
+from pytest_rmqha.rules.engine.stack_context import StackContext, TopologyFacts
+from pytest_rmqha.rules.engine.stack_findings import list_findings
+from pytest_rmqha.rules.engine.suspects import find_suspects
 from pytest_rmqha.testing.checks import diagnose_all
 from pytest_rmqha.testing.oracle import STALL_SYMPTOMS
 from tests.mutation.scenarios import SUITES

@@ -12,15 +12,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.scenarios.catalogue import CATALOGUE, PROMISE, Trait, find_ids
-from pytest_rmqha.scenarios.experiment import get_declaration, get_observed
-from pytest_rmqha.session.collection import code_inspection
-from pytest_rmqha.session.collection.code_inspection import (
+from pytest_rmqha.plugin.collection import code_inspection
+from pytest_rmqha.plugin.collection.code_inspection import (
     find_experiments,
     find_faults,
     search_experiments,
     search_faults,
 )
+from pytest_rmqha.scenarios.catalogue import CATALOGUE, PROMISE, Trait, find_ids
+from pytest_rmqha.scenarios.experiment import get_declaration, get_observed
 from tests.mutation.scenarios import SUITES
 
 

@@ -11,10 +11,10 @@ from pytest_rmqha.base import dialling
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.patience import SILENT_CHECK, Wait
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.checkers.availability.patience import SILENT_CHECK, Wait
 from pytest_rmqha.execution import scenario
 from pytest_rmqha.execution.overload import is_timed
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import InvariantNotUpheld
 from tests.support.doubles.fake_evidence import A, B, Evidence

@@ -10,20 +10,20 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.config.diagnosis.examples import VIP, on_both_balancers
-from pytest_rmqha.config.diagnosis.rules import RULES, RULES_BY_ID
-from pytest_rmqha.config.diagnosis.stack_context import StackContext
-from pytest_rmqha.config.diagnosis.stack_findings import list_findings
-from pytest_rmqha.config.diagnosis.suspects import find_suspects
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.config_file import MemberFiles, read_file
-from pytest_rmqha.deployment.loader import load_deployment
-from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.formats.config_file import MemberFiles, read_file
+from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.queues.plan import Target
 from pytest_rmqha.model.queues.routing import Route
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.rules.catalogue import RULES, RULES_BY_ID
+from pytest_rmqha.rules.engine.examples import VIP, on_both_balancers
+from pytest_rmqha.rules.engine.stack_context import StackContext
+from pytest_rmqha.rules.engine.stack_findings import list_findings
+from pytest_rmqha.rules.engine.suspects import find_suspects
 from tests.mutation.scenarios import SUITES
 
 ORDINARY = SUITES.parent / "tests/mutation/ordinary_stacks"

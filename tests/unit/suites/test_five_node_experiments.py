@@ -12,10 +12,10 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NotHealed, NoVerdict, ToolFailed
 from pytest_rmqha.faults.cluster import killed_whole, stopped_whole
 from pytest_rmqha.faults.network import slowed
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.model.topology import Services

@@ -4,7 +4,7 @@ import importlib
 
 import pytest
 
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.testing import Node, NoVerdict, check, seconds
 from tests.support.stages import make_stage
 

@@ -8,13 +8,13 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.adapters.http import NO_RESPONSE
-from pytest_rmqha.backends.adapters.queue_depth import QueueTimeout
-from pytest_rmqha.checkers.ordinary_record import OrdinaryRecord, Strike
-from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.client.stall import CONSUMER, PUBLISHER
+from pytest_rmqha.backends.clients.http import NO_RESPONSE
+from pytest_rmqha.backends.clients.queue_depth import QueueTimeout
+from pytest_rmqha.checkers.availability.ordinary_record import OrdinaryRecord, Strike
+from pytest_rmqha.client.amqp.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.model.expectations import Series
+from pytest_rmqha.model.findings.verdict import Outcome
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.stack.node import read_partition_strategy
 from pytest_rmqha.workload.history import Connect, History, TrafficGap
 from tests.support.stages import make_stage, stub

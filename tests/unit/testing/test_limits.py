@@ -11,15 +11,15 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.backends.containers.stack import Stack
-from pytest_rmqha.base.location import Diagnosis, Location
+from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.verdict import recording
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.execution.overload import excuse_time_limit
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.testing import (
     Count,
     History,

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.base.location import Diagnosis, Location
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.model.budgets import Budgets
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.objectives import BROKER_KILL, COLD_START, FAULT_ELSEWHERE, Objectives, describe_tick_time_cost
 from pytest_rmqha.workload.history import History, Sample, Stream, TrafficGap
 

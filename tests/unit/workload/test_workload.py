@@ -9,9 +9,9 @@ import pytest
 
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.checkers.messages.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.workload.workload import Access, NoProgress, Workload
 from tests.support.doubles.fakes import FakeClient, FakeClock
 

@@ -1,1 +1,1 @@
-"""Pulls and builds the container images of each release series."""
+"""Chooses, pulls and builds the container images of a stack."""

@@ -14,9 +14,9 @@ import docker.errors
 import requests
 import urllib3
 
-from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.backends.containers.docker import endpoint
 from pytest_rmqha.backends.containers.images.jobs import raise_if_cancelled
-from pytest_rmqha.base.escaping import concatenate
+from pytest_rmqha.base.text.escaping import concatenate
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
 Log = Callable[[str], None]

@@ -15,14 +15,15 @@ import docker
 import docker.errors
 import requests
 
-from pytest_rmqha.backends.containers.adapters import engine_check
-from pytest_rmqha.backends.containers.adapters.engine import run_once
+from pytest_rmqha.backends.containers.docker import engine_check
+from pytest_rmqha.backends.containers.docker.engine import run_once
 from pytest_rmqha.backends.containers.images.building import build, build_base, prepare_base
 from pytest_rmqha.backends.containers.images.jobs import Job, run_jobs
 from pytest_rmqha.backends.containers.images.pulling import Log, Puller, is_exact
 from pytest_rmqha.backends.containers.images.toxiproxy_source import toxiproxy_server
 from pytest_rmqha.errors import MissingImages, ToolFailed, UserInputError
-from pytest_rmqha.model.expectations.series import (
+from pytest_rmqha.model.releases import EXPIRING_SUITES
+from pytest_rmqha.model.releases.series import (
     REFERENCE,
     SERIES,
     find_newest_series,
@@ -31,7 +32,6 @@ from pytest_rmqha.model.expectations.series import (
     normalise_version,
     remove_patch,
 )
-from pytest_rmqha.model.releases import EXPIRING_SUITES
 from pytest_rmqha.settings import parsers
 from pytest_rmqha.settings.image_spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, image_specs, official_image
 

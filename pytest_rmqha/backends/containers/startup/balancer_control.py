@@ -7,14 +7,14 @@ from dataclasses import replace
 
 from pydantic import TypeAdapter
 
-from pytest_rmqha.backends.containers.adapters.archives import FileToPut
-from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
-from pytest_rmqha.backends.containers.balancer_gaps import find_gaps
-from pytest_rmqha.backends.containers.member_files import copy_files
+from pytest_rmqha.backends.containers.differences.balancer_gaps import find_gaps
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.backends.containers.members.member_files import copy_files
+from pytest_rmqha.backends.containers.network.hosts import SWITCH
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.base.waiting import await_match, matches_in_time, seconds
 from pytest_rmqha.errors import HarnessError, StackNotUp
-from pytest_rmqha.results.missing_part import MissingPart
+from pytest_rmqha.model.findings.missing_part import MissingPart
 
 GAPS_FILE = "/run/rmqha/gaps.json"
 """The switch keeps the gaps here, for a run that reuses the stack."""

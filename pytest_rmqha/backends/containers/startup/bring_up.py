@@ -15,24 +15,24 @@ from dataclasses import asdict, replace
 from typing import Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
-from pytest_rmqha.backends.adapters.management import Unauthorised, extract_words
+from pytest_rmqha.backends.clients.management import Unauthorised, extract_words
 from pytest_rmqha.backends.common.accounts import ADMIN, CHECK_USER, SECRETS_FILE, Secrets
-from pytest_rmqha.backends.containers.adapters import podman
-from pytest_rmqha.backends.containers.adapters.archives import FileToPut
-from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
-from pytest_rmqha.backends.containers.adapters.open_files import granted_limits, is_granted
-from pytest_rmqha.backends.containers.balancer_notes import note_changes
-from pytest_rmqha.backends.containers.disks import HIGHEST_LIMIT, find_stray_data
-from pytest_rmqha.backends.containers.inventions import list_invented_logins
-from pytest_rmqha.backends.containers.member_files import copy_broker_files as copy_broker_files
-from pytest_rmqha.backends.containers.member_files import copy_files as copy_files
-from pytest_rmqha.backends.containers.member_files import find_changed_files as find_changed_files
-from pytest_rmqha.backends.containers.member_files import list_line_changes
-from pytest_rmqha.backends.containers.member_files import read_broker_ids as read_broker_ids
-from pytest_rmqha.backends.containers.member_files import require_unchanged_files as require_unchanged_files
-from pytest_rmqha.backends.containers.member_setup import parse_user_ids as parse_user_ids  # public name
+from pytest_rmqha.backends.containers.differences.balancer_notes import note_changes
+from pytest_rmqha.backends.containers.differences.inventions import list_invented_logins
+from pytest_rmqha.backends.containers.docker import podman
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.backends.containers.docker.open_files import granted_limits, is_granted
+from pytest_rmqha.backends.containers.members.disks import HIGHEST_LIMIT, find_stray_data
+from pytest_rmqha.backends.containers.members.member_files import copy_broker_files as copy_broker_files
+from pytest_rmqha.backends.containers.members.member_files import copy_files as copy_files
+from pytest_rmqha.backends.containers.members.member_files import find_changed_files as find_changed_files
+from pytest_rmqha.backends.containers.members.member_files import list_line_changes
+from pytest_rmqha.backends.containers.members.member_files import read_broker_ids as read_broker_ids
+from pytest_rmqha.backends.containers.members.member_files import require_unchanged_files as require_unchanged_files
+from pytest_rmqha.backends.containers.members.member_setup import parse_user_ids as parse_user_ids  # public name
+from pytest_rmqha.backends.containers.members.project import TOXIPROXY, read_ulimits
+from pytest_rmqha.backends.containers.network.hosts import SWITCH
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.backends.containers.project import TOXIPROXY, read_ulimits
 from pytest_rmqha.backends.containers.startup.definitions import import_file
 from pytest_rmqha.backends.containers.startup.dependencies import diagnose_dependencies
 from pytest_rmqha.backends.containers.startup.listening import raise_if_boots_keep_failing
@@ -43,17 +43,17 @@ from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import Budget, await_match, format_value, matches_in_time, seconds
-from pytest_rmqha.checkers.logs import ENDED
-from pytest_rmqha.config.haproxy.check_logins import CHECK_USER_TAGS, MEMBER_TAG, WRITING_LOGIN_VARIABLE, find_login
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
-from pytest_rmqha.config.rabbitmq.definitions import read_definitions
-from pytest_rmqha.config.source.config_file import ConfigFile, find_file
-from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.checkers.audit.logs import ENDED
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.deployment import Service
+from pytest_rmqha.deployment.origin import CONF, is_user_supplied
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
 from pytest_rmqha.faults import membership
-from pytest_rmqha.model.expectations.problems import Symptom, blaming
-from pytest_rmqha.model.notes import ASSUMPTION, Note
+from pytest_rmqha.formats.config_file import ConfigFile, find_file
+from pytest_rmqha.formats.definitions.definitions import read_definitions
+from pytest_rmqha.formats.haproxy.check_logins import CHECK_USER_TAGS, MEMBER_TAG, WRITING_LOGIN_VARIABLE, find_login
+from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
+from pytest_rmqha.model.findings.problems import Symptom, blaming
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.node import Node
 

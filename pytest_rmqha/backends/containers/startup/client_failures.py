@@ -6,9 +6,9 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.loading.site_settings import find_settings, locate_line
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.deployment.copy.site_settings import find_settings, locate_line
+from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.errors import UnsupportedSetting
 
 RELAX = "Remove or relax this setting for this run."

@@ -12,9 +12,9 @@ import contextlib
 from collections.abc import Iterator, Mapping
 from functools import partial
 
-from pytest_rmqha.backends.adapters.management import Rejected, extract_words
+from pytest_rmqha.backends.clients.management import Rejected, extract_words
 from pytest_rmqha.backends.common.accounts import ADMIN
-from pytest_rmqha.backends.containers.broker_image import TRANSIENT_QUEUES, needs_upstream_default
+from pytest_rmqha.backends.containers.images.broker_image import TRANSIENT_QUEUES, needs_upstream_default
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.startup.client_failures import (
     RELAX,
@@ -22,10 +22,10 @@ from pytest_rmqha.backends.containers.startup.client_failures import (
     explain_failures,
     find_logged_refusal,
 )
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import await_match, poll_until, seconds
-from pytest_rmqha.config.loading.site_settings import HEADROOM, find_settings, is_raised, locate_line
+from pytest_rmqha.deployment.copy.site_settings import HEADROOM, find_settings, is_raised, locate_line
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting
 from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.stack.node import Node

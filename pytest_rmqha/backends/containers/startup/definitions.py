@@ -7,15 +7,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
-from pytest_rmqha.backends.adapters.management import Rejected
+from pytest_rmqha.backends.clients.management import Rejected
 from pytest_rmqha.base.timeline import BRING_UP, Timeline
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.config.diagnosis.rejections import explain_rejection
-from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
-from pytest_rmqha.config.rabbitmq.leftovers import NO_LEFTOVERS, Leftovers
-from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import DefinitionsRejected, NoAnswer, NoVerdict, ToolFailed, UnsupportedSetting, UserInputError
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.definitions.definitions import parse_definitions
+from pytest_rmqha.formats.definitions.leftovers import NO_LEFTOVERS, Leftovers
 from pytest_rmqha.model.protocols import BrokerApi
+from pytest_rmqha.rules.definitions.rejections import explain_rejection
 
 BATCH_SIZES = {"queues": 50, "exchanges": 500, "bindings": 500, "parameters": 500}
 """The sections are imported in this order. Parameters are last because a shovel declares missing queues."""

@@ -7,9 +7,9 @@ from typing import Any
 
 from pytest_rmqha.backends.common.quotes import format_message, pick_last_message
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.base.location import Diagnosis, Location
-from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.config.source.findings import locate
+from pytest_rmqha.base.text.location import Diagnosis, Location
+from pytest_rmqha.deployment.deployment import Deployment
+from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.model.protocols import ServiceState
 
 FIX_UNHEALTHY = (

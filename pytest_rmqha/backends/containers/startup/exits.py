@@ -10,7 +10,7 @@ from pytest_rmqha.backends.common.quotes import pick_last_message
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import StackNotUp, ToolFailed
-from pytest_rmqha.model.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
+from pytest_rmqha.model.findings.problems import Problem, Symptom, blaming, find_misbehaving_hosts
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.node import Node

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.deployment.cluster_state import refuse_unknown_flags
+from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import UnsupportedSetting, UserInputError, suggest
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.importers.common.cluster_state import refuse_unknown_flags
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.stack.features import read_enabled, read_flags
 from pytest_rmqha.stack.node import Node
 

@@ -11,17 +11,17 @@ from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.dialling import PortState
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import await_match, format_value, seconds
-from pytest_rmqha.checkers.logs import find_failed_boots
-from pytest_rmqha.config.diagnosis.rejections import explain_rejection
-from pytest_rmqha.config.diagnosis.suspects import find_suspects
-from pytest_rmqha.config.loading.origin import find_boot_definitions
-from pytest_rmqha.config.loading.site_settings import locate_line
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.checkers.audit.logs import find_failed_boots
+from pytest_rmqha.deployment.copy.site_settings import locate_line
+from pytest_rmqha.deployment.origin import find_boot_definitions
 from pytest_rmqha.errors import BudgetSpent, DefinitionsRejected, StackNotUp, UserInputError
-from pytest_rmqha.model.expectations.problems import Symptom, blaming
+from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.model.findings.problems import Symptom, blaming
 from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.rules.definitions.rejections import explain_rejection
+from pytest_rmqha.rules.engine.suspects import find_suspects
 from pytest_rmqha.stack.node import Node
 
 MAX_FAILED_BOOTS = 3

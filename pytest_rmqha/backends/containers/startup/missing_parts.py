@@ -12,19 +12,19 @@ import re
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.base.location import Location
-from pytest_rmqha.config.loading.site_settings import locate_line
-from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
-from pytest_rmqha.config.rabbitmq.plugins import read_enabled_plugins
-from pytest_rmqha.config.source.config_file import ConfigFile, find_file
-from pytest_rmqha.config.source.references import (
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.deployment.copy.site_settings import locate_line
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.formats.config_file import ConfigFile, find_file
+from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSettings, read_settings
+from pytest_rmqha.formats.rabbitmq.plugins import read_enabled_plugins
+from pytest_rmqha.formats.references import (
     PathReference,
     find_absolute_includes,
     find_erlang_strings,
     find_paths_in_value,
 )
-from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.results.missing_part import MissingPart
+from pytest_rmqha.model.findings.missing_part import MissingPart
 from pytest_rmqha.stack.node import Node
 
 ADD_PLUGIN = (

@@ -6,14 +6,14 @@ import contextlib
 import re
 from collections.abc import Mapping
 
-from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, Engine
-from pytest_rmqha.backends.containers.adapters.engine_check import require_compose
+from pytest_rmqha.backends.containers.docker.engine import ENGINE_ERRORS, Engine
+from pytest_rmqha.backends.containers.docker.engine_check import require_compose
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.model.expectations.series import SERIES, find_newest_series, find_series
+from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
 from pytest_rmqha.model.haproxy_series import SERIES_BY_HAPROXY
-from pytest_rmqha.model.notes import ASSUMPTION, Note
 from pytest_rmqha.model.releases import parse_version
+from pytest_rmqha.model.releases.series import SERIES, find_newest_series, find_series
 from pytest_rmqha.settings.image_spec import PACKAGED, find_haproxy_series
 from pytest_rmqha.settings.settings import Settings, image_overrides
 

@@ -1,1 +1,1 @@
-"""Finds out what a fault would reach on the servers, and decides whether it may be injected."""
+"""Decides whether a fault may be injected on the servers, and checks that they end as they began."""

@@ -10,12 +10,12 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.backends.servers.definitions import Entry, Key, index_definitions
-from pytest_rmqha.backends.servers.processes import SESSION_UNITS
-from pytest_rmqha.backends.servers.safety.boot_definitions import BootFile, has_password
-from pytest_rmqha.backends.servers.safety.foreign_queues import is_temporary
+from pytest_rmqha.backends.servers.collect.definitions import Entry, Key, index_definitions
+from pytest_rmqha.backends.servers.collect.processes import SESSION_UNITS
+from pytest_rmqha.backends.servers.safety.footprint.boot_definitions import BootFile, has_password
+from pytest_rmqha.backends.servers.safety.footprint.foreign_queues import is_temporary
 from pytest_rmqha.backends.servers.safety.foreign_state import Firewall, ForeignState, HostState
-from pytest_rmqha.model.notes import format_count, format_list
+from pytest_rmqha.model.findings.notes import format_count, format_list
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.results.model import ServerDifference

@@ -11,31 +11,35 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from pytest_rmqha.agreement.reader import read_load
 from pytest_rmqha.backends.servers.cleaning import list_namesakes, list_traces
+from pytest_rmqha.backends.servers.collect.survey import on_each
 from pytest_rmqha.backends.servers.load_host import LoadHost
-from pytest_rmqha.backends.servers.safety.balancing import VirtualRouters
-from pytest_rmqha.backends.servers.safety.boot_definitions import BootFile, list_contradictions, read_boot_files
 from pytest_rmqha.backends.servers.safety.comparison import Expectations
-from pytest_rmqha.backends.servers.safety.footprint import name_address, name_instance
-from pytest_rmqha.backends.servers.safety.foreign_queues import will_not_synchronise
+from pytest_rmqha.backends.servers.safety.footprint.balancing import VirtualRouters
+from pytest_rmqha.backends.servers.safety.footprint.boot_definitions import (
+    BootFile,
+    list_contradictions,
+    read_boot_files,
+)
+from pytest_rmqha.backends.servers.safety.footprint.footprint import name_address, name_instance
+from pytest_rmqha.backends.servers.safety.footprint.foreign_queues import will_not_synchronise
+from pytest_rmqha.backends.servers.safety.footprint.transient_objects import name_exchange
 from pytest_rmqha.backends.servers.safety.foreign_state import ForeignState, read_foreign_state
 from pytest_rmqha.backends.servers.safety.policy import FaultPolicy
 from pytest_rmqha.backends.servers.safety.room import describe_backlog, list_shortages
 from pytest_rmqha.backends.servers.safety.traffic import Traffic, read_traffic
-from pytest_rmqha.backends.servers.safety.transient_objects import name_exchange
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.backends.servers.survey import on_each
 from pytest_rmqha.base import clock
-from pytest_rmqha.base.escaping import format_items
+from pytest_rmqha.base.text.escaping import format_items
 from pytest_rmqha.base.waiting import watch_for
-from pytest_rmqha.config.agreement.reader import read_load
-from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.faults.fault import FaultKind
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.findings.notes import format_list
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.settings.settings import Settings
-from pytest_rmqha.workload.load import Load
 
 UNCHANGED = "Nothing was changed"
 STOP_CLIENTS = f"stop them, or add --allow-clients for the faults of one member at a time. {UNCHANGED}"

@@ -6,13 +6,13 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.backends.servers.definitions import Definitions, export_definitions
+from pytest_rmqha.backends.servers.collect.definitions import Definitions, export_definitions
+from pytest_rmqha.backends.servers.collect.processes import Unit, read_units
+from pytest_rmqha.backends.servers.collect.survey import HAPROXY, on_each, survey_host
 from pytest_rmqha.backends.servers.haproxy_socket import AdministrativeState
-from pytest_rmqha.backends.servers.processes import Unit, read_units
-from pytest_rmqha.backends.servers.safety.foreign_queues import Entry, read_foreign_queues
-from pytest_rmqha.backends.servers.safety.startability import find_started_on_demand
+from pytest_rmqha.backends.servers.safety.footprint.foreign_queues import Entry, read_foreign_queues
+from pytest_rmqha.backends.servers.safety.footprint.startability import find_started_on_demand
 from pytest_rmqha.backends.servers.server import TIMER, Server
-from pytest_rmqha.backends.servers.survey import HAPROXY, on_each, survey_host
 
 ADDRESSES = r"""addresses=$(ip -o addr show scope global) || exit 1
 echo "$addresses" | awk '!/ (dynamic|temporary) / {sub(/\/.*/, "", $4); print $4}'

@@ -13,7 +13,7 @@ from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.protocols import ServiceManager
 from pytest_rmqha.stack.cluster import Cluster, Node
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_rmqha.backends.adapters.management import JSON, Management
+from pytest_rmqha.backends.clients.management import JSON, Management
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.stack.steady import VHOST_PREFIX

@@ -7,23 +7,23 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.backends.servers.collect.survey import Evaluate, on_each
 from pytest_rmqha.backends.servers.safety.affected import Affected
-from pytest_rmqha.backends.servers.safety.balancing import BrokerEndpoints
-from pytest_rmqha.backends.servers.safety.broker_restart import read_restart_changes
-from pytest_rmqha.backends.servers.safety.footprint import Footprint, FootprintReader
-from pytest_rmqha.backends.servers.safety.foreign_queues import Entry, explain_danger, read_foreign_queues
-from pytest_rmqha.backends.servers.safety.standby import explain_unready
-from pytest_rmqha.backends.servers.safety.transient_objects import (
+from pytest_rmqha.backends.servers.safety.footprint.balancing import BrokerEndpoints
+from pytest_rmqha.backends.servers.safety.footprint.broker_restart import read_restart_changes
+from pytest_rmqha.backends.servers.safety.footprint.footprint import Footprint, FootprintReader
+from pytest_rmqha.backends.servers.safety.footprint.foreign_queues import Entry, explain_danger, read_foreign_queues
+from pytest_rmqha.backends.servers.safety.footprint.standby import explain_unready
+from pytest_rmqha.backends.servers.safety.footprint.transient_objects import (
     list_transient_queues,
     name_exchange,
     read_transient_exchanges,
 )
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.backends.servers.survey import Evaluate, on_each
 from pytest_rmqha.base.waiting import matches_in_time, seconds
-from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.faults.fault import FaultKind
-from pytest_rmqha.model.notes import format_list
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.node import STRATEGY

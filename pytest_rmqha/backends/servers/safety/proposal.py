@@ -7,15 +7,15 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_rmqha.backends.servers import firewall
 from pytest_rmqha.backends.servers import server as actions
+from pytest_rmqha.backends.servers.collect.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.backends.servers.safety.consent import Inspection
 from pytest_rmqha.backends.servers.safety.policy import FaultPolicy
 from pytest_rmqha.backends.servers.safety.room import describe_backlog
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.base.waiting import with_grace
 from pytest_rmqha.errors import ConsentRequired
 from pytest_rmqha.faults.fault import FaultKind
-from pytest_rmqha.model.notes import format_count
+from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.stack.advertisements import match_advertisements
 
 FAULTS = {

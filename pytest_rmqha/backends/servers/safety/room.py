@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.model.backlog import measure_bodies, measure_room
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.queues.plan import ABSENCE
-from pytest_rmqha.workload.load import Load
 
 MEGABYTE = 1_000_000
 ALARMS = {"memory_before_alarm": "memory", "disk_before_alarm": "disk"}

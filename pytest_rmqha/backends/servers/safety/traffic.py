@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from pytest_rmqha.backends.servers.survey import Evaluate, query_broker
+from pytest_rmqha.backends.servers.collect.survey import Evaluate, query_broker
 from pytest_rmqha.base import clock
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 

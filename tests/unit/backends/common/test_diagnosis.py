@@ -9,18 +9,18 @@ import pytest
 from pytest_rmqha.backends.common.diagnosis import diagnose
 from pytest_rmqha.backends.common.quotes import BalancerState, quote_haproxy
 from pytest_rmqha.backends.containers.startup.exits import ExitMonitor
-from pytest_rmqha.base.location import Diagnosis
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.text.location import Diagnosis
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.vip import find_slow_balancer
-from pytest_rmqha.config.diagnosis.differences import compare
+from pytest_rmqha.checkers.availability.vip import find_slow_balancer
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.rules.text.differences import compare
 from tests.mutation.edits import Added, Mode, OwnCopy, Removed, Replaced, Shared
 from tests.mutation.mutant import write_reference
 from tests.support.doubles.fakes import Answer, FakeClock, FakeStack, World

@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.base.text_layout import wrap
+from pytest_rmqha.base.text.text_layout import wrap
 from tests.support.inputs.fix_folders import PRINTED, copy_example, replace_text
 from tests.support.inputs.read_folders import format_findings, read
 

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.adapters.frames import FRAME_HEADER, STDOUT
+from pytest_rmqha.backends.clients.frames import FRAME_HEADER, STDOUT
 from pytest_rmqha.backends.common import watchers as watching
 from pytest_rmqha.backends.common.watchers import Watch
 from pytest_rmqha.base.timeline import Timeline

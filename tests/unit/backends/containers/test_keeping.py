@@ -11,8 +11,8 @@ import pytest
 from pytest_rmqha.backends.containers import kept
 from pytest_rmqha.backends.containers.kept import format_access_instructions
 from pytest_rmqha.backends.containers.parts import DIGEST
-from pytest_rmqha.config.source import shipped
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.deployment import shipped
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import DEFAULT_SERVICES
 from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.settings import resolve

@@ -8,8 +8,8 @@ from pytest_rmqha.backends.containers.upkeep import GRACE, STOPPED_KEEPALIVED
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import GapInCopy, InvariantNotUpheld
 from pytest_rmqha.faults.vip import haproxy_frozen, haproxy_killed, host_killed, keepalived_stopped
-from pytest_rmqha.model.expectations.problems import Symptom
-from pytest_rmqha.model.notes import KNOWN_RISK, Note
+from pytest_rmqha.model.findings.notes import KNOWN_RISK, Note
+from pytest_rmqha.model.findings.problems import Symptom
 from tests.support.doubles.fake_balancers import RunningBalancers
 from tests.support.doubles.fakes import FakeClock
 from tests.support.inputs.balancer_copies import SCRIPT, load_servers, with_notify_script

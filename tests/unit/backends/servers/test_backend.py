@@ -6,7 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.servers import backend, stack, survey
+from pytest_rmqha.backends.servers import backend, stack
+from pytest_rmqha.backends.servers.collect import survey
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import ConsentRequired, UserInputError
 from pytest_rmqha.execution.lifecycle import load_files, read_settings

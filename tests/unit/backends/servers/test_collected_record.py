@@ -3,8 +3,8 @@
 import pytest
 import yaml
 
-from pytest_rmqha.deployment.collected import read_collected, require_collected
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.importers.collected import read_collected, require_collected
 from tests.support.doubles.fake_servers import RECORD
 
 EARLIER_RECORD = r"""# Written by rmqha collect: how to reach each host, and what ran there. Keep this line.

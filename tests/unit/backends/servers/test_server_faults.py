@@ -12,7 +12,7 @@ from pytest_rmqha.backends.servers import cleaning, firewall
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.server import LIST_TIMERS
 from pytest_rmqha.backends.servers.services import ServerBalancer, ServerNode, ServerServices
-from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.backends.servers.units import SystemdManager
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import seconds

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pytest_rmqha.model.notes import merge_notes
+from pytest_rmqha.model.findings.notes import merge_notes
 from pytest_rmqha.model.queues.assumed import assumed_definitions, example_name
 from pytest_rmqha.model.queues.plan import MAX_KINDS, make_plan
 from pytest_rmqha.model.queues.queue import LossyQueues

@@ -5,14 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.config.agreement.terms import AgreementTerms
+from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.execution.lifecycle import read_settings
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.model.queues.sample import find_surplus
-from pytest_rmqha.session.runtest.notes import collect_notes
-from pytest_rmqha.session.sampling import reduce_queues
-from pytest_rmqha.session.stash import AGREEMENT, SETTINGS
+from pytest_rmqha.plugin.lifecycle.sampling import reduce_queues
+from pytest_rmqha.plugin.runtest.notes import collect_notes
+from pytest_rmqha.plugin.stash import AGREEMENT, SETTINGS
 from pytest_rmqha.stack.steady import SteadyState
 from tests.support.doubles.fakes import World
 from tests.support.inputs.definitions import bind, exchange, inventory, policy, queue

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.rules import RULES
-from pytest_rmqha.config.keepalived.vrrp import find_other_vips
-from pytest_rmqha.config.lint.image_files import check_paths
+from pytest_rmqha.formats.keepalived.vrrp import find_other_vips
+from pytest_rmqha.rules.catalogue import RULES
+from pytest_rmqha.rules.preflight.image_files import check_paths
 from tests.mutation.howto import CHECK, ENGINE, EXAMPLE, MENDED, MISTAKES, PRINTED, main
 from tests.mutation.scenarios import index_tests
 from tests.support.inputs.read_folders import format_findings, format_suspects, read

@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.config.diagnosis.examples import Example, changed_setting, rabbitmq_conf, text_file
-from pytest_rmqha.config.diagnosis.rule import Certainty, Edit, Prediction, Rule, always
-from pytest_rmqha.config.diagnosis.rules import ALL_RULES, RULES_BY_ID
-from pytest_rmqha.model.expectations.problems import Symptom
+from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.rules.catalogue import ALL_RULES, RULES_BY_ID
+from pytest_rmqha.rules.engine.examples import Example, changed_setting, rabbitmq_conf, text_file
+from pytest_rmqha.rules.engine.rule import Certainty, Edit, Prediction, Rule, always
 from scripts import rules
 
 RULE = Rule(

@@ -12,12 +12,12 @@ import jsonschema
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.base.location import Location
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.results.exit_code import get_exit_code
-from pytest_rmqha.results.legacy import parse_check
+from pytest_rmqha.results.migrations.legacy import parse_check
 from pytest_rmqha.results.model import Check, Manifest, Measured, ScenarioRecord
 from pytest_rmqha.results.runs import manifest as manifests
+from pytest_rmqha.results.verdict.exit_code import get_exit_code
 from tests.support.manifests import merge, parse, scenario, validate
 from tests.support.run_folders import old_manifest, write_run
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.commands import report
+from pytest_rmqha.cli.commands import report
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.runs.manifest import newest_first, read_manifest
 from tests.support.manifests import CODE, NOT_CHOSEN, left_out, manifest, merge, parse, scenario

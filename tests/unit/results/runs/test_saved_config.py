@@ -11,8 +11,8 @@ import pytest
 
 from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.containers.stack import Stack
-from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import StackNotUp
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.results.runs import saved_config
 from pytest_rmqha.settings.settings import Settings
 

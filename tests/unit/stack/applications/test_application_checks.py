@@ -13,8 +13,8 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.base.waiting import await_match, seconds
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.stack.applications import application as module
 from pytest_rmqha.stack.applications import arrival, observer
 from pytest_rmqha.stack.applications.activity import (

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.stack.applications.activity import (
     ACK,
     AUTO_ACK,

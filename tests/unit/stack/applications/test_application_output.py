@@ -8,7 +8,7 @@ import tracemalloc
 import pytest
 
 from pytest_rmqha.base.masking.known import learn
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.stack.applications.output import (
     KEPT_LINES,
     SHOWN_LENGTH,

@@ -11,8 +11,8 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.stack.applications.activity import (
     ACK,
     CONFIRM,

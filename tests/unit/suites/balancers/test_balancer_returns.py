@@ -12,7 +12,7 @@ import pytest
 
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.config.loading.member_files import load_member_files
+from pytest_rmqha.deployment.files.member_files import load_member_files
 from pytest_rmqha.model.topology import Services
 from tests.mutation.mutant import REFERENCE
 from tests.mutation.mutants import BY_ID

@@ -13,8 +13,8 @@ import pytest
 
 from pytest_rmqha.base import clock, waiting
 from pytest_rmqha.base.timeline import EventKind
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.scenarios.stage import Stage
 from tests.support.doubles.fake_statistics import PageWithAddresses
 from tests.support.doubles.fakes import FakeClock, World

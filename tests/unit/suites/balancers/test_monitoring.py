@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.base import waiting
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.topology import ServiceEndpoint
 from tests.support.doubles.fakes import Answer, FakeClock, World
 from tests.support.stages import make_stage, stub

@@ -7,11 +7,11 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_rmqha.backends.adapters.haproxy import parse_changing
+from pytest_rmqha.backends.clients.haproxy import parse_changing
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.workload.history import Connect, History
 from tests.support.doubles.fake_statistics import PageWithAddresses
 from tests.support.doubles.fakes import FakeClock, World

@@ -7,10 +7,10 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha.base.location import Diagnosis, Location
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.vip import haproxy_reloaded, list_haproxy_workers
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.workload.history import PROBER, Connect
 from pytest_rmqha.workload.workload import Workload
 from tests.support.doubles.fakes import format_process

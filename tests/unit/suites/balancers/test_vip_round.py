@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.model.notes import NOT_TESTED
+from pytest_rmqha.model.findings.notes import NOT_TESTED
 from pytest_rmqha.stack.vip import Vip
 from pytest_rmqha.workload.workload import Workload
 from tests.support.doubles.fakes import FakeClock, World

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.queues.queue import LossyQueues
 from tests.support.doubles.fakes import World
 from tests.support.inputs.definitions import bind, export, policy, queue

@@ -13,13 +13,13 @@ from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.agreement.terms import AgreementTerms, Deviation, apply_deviations
 from pytest_rmqha.base import waiting
 from pytest_rmqha.base.timeline import EventKind
-from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.config.agreement.terms import AgreementTerms, Deviation, apply_deviations
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.topology import ServiceEndpoint, Services
 from pytest_rmqha.stack.steady import SteadyState
 from tests.mutation.scenarios import SUITES

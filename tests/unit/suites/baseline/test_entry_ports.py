@@ -15,17 +15,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.backends.containers.certificate import generate_pem
+from pytest_rmqha.backends.containers.members.certificate import generate_pem
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.certificates import read_chain
-from pytest_rmqha.checkers.verdict import Outcome, recording
-from pytest_rmqha.config.loading.site_settings import SiteSettings
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.checkers.audit.certificates import read_chain
+from pytest_rmqha.checkers.verdict import recording
+from pytest_rmqha.deployment.copy.site_settings import SiteSettings
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.listeners import ports_closed
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, HostSpec
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.workload.workload import Access

@@ -10,8 +10,8 @@ import pytest
 from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.patience import Wait
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.checkers.availability.patience import Wait
+from pytest_rmqha.model.findings.verdict import Outcome
 from tests.support.clock_readings import add_reading
 from tests.support.doubles.fakes import FakeClock
 

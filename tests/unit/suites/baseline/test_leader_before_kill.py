@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.base.waiting import await_match
 from pytest_rmqha.errors import HarnessError, NoAnswer, NoVerdict
-from pytest_rmqha.execution.repetition import is_harness_failure
+from pytest_rmqha.execution.experiments.repetition import is_harness_failure
 from pytest_rmqha.model.queues.queue import Queue
 from tests.support.doubles.fakes import FakeClock
 

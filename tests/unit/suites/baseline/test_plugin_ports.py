@@ -14,9 +14,9 @@ import pytest
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.config.loading.site_settings import SiteSettings
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.deployment.copy.site_settings import SiteSettings
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, BalancerSpec, BrokerSpec, Topology
 from pytest_rmqha.workload.workload import Access, Workload
 from tests.support.stages import make_stage, stub

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.config.loading.variable_gaps import list_variable_gaps
+from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
 from pytest_rmqha.errors import GapInCopy, InvariantNotUpheld
 from pytest_rmqha.model.client_protocols import ClientProtocol
 from pytest_rmqha.testing import seconds

@@ -6,8 +6,8 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha.base.timeline import EventKind
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.stack.applications.activity import PUBLISH, Activity, Connection, Counter
 from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.applications.profile import LISTEN, SUBSCRIBE, Duty, Profile

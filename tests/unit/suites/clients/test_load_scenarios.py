@@ -12,9 +12,9 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.config.diagnosis.capacity.stack import read_client_limits
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.model.topology import ServiceEndpoint, Services
+from pytest_rmqha.rules.capacity.stack import read_client_limits
 from pytest_rmqha.stack.vip import Vip
 from tests.support.client_limits import write_limited_folder
 from tests.support.inputs.fix_folders import open_workspace

@@ -11,9 +11,10 @@ from unittest.mock import DEFAULT, MagicMock, patch
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome, recording
+from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.workload.history import History, Stream
 from tests.support.doubles.fake_containers import Answer

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.model.findings.verdict import Outcome
 from tests.support.doubles.fakes import Answer, FakeClock, World
 from tests.support.stages import make_stage, stub
 

@@ -9,18 +9,18 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.containers.rollout import Rollout
+from pytest_rmqha.backends.containers.maintenance.rollout import Rollout
 from pytest_rmqha.backends.protocol import Release
-from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
+from pytest_rmqha.checkers.messages.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.config.source import shipped
-from pytest_rmqha.deployment.compose.reading.files import read_project
-from pytest_rmqha.deployment.compose.topology_file import from_compose
+from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.importers.compose.selection.files import read_project
+from pytest_rmqha.importers.compose.topology_file import from_compose
 from pytest_rmqha.model.queues.plan import Inventory, make_plan
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.procedures.rollout.state import compare_states
-from pytest_rmqha.procedures.rollout.steps import PROXIES, RolloutStep
+from pytest_rmqha.rollout.state import compare_states
+from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.support.doubles.fakes import World
 from tests.support.inputs.configurations import read_configuration
@@ -161,7 +161,7 @@ def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monk
     old, actions = Release(read_configuration(topology, [reference], reference), {}), world.containers.done
     stack = Mock(config_files={"lb1": []}, engine=Mock(state=world.containers.state))
     stack.project.replace.side_effect = lambda member: actions.append(f"recreate {member}")
-    monkeypatch.setattr("pytest_rmqha.backends.containers.adaptation.equip_clients", lambda _stack: None)
+    monkeypatch.setattr("pytest_rmqha.backends.containers.members.adaptation.equip_clients", lambda _stack: None)
     monkeypatch.setattr(
         "pytest_rmqha.backends.containers.startup.bring_up.copy_files",
         lambda _stack, only: actions.append(f"copy {only[0]}"),

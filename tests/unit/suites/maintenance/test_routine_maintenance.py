@@ -7,8 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.faults.maintenance import drained, rebalanced
+from pytest_rmqha.model.findings.verdict import Outcome
 
 
 @pytest.fixture

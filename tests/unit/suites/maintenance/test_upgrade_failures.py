@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.deployment.loader import load_deployment
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.model.expectations.problems import Symptom, blaming
-from pytest_rmqha.procedures.upgrade.sources import Sources
-from pytest_rmqha.procedures.upgrade.steps import StepKind
+from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.model.findings.problems import Symptom, blaming
+from pytest_rmqha.upgrade.sources import Sources
+from pytest_rmqha.upgrade.steps import StepKind
 
 ROOT = Path(__file__).parents[4]
 FAILED_BOOT = """\

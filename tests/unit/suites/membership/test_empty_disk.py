@@ -8,9 +8,9 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.base import dialling
-from pytest_rmqha.base.location import Diagnosis
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.base.text.location import Diagnosis
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.model.findings.verdict import Outcome
 from tests.support.doubles.fakes import Answer, FakeClock, World
 from tests.support.stages import make_stage
 

@@ -6,7 +6,7 @@ import importlib
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.model.findings.verdict import Outcome
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,9 @@ import math
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.cluster import killed_at_once
+from pytest_rmqha.model.findings.verdict import Outcome
 from tests.support.doubles.fakes import World
 
 

@@ -12,7 +12,7 @@ from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 from tests.support.doubles.fakes import Answer, FakeClock, World

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.checkers.availability import measure_stall_after
+from pytest_rmqha.checkers.availability.availability import measure_stall_after
 from pytest_rmqha.model.objectives import LATEST, RECONNECT
 from pytest_rmqha.workload.history import History, TrafficGap
 

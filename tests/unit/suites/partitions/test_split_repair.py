@@ -5,10 +5,10 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.model.expectations.problems import Problem
+from pytest_rmqha.model.findings.problems import Problem
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.stack.node import STRATEGY, Node
 from pytest_rmqha.stack.steady import SteadyState
 from tests.support.doubles.fakes import FakeClock, World

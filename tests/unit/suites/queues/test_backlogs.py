@@ -11,9 +11,9 @@ import pytest
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.model.backlog import divide_within
-from pytest_rmqha.model.notes import NOT_TESTED
+from pytest_rmqha.model.findings.notes import NOT_TESTED
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.queues.plan import make_plan
-from pytest_rmqha.workload.load import Load
 from tests.support.inputs.definitions import inventory, queue
 from tests.support.stages import make_stage
 

@@ -11,17 +11,18 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings
-from pytest_rmqha.checkers.verdict import Outcome, recording
+from pytest_rmqha.checkers.audit.ignored_settings import IgnoredSetting, find_ignored_settings
+from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.model.findings.verdict import Outcome
+from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.queues.overflow import EXCESS, list_bounded, plan_fills
 from pytest_rmqha.model.queues.plan import make_plan
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.stack.node import Node
 from pytest_rmqha.workload.history import History, Stream
-from pytest_rmqha.workload.load import Load
 from tests.support.inputs.definitions import export, inventory, policy, queue
 from tests.support.stages import make_stage, stub
 

@@ -4,7 +4,7 @@ import importlib
 
 import pytest
 
-from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
+from pytest_rmqha.checkers.messages.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.execution.safety import find_unreported
 from pytest_rmqha.model.queues.plan import Inventory, make_plan

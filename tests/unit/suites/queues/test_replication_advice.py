@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.model.releases.series import Series
 
 PRIORITY = {"arguments": {"x-max-priority": 5}}
 MIRRORS = {"slave_nodes": ["b"], "synchronised_slave_nodes": ["b"]}

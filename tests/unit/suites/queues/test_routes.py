@@ -8,10 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.backends.adapters.management import NoAnswer
-from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.backends.clients.management import NoAnswer
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.queues.plan import build_routers
 from tests.support.inputs.definitions import bind, exchange, inventory, queue
 from tests.support.stages import make_stage

@@ -7,9 +7,9 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.queues.passages import ShovelRouter
 from pytest_rmqha.model.queues.shovel import read_shovels
 from pytest_rmqha.workload.history import History, Stream

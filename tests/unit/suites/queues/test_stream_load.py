@@ -8,7 +8,7 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from pytest_rmqha.client import message
-from pytest_rmqha.client.consumer import OFFSET, Consumer
+from pytest_rmqha.client.amqp.consumer import OFFSET, Consumer
 from pytest_rmqha.client.ledger import Ledger
 from pytest_rmqha.client.meter import Meter
 from pytest_rmqha.model.queues.plan import limits_in_reach, make_plan

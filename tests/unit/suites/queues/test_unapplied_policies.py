@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.config.diagnosis.rules.definitions_dropping import DROPS_MESSAGES
-from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.model.expectations.series import Series
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.queues.plan import make_plan
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.rules.definitions.dropping import DROPS_MESSAGES
 from pytest_rmqha.workload.history import History, Stream
 from tests.support.inputs.definitions import export, inventory, policy, queue
 

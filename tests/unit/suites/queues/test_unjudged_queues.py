@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.errors import UnsupportedSetting
-from pytest_rmqha.model.notes import LOSS_BY_DESIGN, NOT_TESTED
+from pytest_rmqha.model.findings.notes import LOSS_BY_DESIGN, NOT_TESTED
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.model.queues.queue import LossyQueues, UnjudgedQueues
 from tests.support.inputs.definitions import inventory, queue

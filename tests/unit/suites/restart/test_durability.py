@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict, ToolFailed
+from pytest_rmqha.model.findings.verdict import Outcome
 from tests.support.doubles.fakes import Answer, World
 
 

@@ -10,17 +10,18 @@ from datetime import date
 
 import pytest
 
+from pytest_rmqha.agreement.reader import read_agreement
+from pytest_rmqha.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.base import clock
-from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
-from pytest_rmqha.checkers.verdict import HOOKS, Outcome, install_hook, judge, recording
-from pytest_rmqha.config.agreement.reader import read_agreement
-from pytest_rmqha.config.agreement.terms import AgreementTerms, apply_deviations
-from pytest_rmqha.config.diagnosis.rules import RULES_BY_ID
+from pytest_rmqha.checkers.messages.delivery import LOSS
+from pytest_rmqha.checkers.verdict import HOOKS, install_hook, judge, recording
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.model.findings.verdict import RECOVERY_POINT, Outcome
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.model.queues.queue import RecoveryPoint
+from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.inputs.definitions import inventory, queue
 from tests.support.stages import make_stage

@@ -6,11 +6,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.base.location import Diagnosis
+from pytest_rmqha.base.text.location import Diagnosis
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.verdict import Outcome, recording
+from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.model.expectations.problems import Problem, Symptom
+from pytest_rmqha.model.findings.problems import Problem, Symptom
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.workload.history import History
 from tests.support.inputs.definitions import VHOST, export, inventory, policy, queue

@@ -8,12 +8,12 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.model.notes import summarise_notes
-from pytest_rmqha.procedures.upgrade.alert_rules import AlertRule, read_alert_rules
-from pytest_rmqha.procedures.upgrade.api_fields import RESOURCES
-from pytest_rmqha.procedures.upgrade.metrics import REGISTRIES
-from pytest_rmqha.procedures.upgrade.promql import find_selection
+from pytest_rmqha.model.findings.notes import summarise_notes
 from pytest_rmqha.testing import seconds
+from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule, read_alert_rules
+from pytest_rmqha.upgrade.inspection.api_fields import RESOURCES
+from pytest_rmqha.upgrade.inspection.metrics import REGISTRIES
+from pytest_rmqha.upgrade.inspection.promql import find_selection
 from tests.mutation.scenarios import SUITES
 from tests.support.stages import make_stage
 

@@ -10,8 +10,8 @@ import pytest
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import NoVerdict, ToolFailed
 from pytest_rmqha.model.protocols import ServiceState
-from pytest_rmqha.procedures.upgrade.corrections import Replacement
 from pytest_rmqha.testing import Outcome
+from pytest_rmqha.upgrade.corrections import Replacement
 from pytest_rmqha.workload.history import History, Stream
 from tests.support.stages import make_stage, stub
 from tests.support.upgrades import define_queue, report_queue

@@ -6,8 +6,8 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha.model.queues.shovel import read_shovels
-from pytest_rmqha.procedures.upgrade.static_shovels import find_static_shovels
 from pytest_rmqha.testing import NOT_TESTED, Note, Outcome
+from pytest_rmqha.upgrade.inspection.static_shovels import find_static_shovels
 from tests.support.upgrades import make_sources
 
 SHOVELS = "{rabbitmq_shovel, [{shovels, [{inbound, [{source, []}]}]}]}"

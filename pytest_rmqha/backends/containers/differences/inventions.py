@@ -1,0 +1,174 @@
+"""Lists what a copy makes up, and without which the real stack would serve nobody.
+
+No fault can show that such a thing is missing. So a run is undecided until the files or the agreement settle it.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from dataclasses import replace
+
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.deployment import StandIn
+from pytest_rmqha.formats.config_file import ConfigFile, find_file
+from pytest_rmqha.formats.haproxy.check_logins import CHECK_USER_TAGS, WRITING_LOGIN_VARIABLE, CheckLogin
+from pytest_rmqha.formats.haproxy.removed_keywords import (
+    ADDRESS_IN_HEADING_SINCE,
+    find_headings_with_address,
+    find_removed_keywords,
+)
+from pytest_rmqha.importers.common.generated import MANAGEMENT_PLUGIN, PLUGINS_FILE
+from pytest_rmqha.importers.compose.images.broker_image import is_official
+from pytest_rmqha.model.findings.assumptions import Assumption, AssumptionKind
+from pytest_rmqha.model.haproxy_series import NEWEST_PACKAGED
+from pytest_rmqha.model.releases import parse_version
+from pytest_rmqha.model.topology import HAPROXY, BalancerSpec
+from pytest_rmqha.rules.engine.context import Context
+from pytest_rmqha.rules.engine.stack_context import StackContext, TopologyFacts
+from pytest_rmqha.rules.haproxy.check_needs import (
+    find_export_of_users,
+    list_declared_users,
+    list_management_checks,
+    list_other_logins,
+    list_supplied_logins,
+)
+from pytest_rmqha.settings.image_spec import find_haproxy_series
+
+_HARM = "Without it, the check takes every broker out of service"
+_STATE_VERSION = "State haproxy_version in rmqha.yaml, as 'haproxy -v' prints it on the balancers."
+_UPDATE_SYNTAX = "Change the line as the plan says, because a configuration folder cannot state haproxy_version."
+
+
+def list_inventions(files: Configuration, image: str) -> list[Assumption]:
+    """Return them for a copy whose balancers run this image."""
+    inventions = []
+    for balancer, context in _read_balancers(files):
+        inventions += [*_list_users(files, context), *_list_plugins(files, context)]
+        if find_haproxy_series(image):  # any other image neither gets the variable, nor has its syntax translated
+            inventions += [*_list_variables(balancer, context), *_list_versions(balancer, context)]
+    if files.deployment.uses_reference_files:
+        inventions = [_move_to_reference_hosts(invention) for invention in inventions]
+    return [replace(invention, is_invented=True) for invention in dict.fromkeys(inventions)]
+
+
+def _move_to_reference_hosts(invention: Assumption) -> Assumption:
+    """No real host can lack what the reference supplies. Old syntax is in the user's file, so it still decides."""
+    if invention.kind is AssumptionKind.VERSION:
+        return replace(invention, remedy=_UPDATE_SYNTAX)
+    return replace(invention, is_essential=False)
+
+
+def list_invented_logins(files: Configuration) -> list[CheckLogin]:
+    """Return the logins of health checks, other than the manual's two, whose users the copy must create."""
+    logins = [login for _, context in _read_balancers(files) for login, _ in list_other_logins(context)]
+    return list(dict.fromkeys(logins))
+
+
+def _read_balancers(files: Configuration) -> Iterator[tuple[BalancerSpec, Context]]:
+    stack = StackContext(list(files.members.values()), facts=TopologyFacts.of_topology(files.topology, files))
+    for balancer in files.topology.balancers:
+        context = Context(stack, files.members[balancer.service])
+        if balancer.program == HAPROXY and context.haproxy is not None:
+            yield balancer, context
+
+
+def locate_assumption(assumption: Assumption, file: ConfigFile, line: int) -> Assumption:
+    source, number = file.place(line)
+    return replace(assumption, file=str(source.origin), line=number, position=file.position(line))
+
+
+def _locate(assumption: Assumption, balancer: Context, line: int) -> Assumption:
+    assert balancer.haproxy is not None
+    return locate_assumption(assumption, balancer.haproxy, line)
+
+
+def _list_users(files: Configuration, balancer: Context) -> Iterator[Assumption]:
+    """Yield the users that no file declares. If an export shows that one is missing, a rule reports that instead."""
+    if find_export_of_users(balancer.stack):
+        return
+    for login in list_supplied_logins(balancer):
+        if login.user not in list_declared_users(balancer.stack):
+            yield _locate(_assume_user(files, login.user, CHECK_USER_TAGS[login.user]), balancer, login.line)
+    for other_login, line in list_other_logins(balancer):
+        yield _locate(_assume_user(files, other_login.user, "management|monitoring|policymaker"), balancer, line)
+
+
+def _assume_user(files: Configuration, user: str, tags: str) -> Assumption:
+    pattern = shlex.quote(f"^{user}\\s.*({tags}|administrator)")
+    return Assumption(
+        kind=AssumptionKind.USER,
+        subject=user,
+        host=files.topology.brokers[0].service,
+        text=f"no file declares the health check's user {user}, so the run creates it. {_HARM}",
+        is_essential=True,
+        command=f"rabbitmqctl -q list_users | grep -E {pattern}",
+        precondition="as root",
+    )
+
+
+def _list_variables(spec: BalancerSpec, balancer: Context) -> Iterator[Assumption]:
+    for login in list_supplied_logins(balancer):
+        if login.lacks_variable:
+            name = WRITING_LOGIN_VARIABLE
+            assumption = Assumption(
+                kind=AssumptionKind.VARIABLE,
+                subject=name,
+                host=spec.own_name,
+                text=f"no file sets {name}, so the run makes up the health check's login. {_HARM}",
+                is_essential=True,
+                command=f"grep -cz ^{name}= /proc/$(pgrep -o -x haproxy)/environ",
+                precondition="as root",
+            )
+            yield _locate(assumption, balancer, login.line)
+
+
+def _list_plugins(files: Configuration, balancer: Context) -> Iterator[Assumption]:
+    """Yield the management plugin of each broker that only the copy gives it, if a health check asks its API.
+
+    On servers it is only named: a folder without ``enabled_plugins`` shows nothing, and a rule judges one with it.
+    """
+    section = next(list_management_checks(balancer), None)
+    if section is None:
+        return
+    for broker in files.topology.brokers:
+        if _is_given_management(files, broker.service):
+            assumption = Assumption(
+                kind=AssumptionKind.PLUGIN,
+                subject=MANAGEMENT_PLUGIN,
+                host=broker.service,
+                text=f"the health check needs the plugin {MANAGEMENT_PLUGIN}, which the run enables. {_HARM}",
+                is_essential=broker.service in files.deployment.containers,
+                command=f"rabbitmq-plugins is_enabled {MANAGEMENT_PLUGIN}",
+                precondition="as root",
+            )
+            yield _locate(assumption, balancer, section.lines[0].number)
+
+
+def _is_given_management(files: Configuration, broker: str) -> bool:
+    service = files.deployment.services[broker]
+    if StandIn.MANAGEMENT_PLUGIN in service.stand_ins and is_official(service.image):
+        return True
+    plugins = find_file(service.files, PLUGINS_FILE)
+    return plugins is not None and plugins.is_generated
+
+
+def _list_versions(spec: BalancerSpec, balancer: Context) -> Iterator[Assumption]:
+    """Yield the version of an HAProxy whose file needs an old one. A stated version decides whether it starts."""
+    if spec.haproxy_version:
+        return
+    removals = [(old.removal.since, old.line.number) for old in find_removed_keywords(balancer.sections)]
+    removals += [(ADDRESS_IN_HEADING_SINCE, line.number) for line in find_headings_with_address(balancer.sections)]
+    if not removals:
+        return
+    since, line = min(removals, key=lambda removal: parse_version(removal[0]))
+    if parse_version(since) <= parse_version(NEWEST_PACKAGED):
+        assumption = Assumption(
+            kind=AssumptionKind.VERSION,
+            subject="HAProxy",
+            host=spec.own_name,
+            text=f"the run assumes an HAProxy before {since}, because a later one does not start with this line",
+            is_essential=True,
+            remedy=_STATE_VERSION,
+        )
+        yield _locate(assumption, balancer, line)

@@ -1,0 +1,1 @@
+"""Builds the containers of the brokers and balancers, with their files, certificates and disks."""

@@ -1,0 +1,1 @@
+"""Finds out everything that a fault would reach on a server."""

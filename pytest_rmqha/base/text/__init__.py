@@ -1,0 +1,1 @@
+"""Formats text for people: advice, locations in files, paths, escaping and layout."""

@@ -1,0 +1,1 @@
+"""Judges what the programs themselves reported: logs, crashes, ignored settings and certificates."""

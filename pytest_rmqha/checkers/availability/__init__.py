@@ -1,0 +1,1 @@
+"""Judges outages: how long clients waited, and who held the VIP."""

@@ -1,0 +1,1 @@
+"""Judges what became of the messages: loss, duplicates, order and promotion."""

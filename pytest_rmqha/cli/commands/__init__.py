@@ -1,0 +1,1 @@
+"""The subcommands of ``rmqha``, each with its arguments and help."""

@@ -1,0 +1,74 @@
+"""``rmqha accept`` tests the delivered servers themselves. It is ``rmqha verify`` with ``--servers``."""
+
+from __future__ import annotations
+
+import argparse
+
+from pytest_rmqha.cli.commands import verify
+from pytest_rmqha.cli.examples import add_examples
+from pytest_rmqha.cli.output.spelling import ACCEPT
+from pytest_rmqha.cli.parser import RunParser, add_unparsed_command, asks_for_help
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.settings.options import OPTIONS, TASKS
+
+HELP = """\
+Reboot every server that 'rmqha collect' has read into DIR, inject faults into
+them, and write the sign-off document. This needs SSH, but no Docker.
+--no-reboot leaves the reboots out, and the run is then INCOMPLETE.
+Without --confirm, it only reads, and prints what it would do."""
+SERVER_OPTIONS = [name for name in TASKS["test the servers themselves"] if name != "servers"]  # DIR replaces that one
+SHOWN = (*SERVER_OPTIONS, "agreement", "scenario", "plan", "reports", "lang")
+"""The options that the full help lists. Any other is passed on to ``rmqha verify`` as it is."""
+SHOWN_OPTIONS = [option for option in OPTIONS if option.name in SHOWN]
+COMMON_OPTIONS = ("confirm", "allow_clients", "no_reboot", "agreement", "plan")
+
+
+def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    add_unparsed_command(subparsers, "accept", run)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Translate the arguments into those of ``rmqha verify``, and run that."""
+    if asks_for_help(arguments.words):
+        build_help_parser().show_help(arguments.words)
+    try:
+        known, others = _build_parser().parse_known_args(arguments.words)
+    except UserInputError as error:
+        return verify.refuse(error, arguments.words, ACCEPT)
+
+    words = [f"--rmq-servers={known.folder}"]
+    for option in SHOWN_OPTIONS:
+        value = getattr(known, option.name)
+        if value is None:
+            continue
+        if option.is_flag:
+            words.append(option.option)
+        elif isinstance(value, list):
+            words.append(f"{option.option}={','.join(value)}")
+        else:
+            words.append(f"{option.option}={value}")
+    return verify.run(argparse.Namespace(words=[*words, *others]), command=ACCEPT)
+
+
+def build_help_parser() -> RunParser:
+    parser = _build_parser()
+    verify.add_output_options_to_help(parser)
+    return parser
+
+
+def _build_parser() -> RunParser:
+    parser = RunParser(ACCEPT, "DIR", add_examples(HELP, "accept"))
+    parser.epilog = "The exit codes are those of rmqha verify."
+    further = parser.add_argument_group("further options")
+    parser.add_argument("folder", metavar="DIR", help="a folder that rmqha collect has written")
+    for option in SHOWN_OPTIONS:
+        group = parser.common if option.name in COMMON_OPTIONS else further
+        names = (option.short, option.option)
+        text = option.help.removeprefix("with --rmq-servers, ").replace("--rmq-", "--")
+        if option.is_flag:
+            group.add_argument(*names, action="store_true", default=None, help=text)
+        elif option.is_repeatable:
+            group.add_argument(*names, action="append", metavar=option.metavar, help=text)
+        else:
+            group.add_argument(*names, metavar=option.metavar, help=text)
+    return parser

@@ -1,0 +1,46 @@
+"""``rmqha run`` starts pytest in the current project, as ``python -m pytest`` does."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from collections.abc import Sequence
+
+from pytest_rmqha.cli.parser import find_similar_option, list_before_separator
+from pytest_rmqha.cli.words import SHORT, refuse_unknown_options
+
+
+def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = subparsers.add_parser(
+        "run",
+        description="Run pytest on this machine. Scenarios need Docker, whose engine may be remote.\n"
+        "Before --, the options of 'rmqha verify', such as --deployment, are accepted too.",
+    )
+    # These two have no effect, but released scripts may pass them.
+    parser.add_argument("--engine-socket", metavar="PATH", help=argparse.SUPPRESS)
+    parser.add_argument("--registry", help=argparse.SUPPRESS)
+    parser.add_argument("pytest_arguments", nargs=argparse.REMAINDER, metavar="[--] PYTEST-ARGUMENTS")
+    parser.set_defaults(run=run)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Replace this process with pytest, so that pytest owns the signals, the terminal and the exit code."""
+    for option, value in (("--engine-socket", arguments.engine_socket), ("--registry", arguments.registry)):
+        if value is not None:
+            print(f"rmqha: {option} has no effect, because pytest runs on this machine", file=sys.stderr, flush=True)
+
+    words = list(arguments.pytest_arguments)
+    settings = getattr(arguments, "settings", ())  # the --rmq- options, which cli.py has set aside
+    if _may_have_misspelt_option([*settings, *words]):
+        refuse_unknown_options([*settings, *words], [], own_options=[], command="rmqha run")
+    if words and words[0] == "--":
+        del words[0]
+    os.execv(sys.executable, [sys.executable, "-m", "pytest", *settings, *words])  # noqa: S606
+
+
+def _may_have_misspelt_option(words: Sequence[str]) -> bool:
+    """Return whether an option resembles one of ours. Only that is worth starting pytest a second time to ask it."""
+    exact_names = {option.option for option in SHORT.values()}
+    names = [word.partition("=")[0] for word in list_before_separator(words) if word.startswith("--")]
+    return any(find_similar_option(name, SHORT) for name in names if name not in exact_names)

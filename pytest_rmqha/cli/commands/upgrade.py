@@ -1,0 +1,74 @@
+"""``rmqha upgrade`` rehearses an upgrade on a copy. It is ``rmqha verify`` with ``--upgrade-first``."""
+
+from __future__ import annotations
+
+import argparse
+
+from pytest_rmqha.cli.commands import verify
+from pytest_rmqha.cli.examples import add_examples
+from pytest_rmqha.cli.output.spelling import UPGRADE
+from pytest_rmqha.cli.parser import RunParser, add_unparsed_command, asks_for_help
+from pytest_rmqha.cli.words import UPGRADE_FIRST
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.settings.options import OPTIONS
+
+HELP = """\
+Upgrade a copy of DEPLOYMENT step by step under load, report what will break,
+and save the script that did it. Then run the gate on the upgraded cluster;
+--scenario R9 omits that. This needs Docker, unless you add --plan.
+
+DEPLOYMENT is a folder, a Compose file or a file of Kubernetes resources."""
+EPILOGUE = "Every other option and the exit codes are those of rmqha verify."
+COMMON_OPTIONS = ("plan", "new_config", "alerts", "app")
+FURTHER_OPTIONS = ("version", "image", "store", "config", "scenario", "agreement", "reports", "lang")
+"""The options of ``rmqha verify`` that the full help lists."""
+
+
+def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    add_unparsed_command(subparsers, "upgrade", run)
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Translate the arguments into those of ``rmqha verify``, and run that."""
+    if asks_for_help(arguments.words):
+        build_help_parser().show_help(arguments.words)
+    try:
+        words = _translate(arguments.words)
+    except UserInputError as error:
+        return verify.refuse(error, arguments.words, UPGRADE)
+    return verify.run(argparse.Namespace(words=words), command=UPGRADE)
+
+
+def _translate(typed_words: list[str]) -> list[str]:
+    parser = _build_parser()
+    known, others = parser.parse_known_args(typed_words)
+    if known.to is None:
+        verify.read_words(others, UPGRADE)  # it may be misspelt
+        parser.error("the following arguments are required: --to")
+
+    words = [*others, UPGRADE_FIRST, f"--rmq-upgrade-to={known.to}"]
+    if known.via:
+        words.append(f"--rmq-upgrade-via={','.join(known.via)}")
+    return words
+
+
+def _build_parser() -> RunParser:
+    parser = RunParser(UPGRADE, "[DEPLOYMENT] --to SERIES|IMAGE", add_examples(HELP, "upgrade"))
+    parser.epilog = EPILOGUE
+    parser.common.add_argument("--to", metavar="SERIES|IMAGE", help="the version to upgrade to")
+    text = "a version on the way; may be repeated"
+    parser.common.add_argument("--via", action="append", metavar="SERIES|IMAGE", help=text)
+    return parser
+
+
+def build_help_parser() -> RunParser:
+    parser = _build_parser()
+    verify.add_deployment(parser)
+    further = parser.add_argument_group("further options")
+    options = {option.name: option for option in OPTIONS}
+    for name in COMMON_OPTIONS:
+        verify.add_to_help(parser.common, options[name])
+    for name in FURTHER_OPTIONS:
+        verify.add_to_help(further, options[name])
+    verify.add_output_options_to_help(parser)
+    return parser

@@ -1,0 +1,67 @@
+"""The examples in the help of each command. A test parses every one of them."""
+
+from __future__ import annotations
+
+from pytest_rmqha.base.text.text_layout import format_table
+
+EXAMPLES: dict[str, dict[str, str]] = {
+    "": {
+        "rmqha verify my-stack --plan": "show what would be tested",
+        "rmqha verify my-stack": "test a copy of the deployment, and write the report",
+        "rmqha fix my-stack": "write a tested patch for what fails",
+    },
+    "verify": {
+        "rmqha verify my-stack --plan": "show what would be tested",
+        "rmqha verify my-stack": "test a copy of the deployment",
+        "rmqha verify my-stack --scenario G4,V1": "run only these scenarios",
+        "rmqha verify --version 4.3": "test the reference stack on 4.3",
+    },
+    "fix": {
+        "rmqha fix my-stack": "write fix.patch, and a report on it",
+        "rmqha fix my-stack --write": "also apply the patch",
+        "rmqha fix my-stack --from RUN": "start from the failures of an earlier run",
+        "rmqha fix my-stack --plan": "show the edits that the files alone justify",
+    },
+    "upgrade": {
+        "rmqha upgrade my-stack --to 4.3 --plan": "show the steps",
+        "rmqha upgrade my-stack --to 4.3": "rehearse them on a copy",
+        "rmqha upgrade my-stack --to 4.3 --new-config new": "use corrected files",
+    },
+    "collect": {
+        "rmqha collect mq1 mq2 mq3 lb1 lb2 --into site": "read five servers",
+        "rmqha collect --check site": "report what has changed on them since",
+    },
+    "accept": {
+        "rmqha accept site": "show what a run would do",
+        "rmqha accept site --confirm CLUSTER": "test them, which reboots each one",
+    },
+    "shrink": {"rmqha shrink schedule.yaml my-stack": "reduce a schedule that fails on this deployment"},
+    "init": {"rmqha init my-stack": "write my-stack/rmqha.yaml"},
+    "doctor": {"rmqha doctor": "check the engine, the memory and the disk"},
+    "images": {
+        "rmqha images list": "show the images of the default release series",
+        "rmqha images build --deployment my-stack": "pull or build those that a deployment needs",
+    },
+    "config": {
+        "rmqha config check my-stack": "check each file with its own program",
+        "rmqha config export my-folder": "write the reference configuration, to start from",
+    },
+    "run": {"rmqha run --version 4.3 -- tests/": "run your own tests on RabbitMQ 4.3"},
+    "up": {"rmqha up my-stack": "start a copy of the deployment"},
+    "down": {"rmqha down RUN": "remove the stack that rmqha up has named RUN"},
+    "report": {
+        "rmqha report verdict RUN --lang zh": "render the report of a run in Chinese",
+        "rmqha report compare BEFORE NOW": "show what has changed between two runs",
+    },
+    "clean": {
+        "rmqha clean": "remove what dead runs have left",
+        "rmqha clean --all": "also remove running and kept stacks",
+    },
+    "completion": {"rmqha completion bash": "print the script for Bash"},
+}
+
+
+def add_examples(description: str, command: str) -> str:
+    """Return the description, followed by the examples of the command, or of ``rmqha`` itself for ""."""
+    rows = format_table(list(EXAMPLES[command].items()))
+    return "\n".join([description, "", "examples:", *(f"  {row}" for row in rows)])

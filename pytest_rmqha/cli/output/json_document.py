@@ -1,0 +1,226 @@
+"""Builds what ``--json`` prints: a plan or a verdict, with the exit code. docs/commands.md describes the keys."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.base.masking.known import masked_data
+from pytest_rmqha.cli.output.console import get_command, has_plan
+from pytest_rmqha.cli.output.plan import RunPlan, build_plan
+from pytest_rmqha.cli.output.refusal import describe_refusal
+from pytest_rmqha.cli.output.spelling import spell_options
+from pytest_rmqha.formats.findings import WARNING, Finding, FindingKind, select_errors
+from pytest_rmqha.importers.describe import COLUMNS
+from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.known_failures import Baseline
+from pytest_rmqha.model.findings.notes import CLIENT_LIMIT
+from pytest_rmqha.plugin.output.summary import predict_problems
+from pytest_rmqha.plugin.planning.agreement import compares_failures
+from pytest_rmqha.plugin.planning.capacity import state_client_limit
+from pytest_rmqha.plugin.planning.deployed import find_causing_lines, select_old_findings
+from pytest_rmqha.plugin.planning.harms import draft_deviations
+from pytest_rmqha.plugin.planning.known_failures import compare_plan, draft_plan, get_plan_baseline, make_is_new
+from pytest_rmqha.plugin.planning.outlook import expect_verdict
+from pytest_rmqha.plugin.planning.upgrade_blockers import list_blockers
+from pytest_rmqha.plugin.stash import DEFECTS, FINDINGS, RUN
+from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
+from pytest_rmqha.report.terminal.findings import count_findings, get_promise_title
+from pytest_rmqha.report.wording.causes import describe_cause
+from pytest_rmqha.report.wording.known_draft import draft_run
+from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
+from pytest_rmqha.results.known.comparison import compare_run
+from pytest_rmqha.results.known.entries import ComparedFailure
+from pytest_rmqha.results.model import Manifest, RunProblem, Untested, name_outcome, worst
+from pytest_rmqha.results.runs.folder import MANIFEST
+from pytest_rmqha.results.runs.manifest import DOCUMENT
+from pytest_rmqha.results.verdict.causes import Cause, collect_causes
+from pytest_rmqha.results.verdict.exit_code import SAFE, get_exit_code
+from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
+from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.untested import collect_notes, collect_untested
+from pytest_rmqha.rules.catalogue import RULES_BY_ID
+from pytest_rmqha.upgrade.blockers import UpgradeBlocker
+
+Document = dict[str, Any]
+ENDED_ABNORMALLY = "INCOMPLETE: the session failed or was interrupted after it had written its result."
+
+
+def format_document(
+    config: pytest.Config | None, result: Manifest | None, exit_code: int, refusal: BaseException | None = None
+) -> str:
+    """Return the JSON text. ``result`` is the manifest on disk, and ``refusal`` the error that ended the session."""
+    document: Document = {"exit_code": exit_code}
+    if config is not None and result is not None:
+        document |= describe_result(result, config.stash[RUN].folder, get_command(config))
+        if result.baseline:
+            document |= _describe_comparison(compare_run(result), draft_run(result), result.baseline)
+        has_failed_afterwards = exit_code != SAFE and get_exit_code(result) == SAFE
+        if has_failed_afterwards and not overall_result(result).failed:
+            document |= {"verdict": ENGLISH(f"verdict_{RunVerdict.INCOMPLETE}"), "summary": ENDED_ABNORMALLY}
+    elif config is not None and has_plan(config):
+        document |= _describe_plan(build_plan(config))
+        document["findings"] = [str(finding) for finding in config.stash.get(FINDINGS, [])]
+        document["defects"] = _describe_defects(config)
+        if compares_failures(config):
+            document |= _describe_comparison(compare_plan(config), draft_plan(config), get_plan_baseline(config))
+        defects = config.stash.get(DEFECTS, [])
+        counts = count_findings(defects)
+        document["counts"] = {f"{kind}s": counts[kind] for kind in (*FindingKind, WARNING)}
+        document["deviations"] = draft_deviations(config)
+        document["expected_verdict"] = expect_verdict(config)
+        findings = config.stash.get(FINDINGS, [])
+        errors = select_errors(findings)
+        document["errors"] = [_describe_defect(error) for error in errors if not error.rule]
+        document["client_limit"] = state_client_limit(config).text
+        document["obstacles"] = predict_problems(config)
+        document["upgrade_blockers"] = [_describe_blocker(blocker) for blocker in list_blockers(config)]
+    elif refusal is not None:
+        document |= describe_refusal(refusal)
+    return json.dumps(masked_data(document), indent=2)
+
+
+def _describe_plan(plan: RunPlan) -> Document:
+    experiments = []
+    for experiment in plan.experiments:
+        scenarios = [{"id": scenario.id, "title": scenario.title} for scenario in experiment.scenarios]
+        experiments.append({"fault": experiment.fault, "scenarios": scenarios, "seconds": round(experiment.seconds)})
+    return {
+        "series": plan.series,
+        "hosts": [dict(zip(COLUMNS, row, strict=True)) for row in plan.stack.rows],
+        "entry_point": plan.stack.entry_point,
+        "assumptions": plan.stack.assumptions,
+        "substitutions": plan.stack.substitutions,
+        "ignored": plan.stack.ignored,
+        "experiments": experiments,
+        "seconds": round(plan.seconds),
+        "deselected": [{"ids": test.ids, "reason": test.reason} for test in plan.deselected],
+    }
+
+
+def _describe_comparison(items: Sequence[ComparedFailure], draft: str, baseline: Baseline) -> Document:
+    return {
+        "known_failures": [asdict(item) for item in items],
+        "draft": draft,
+        "queue_changes": [asdict(change) for change in baseline.queue_changes],
+        "new_assumptions": [_describe_assumption(assumption) for assumption in baseline.new_assumptions],
+    }
+
+
+def _describe_assumption(assumption: Assumption) -> Document:
+    return asdict(assumption) | {"is_blocking": assumption.is_blocking}
+
+
+def _describe_defects(config: pytest.Config) -> list[Document]:
+    is_new = make_is_new(config)
+    defects = [defect for defect in config.stash.get(DEFECTS, []) if defect.rule]
+    old_findings = select_old_findings(config)
+    causing_lines = find_causing_lines(config)
+    documents = []
+    for defect in defects:
+        is_deployed = defect in old_findings
+        line = None if is_deployed else causing_lines.get(defect)
+        document = _describe_defect(defect)
+        document["is_new"] = is_new(defect)
+        document["is_deployed"] = is_deployed
+        document["changed_line"] = asdict(line) if line else None
+        documents.append(document)
+    return documents
+
+
+def _describe_defect(defect: Finding) -> Document:
+    rule = RULES_BY_ID.get(defect.rule)
+    return {
+        "file": defect.file,
+        "line": defect.line or None,
+        "rule": defect.rule,
+        "cause": rule.cause if rule else None,
+        "title": rule.title if rule else None,
+        "fix": (defect.fix_variant or rule.fix) if rule else None,
+        "severity": defect.severity,
+        "message": defect.text,
+        "promise": defect.promise or None,
+        "promise_title": get_promise_title(defect) or None,
+        "kind": defect.kind.value if defect.kind else None,
+        "is_accepted": defect.is_accepted,
+        "harm": defect.harm.value,
+        "subject": defect.subject,
+        "depends_on": defect.depends_on or None,
+    }
+
+
+def _describe_blocker(blocker: UpgradeBlocker) -> Document:
+    place = blocker.location
+    return {"id": blocker.id, "file": place.file, "line": place.line, "message": blocker.message, "fix": place.fix}
+
+
+def describe_result(manifest: Manifest, folder: Path, command: str) -> Document:
+    records = manifest.scenarios
+    report = folder / DOCUMENT
+    causes = [_describe_cause(manifest, cause) for cause in collect_causes(manifest)]
+    changes = [{"fix": cause["fix"], "lines": cause["lines"], "ids": cause["ids"]} for cause in causes if cause["fix"]]
+    return {
+        "verdict": name_result(overall_result(manifest)),
+        "summary": spell_options(command, " ".join(format_final_lines(manifest))),
+        "report": str(report) if report.is_file() else None,
+        "manifest": str(folder / MANIFEST),
+        "experiments": [_describe_experiment(experiment) for experiment in group_experiments(records)],
+        "problems": _describe_problems(collect_problems(manifest)),
+        "untested": [_describe_untested(item) for item in collect_untested(manifest)],
+        "client_limit": next((note.text for note in collect_notes(manifest) if note.kind == CLIENT_LIMIT), None),
+        "causes": causes,
+        "changes": changes,
+    }
+
+
+def _describe_cause(manifest: Manifest, cause: Cause) -> Document:
+    text = describe_cause(ENGLISH, manifest, cause)
+    return {
+        "kind": cause.kind.value,
+        "rule": cause.rule or None,
+        "title": text.title,
+        "lines": cause.positions,
+        "ids": cause.ids,
+        "seen": text.seen,
+        "computed": text.computed,
+        "state": text.state,
+        "leads": [asdict(lead) for lead in cause.leads],
+        "fix": text.fix,
+    }
+
+
+def _describe_experiment(experiment: Experiment) -> Document:
+    return {
+        "fault": experiment.title,
+        "ids": list_ids(experiment.records),
+        "result": name_outcome(experiment.outcome),
+        "lost": experiment.lost,
+        "unverified": experiment.undecided,
+        "outage": experiment.outage,
+        "needed_repair": experiment.needed_repair,
+        "is_lower_limit": experiment.is_lower_limit,
+    }
+
+
+def _describe_problems(problems: Sequence[RunProblem]) -> list[Document]:
+    """Return an entry for each test. Refused lines have no test, and share one without ids."""
+    problems_by_test: dict[str, list[RunProblem]] = {}
+    for problem in problems:
+        problems_by_test.setdefault(problem.nodeid, []).append(problem)
+
+    entries = []
+    for group in problems_by_test.values():
+        messages = [problem.message for problem in group]
+        result = worst(problem.result for problem in group)
+        entries.append({"ids": group[0].ids, "result": result, "messages": messages})
+    return entries
+
+
+def _describe_untested(item: Untested) -> Document:
+    return {"code": item.code, "text": item.text, "names": item.names, "ids": item.ids}

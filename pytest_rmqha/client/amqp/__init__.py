@@ -1,0 +1,1 @@
+"""The publishers, consumers and other AMQP clients that the load client runs."""

@@ -1,1 +1,0 @@
-"""The subcommands of ``rmqha``, with their arguments and help."""

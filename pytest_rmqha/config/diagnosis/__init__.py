@@ -1,1 +1,0 @@
-"""Finds the configuration lines that can explain a failed check."""

@@ -1,1 +1,0 @@
-"""Assigns the files of a configuration folder to the hosts."""

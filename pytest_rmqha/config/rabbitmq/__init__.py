@@ -1,1 +1,0 @@
-"""Parses RabbitMQ's settings, environment and definitions."""

@@ -1,1 +1,0 @@
-"""Configuration files as text, and positions in them."""

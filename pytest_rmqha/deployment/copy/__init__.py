@@ -1,0 +1,1 @@
+"""Adapts the user's files so that they run in a copy, and records each change."""

@@ -1,0 +1,258 @@
+"""Defines what an importer yields. Later code asks for its properties, never for the importer that it came from."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum, StrEnum, auto
+from pathlib import Path
+from typing import Any
+
+from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
+from pytest_rmqha.model.findings.notes import Note
+from pytest_rmqha.model.findings.verdict import Verdict
+from pytest_rmqha.model.topology import Topology
+
+SCRIPTED_SETTINGS = "the configuration that a script writes"
+"""The ``unread_settings`` of a broker from whose files no setting can be called missing."""
+
+
+@dataclass(frozen=True)
+class ImageFile(ConfigFile):
+    """A file that the service's Dockerfile copies into its image. It is parsed, but not copied again."""
+
+
+@dataclass(frozen=True)
+class Build:
+    """The instructions for building a service's image."""
+
+    context: Path
+    dockerfile: str
+    base: str
+    """The image of the last stage."""
+    base_span: tuple[int, int]
+    """The start and end of the text in ``dockerfile`` that names ``base``."""
+    arguments: Mapping[str, str] = field(default_factory=dict, repr=False)
+    target: str = ""
+
+
+class Storage(StrEnum):
+    """Where a container keeps a folder. The values are stored."""
+
+    LASTING = "lasting"
+    """In a named volume, or in a folder of the host."""
+    ANONYMOUS = "anonymous"
+    TMPFS = "tmpfs"
+    CONTAINER = "container"
+    """In no mount."""
+
+
+class StandIn(Enum):
+    """Something that the copy of a service has, and that the user's own is not known to have."""
+
+    MANAGEMENT_PLUGIN = auto()
+    BALANCER_IMAGE = auto()
+    """Our image, in which keepalived sees HAProxy's processes and has the usual tools."""
+    CURL = auto()
+
+
+@dataclass(frozen=True)
+class Service:
+    """The private copy of one service, which can reach nothing outside the run."""
+
+    image: str = ""
+    build: Build | None = None
+    settings: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    """Compose keys in their long syntax, interpolated and not escaped, without ``image``, networking and mounts."""
+    files: tuple[ConfigFile, ...] = ()
+    """The files to copy into the container."""
+    volumes: tuple[str, ...] = ()
+    """The paths that get an empty volume."""
+    hidden: tuple[str, ...] = ()
+    """The ``volumes`` that, like a bind mount, do not start with the image's content."""
+    restart: str = "on-failure"
+    """Compose's restart policy."""
+    storage: Mapping[str, Storage] = field(default_factory=dict)
+    """The kind of each mount in the user's Compose file, by target. The copy has other mounts."""
+    stand_ins: frozenset[StandIn] = frozenset()
+    """What no edit may rely on, apart from the files that are not the user's."""
+    unexecutable_programs: tuple[str, ...] = ()
+    """The names of the user's files that it executes, although they lack that permission."""
+    replaced: Service | None = None
+    """The user's own service for keepalived, if our balancer image stands in for it."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Container:
+    """What a Compose project says about a real container, beyond what its copy shows."""
+
+    line: SourceLine
+    """The line that names its service."""
+    has_hostname: bool
+    is_in_swarm: bool
+    server: str = ""
+    """The machine that runs it, if each server runs Compose by itself."""
+    overlaps_on_update: bool
+    """Whether Swarm starts its successor before it stops."""
+    sources: Mapping[str, str]
+    """The named volume or the host's path of each mount, by target."""
+    depends_on_line: SourceLine | None = None
+    """None unless the service itself has that key."""
+
+    # The rest applies only to a broker.
+    data_target: str
+    """Where its image expects the volume for the data."""
+    unread_image: str
+    """Its image, if the content is not known."""
+    names_peer: bool
+    command: str = field(repr=False)
+    start_script: str = field(repr=False)
+    """The command, and the scripts that it calls."""
+    build_steps: str = field(repr=False)
+    cookie: str | None = field(repr=False)
+    """Empty if it is given none, and None if that is unknown."""
+
+
+class BrokerSoftware(Enum):
+    """How RabbitMQ is installed and replaced, which decides the images that can stand in for it."""
+
+    SHIPPED_IMAGE = auto()
+    IMAGE = auto()
+    """The brokers rely on the official image's plugins and entrypoint, which Debian's build lacks."""
+    UPSTREAM_PACKAGE = auto()
+    DEBIAN_PACKAGE = auto()
+    UNKNOWN = auto()
+
+    @property
+    def is_image(self) -> bool:
+        return self in (BrokerSoftware.SHIPPED_IMAGE, BrokerSoftware.IMAGE)
+
+    @property
+    def is_package(self) -> bool:
+        return self in (BrokerSoftware.UPSTREAM_PACKAGE, BrokerSoftware.DEBIAN_PACKAGE)
+
+    @property
+    def prefers_official_image(self) -> bool:
+        return self not in (BrokerSoftware.SHIPPED_IMAGE, BrokerSoftware.DEBIAN_PACKAGE)
+
+
+@dataclass(frozen=True)
+class Orchestration:
+    """What the resources of an orchestrator decide about availability. A copy has no pods to show it."""
+
+    replicas: Location
+    """The line that sets the number of brokers."""
+    verdicts: tuple[Verdict, ...]
+    risks: tuple[Note, ...]
+    file: ConfigFile
+    """The file of the brokers' resource, to which all locations refer."""
+    misnamed_service: Location | None = None
+    """The ``serviceName``, if the pods' headless Service has another name."""
+
+    def find_line(self, location: Location) -> SourceLine:
+        return SourceLine(self.file, location.line or 0, location.text)
+
+
+class UsualSubstitution(str):
+    """A substitution that says nothing about this deployment in particular. ``rmqha`` prints it only with -v."""
+
+    __slots__ = ()
+
+
+class UntestedPart(str):
+    """An assumption or a substitution that leaves a part of the deployment untested. Reports list it as such."""
+
+    __slots__ = ()
+
+
+class BrokerImageNote(str):
+    """An assumption or a substitution that holds only while no option replaces the brokers' image."""
+
+    __slots__ = ()
+
+
+class BalancerImageNote(str):
+    """An assumption or a substitution that holds only while no option replaces the balancers' image."""
+
+    __slots__ = ()
+
+
+class FeatureFlagNote(str):
+    """A substitution that holds only if the copy starts with every stable feature flag."""
+
+    __slots__ = ()
+
+
+@dataclass(frozen=True)
+class Deployment:
+    """Everything needed to run a private copy of a stack, and to say how the copy differs from it."""
+
+    folder: Path
+    topology: Topology
+    services: Mapping[str, Service]
+    """One entry per member. A service without ``build`` runs the image of its role."""
+    imported: ConfigFile | None = None
+    """The definitions to import once the cluster has formed."""
+    is_imported_by_setup: bool = False
+    """Whether the user's set-up adds ``imported`` to a new cluster. Unlike an export, it is not all that exists."""
+    version: str = ""
+    """The RabbitMQ version that the files state, if any."""
+    is_image_assumed: bool = False
+    """Whether the files state neither the brokers' image nor their version."""
+    needs_cookie: bool = True
+    """Whether the run generates the Erlang cookie. Otherwise the services bring their own."""
+    odd_cookies: Mapping[str, Path] = field(default_factory=dict)
+    """By host, the cookie files of servers that differ from those of the other brokers."""
+    assumptions: tuple[str, ...] = ()
+    """A sentence for the user about each guess of the importer."""
+    substitutions: tuple[str, ...] = ()
+    """A sentence for the user about each change to the copy."""
+    ignored: tuple[str, ...] = ()
+    """The names of unrelated files and services."""
+    skipped_setup: tuple[str, ...] = ()
+    """The jobs and files that set policies or definitions in the deployment, but not in the run."""
+    store: str = ""
+    """The metadata store of the servers that the folder was collected from."""
+    software: BrokerSoftware = BrokerSoftware.IMAGE
+    feature_flags: Mapping[str, bool] = field(default_factory=dict)
+    """Whether each flag is enabled, as far as that was collected or stated. An upgrade starts from these."""
+    deprecated_features: tuple[str, ...] = ()
+    """The deprecated features that were in use on the servers."""
+    stated_version: str = ""
+    """The version in ``rmqha.yaml``, if any."""
+    main_file: Path | None = None
+    """The file that the user can name to select this deployment among others in the folder."""
+    project_files: tuple[Path, ...] = ()
+    """The Compose files with which the user starts the stack, in their order."""
+    compose_file: Path | None = None
+    """A Compose file that runs as it is written. Without one, the run composes the containers from ``services``."""
+    is_inferred: bool = True
+    """Whether the topology was inferred from the folder, so that the user must be shown what was understood."""
+    allows_start_scripts: bool = True
+    """Whether a member may start through a script that rewrites its files, joins the cluster or sets policies."""
+    has_own_files: bool = True
+    """Whether ``folder`` is the user's."""
+    uses_reference_files: bool = False
+    """Whether reference files fill the gaps. They depend on the series, so all files are read once that is known."""
+    layers: tuple[Path, ...] = ()
+    """The folders from which those files were then read. A later one wins."""
+    orchestration: Orchestration | None = None
+    containers: Mapping[str, Container] = field(default_factory=dict)
+    """The members of a Compose project, by service."""
+    separated_members: frozenset[str] = frozenset()
+    """The members that no Compose command can address alone: replicas, and those of projects on several servers."""
+    unread_settings: Mapping[str, str] = field(default_factory=dict)
+    """By broker, what may give it settings that were not read, such as "the image acme/mq"."""
+    setup_commands: tuple[SourceLine, ...] = field(default=(), repr=False)
+    """The commands in the folder that join brokers or replicate queues, whether or not a run executes them."""
+    isolated_haproxy_file: str = ""
+    """The name of a file whose command gives HAProxy a network of its own. In the copy, it shares keepalived's."""
+    absent_names: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """By proxy, the names of the services that the copy leaves out. They resolve there, but lead nowhere."""
+    haproxy_version: str = ""
+    """The HAProxy version that the files state, such as "2.8" or "2.8.14". Of several, it is the oldest."""
+
+    @property
+    def own_folder(self) -> Path | None:
+        return self.folder if self.has_own_files else None

@@ -1,0 +1,1 @@
+"""Finds the files of a configuration folder, and assigns them to the hosts."""

@@ -1,0 +1,1 @@
+"""Runs an experiment once, measures it, and presents the result to the tests that observe it."""

@@ -1,0 +1,1 @@
+"""Formats the result of ``rmqha fix`` for the terminal."""

@@ -1,0 +1,1 @@
+"""Parses RabbitMQ's definitions: queues, exchanges, bindings, policies and users."""

@@ -1,0 +1,1 @@
+"""Parses Erlang terms, as in advanced.config."""

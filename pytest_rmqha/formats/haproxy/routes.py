@@ -1,0 +1,187 @@
+"""Lists the routes of an HAProxy: for every port, each backend that a client can select, and how it does so.
+
+``binds`` describes a port as the AMQP clients see it, which send no path or host name. A WebSocket client does.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config
+from pytest_rmqha.formats.haproxy.binds import (
+    FAMILY,
+    MAX_PORTS_PER_RANGE,
+    NO_TCP_PORT,
+    BindLine,
+    find_link,
+    list_bind_lines,
+    parse_port_range,
+)
+from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, list_tests, may_be_met
+from pytest_rmqha.formats.haproxy.parser import (
+    BackendServer,
+    Section,
+    find_option_value,
+    get_word,
+    list_backend_rules,
+    read_sections,
+)
+from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
+from pytest_rmqha.formats.route import PortRoute, RouteServer
+
+_PATH_FETCH = re.compile(r"(?:path|url)(?:_beg|_dir|_end)?")
+"""Matches ``path_beg``."""
+_NAME_FETCH = re.compile(r"(?:req\.)?hdr\w*\(host\).*|req[._]ssl_sni.*|ssl_fc_sni.*", re.IGNORECASE)
+"""Matches ``hdr(host)`` and ``req.ssl_sni``."""
+_UPGRADE_FETCH = re.compile(r"(?:req\.)?hdr\w*\((?:upgrade|connection)\).*", re.IGNORECASE)
+"""Matches ``hdr(Upgrade)``, which every WebSocket client sends."""
+_HOST_NAME = re.compile(r"\w[\w-]{0,62}(?:\.[\w-]{1,63})*", re.ASCII)
+"""Matches ``mq.example.com``."""
+_ACCESS_RULE = re.compile(
+    r"tcp-request \w+ (?:reject|silent-drop|expect-proxy layer4 (?:if|unless))\b"
+    r"|http-request (?:deny|reject|silent-drop|tarpit|auth|redirect|return)\b"
+    r"|redirect\b"
+)
+"""Matches ``tcp-request connection reject if !office`` and ``http-request auth``."""
+_PROXY_OPTIONS = ("send-proxy", "send-proxy-v2", "send-proxy-v2-ssl", "send-proxy-v2-ssl-cn")
+
+
+def read_routes(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[PortRoute]:
+    """Yield the routes of every TCP port that other hosts can reach."""
+    haproxy = find_haproxy_config(files)
+    if haproxy is None:
+        return
+    sections = read_sections(haproxy, environment)
+    for bind in list_bind_lines(sections):
+        ports = parse_port_range(bind.address)
+        if ports is None or NO_TCP_PORT.match(bind.address) or bind.address.startswith(LOOPBACK):
+            continue
+        for port in range(ports.first, ports.last + 1)[:MAX_PORTS_PER_RANGE]:
+            route = PortRoute(
+                file=haproxy,
+                line=bind.line,
+                host=bind.address.rpartition(":")[0],
+                port=port,
+                expects_proxy="accept-proxy" in bind.options,
+                is_in_range=ports.first != ports.last,
+            )
+            yield from _follow_bind(route, bind, sections)
+
+
+def _follow_bind(route: PortRoute, bind: BindLine, sections: Sequence[Section]) -> Iterator[PortRoute]:
+    """Continue a route through a bind, which may be an inner one of a chain."""
+    frontend = bind.section
+    if route.tls is None and bind.terminates_tls:
+        requires_certificate = find_option_value(bind.options, "verify") == "required"
+        route = replace(route, tls=True, requires_certificate=requires_certificate)
+    if "strict-sni" in bind.options or _may_refuse(frontend, route.port, tls=bind.terminates_tls):
+        route = replace(route, is_selective=True)
+
+    unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
+    backends = {section.name: section for section in unvisited if section.is_backend}
+    for rule in list_backend_rules(frontend):
+        is_selected = _is_selected_by_port(rule.words, frontend, ClientTraits(tls=bind.terminates_tls, port=route.port))
+        if is_selected is False:
+            continue
+        backend = backends.get(rule.words[1])
+        if backend is None:
+            yield route  # a name that is computed for each request, so the servers are unknown
+        elif is_selected:
+            yield from _follow_backend(route, backend, unvisited)
+            return
+        else:
+            yield from _follow_backend(_add_condition(route, rule.words, frontend), backend, unvisited)
+        if backend is None or _may_catch_any_client(rule.words, frontend):
+            route = replace(route, is_selective=True)
+    yield from _follow_backend(route, frontend, unvisited)
+
+
+def _may_refuse(section: Section, port: int, tls: bool | None = None) -> bool:
+    """Return whether the section has an access rule that may apply to the test client."""
+    client = ClientTraits(tls=tls, port=port, may_send_names=True)
+    rules = [directive.words for directive in section.find_all() if _ACCESS_RULE.match(" ".join(directive.words))]
+    return any(may_be_met(rule, section, client) for rule in rules)
+
+
+def _is_selected_by_port(rule: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
+    """Return whether a rule applies to all clients of a port, or None if that depends on the client."""
+    if any(test[0] not in ("dst_port", "ssl_fc") for test, _ in list_tests(rule, section)):
+        return None
+    return is_met(rule, section, client)
+
+
+def _may_catch_any_client(rule: Sequence[str], section: Section) -> bool:
+    """Return whether a rule may take a client that has not asked for its backend, and so hide the later ones."""
+    for (fetch, *_), is_negated in list_tests(rule, section):
+        is_asked_for = any(pattern.fullmatch(fetch) for pattern in (_PATH_FETCH, _NAME_FETCH, _UPGRADE_FETCH))
+        if is_negated or not is_asked_for:
+            return True
+    return False
+
+
+def _add_condition(route: PortRoute, rule: Sequence[str], section: Section) -> PortRoute:
+    """Add what a client must send for the rule to apply to it."""
+    for (fetch, *patterns), is_negated in list_tests(rule, section):
+        if _UPGRADE_FETCH.fullmatch(fetch):
+            continue
+        paths = [pattern for pattern in patterns if pattern.startswith("/")]
+        if _PATH_FETCH.fullmatch(fetch) and paths and not is_negated and "reg" not in patterns:
+            route = replace(route, paths=(*route.paths, *paths))
+            continue
+
+        route = replace(route, is_selective=True)
+        if _NAME_FETCH.fullmatch(fetch) and patterns and _HOST_NAME.fullmatch(patterns[-1]) and not is_negated:
+            route = replace(route, server_name=patterns[-1])
+    return route
+
+
+def _follow_backend(route: PortRoute, backend: Section, sections: Sequence[Section]) -> Iterator[PortRoute]:
+    if _may_refuse(backend, route.port):
+        route = replace(route, is_selective=True)
+
+    final_servers = []
+    for server in _select_servers(backend, route.port):
+        if link := find_link(server.address, sections):
+            yield from _follow_bind(_pass_server(route, server), link, sections)
+        else:
+            final_servers.append(server)
+    if final_servers:
+        servers = tuple(_describe_server(server, route) for server in final_servers)
+        yield replace(_pass_server(route, final_servers[0]), servers=servers)
+
+
+def _select_servers(backend: Section, port: int) -> list[BackendServer]:
+    for rule in backend.find_all("use-server"):
+        if _is_selected_by_port(rule.words, backend, ClientTraits(port=port)):
+            return [server for server in backend.servers if get_word(rule.words, 1) in server.names]
+    return [server for server in backend.servers if not server.is_disabled]
+
+
+def _pass_server(route: PortRoute, server: BackendServer) -> PortRoute:
+    """If HAProxy starts TLS itself, the listener behind it does not concern the client."""
+    if route.tls is None and server.find_last("ssl", "no-ssl") == "ssl":
+        return replace(route, tls=False)
+    return route
+
+
+def _describe_server(server: BackendServer, route: PortRoute) -> RouteServer:
+    host, _, port_text = FAMILY.sub("", server.address).partition(":")
+    port = None
+    if port_text.isdecimal():
+        port = int(port_text)
+    elif not port_text:
+        port = route.port
+    elif port_text[0] in "+-" and port_text[1:].isdecimal():  # an offset from the client's port
+        port = route.port + int(port_text)
+
+    sends_proxy = any(server.find_last(option, f"no-{option}") == option for option in _PROXY_OPTIONS)
+    return RouteServer(
+        host=host,
+        port=port,
+        file=route.file,
+        line=server.line,
+        is_checked=server.is_checked,
+        sends_proxy=sends_proxy,
+    )

@@ -1,0 +1,1 @@
+"""Parses the stream proxies in nginx's configuration."""

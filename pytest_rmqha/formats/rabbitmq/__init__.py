@@ -1,0 +1,1 @@
+"""Parses RabbitMQ's settings, environment and plugins."""

@@ -1,0 +1,1 @@
+"""Parses shell scripts, without running them."""

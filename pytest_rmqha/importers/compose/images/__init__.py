@@ -1,0 +1,1 @@
+"""Finds out what the image of a Compose service contains and does."""

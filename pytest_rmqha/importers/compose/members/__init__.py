@@ -1,0 +1,1 @@
+"""Turns Compose services into brokers and proxies, with their files."""

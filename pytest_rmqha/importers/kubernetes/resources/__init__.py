@@ -1,0 +1,1 @@
+"""Reads and edits Kubernetes resources, and the values of Helm charts."""

@@ -1,0 +1,1 @@
+"""Recognises inputs that cannot be imported, and says what to do instead."""

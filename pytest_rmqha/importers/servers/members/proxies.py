@@ -1,0 +1,130 @@
+"""Works out which hosts of a folder of server files run a proxy."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from pytest_rmqha.base.text.advice import (
+    Command,
+    advise,
+    quote_path,
+)
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.formats.config_file import find_file
+from pytest_rmqha.importers.common.listing import Listing, read_head
+from pytest_rmqha.importers.common.network import list_source_addresses
+from pytest_rmqha.importers.overrides import StatedRole, draft_roles
+from pytest_rmqha.importers.refusals.collecting import advise_collecting
+from pytest_rmqha.importers.servers.folder.main_files import (
+    HAPROXY_CFG,
+    KEEPALIVED_CONF,
+    MAIN_FILES,
+    PROXY_KINDS,
+    is_backup,
+)
+from pytest_rmqha.importers.servers.members.members import SHARED_FILES_ONLY, DraftMember, Members
+from pytest_rmqha.model.findings.notes import format_list
+
+_CONDITIONAL_HOST = re.compile(r"^\s*@\^?([\w.-]+)\s", re.MULTILINE)
+"""Captures ``lb1`` in ``@lb1 priority 101`` or ``@^lb1 priority 100``. A shared keepalived.conf names its hosts so."""
+_HAPROXY_SERVER = re.compile(r"^[ \t]*server[ \t]+\S+[ \t]+\S", re.MULTILINE)
+"""Matches ``server mq1 198.18.0.1:5672``, in a file that is not parsed because nothing is known to load it."""
+
+
+def add_proxies(members: Members) -> None:
+    """Add the hosts with HAProxy to the members, or else those with nginx."""
+    proxies = []
+    for name in dict.fromkeys(_list_possible_hosts(members)):
+        proxy = _read_proxy(members, name)
+        if proxy and not members.check_ignored(proxy):
+            proxies.append(proxy)
+
+    has_haproxy = any(proxy.is_haproxy for proxy in proxies)
+    for proxy in proxies:
+        if has_haproxy and not proxy.is_haproxy:
+            _mark_unused(members, proxy)
+        else:
+            members.proxies.append(proxy)
+
+    if len(members.proxies) == 1:
+        members.notes.assume(
+            "There is one proxy, because the folder has one set of its files. If there are more, give each a "
+            "sub-folder, or name them under roles in rmqha.yaml."
+        )
+    for proxy in members.proxies:
+        proxy.claim_address(list_source_addresses(proxy.vrrp_statements), members.proxies)
+
+
+def _list_possible_hosts(members: Members) -> list[str]:
+    names = members.list_hosts_with(PROXY_KINDS) + members.overrides.list_names(StatedRole.PROXY)
+    shared_files = members.layout.shared.main
+    if KEEPALIVED_CONF in shared_files:
+        keepalived_conf = members.open_tree(SHARED_FILES_ONLY).read_system_file(MAIN_FILES[KEEPALIVED_CONF])
+        if keepalived_conf:
+            names += _CONDITIONAL_HOST.findall(keepalived_conf.text)
+    if not names and PROXY_KINDS.intersection(shared_files):
+        return ["proxy"]
+    return names
+
+
+def _read_proxy(members: Members, name: str) -> DraftMember | None:
+    """Return the host's HAProxy if that has servers, or else its nginx if that forwards TCP."""
+    proxy = members.create(name, "balancer")
+    if any(section.servers for section in proxy.sections):  # the package's own file serves nothing
+        return proxy
+
+    if not members.check_ignored(proxy):
+        _reject_unread_servers(proxy, members.layout.listing)
+    if proxy.vrrp_statements:
+        got = "keepalived on a host without a haproxy.cfg that has servers"
+        expected = "keepalived beside HAProxy, the only use of it that can be tested"
+        advice = advise_collecting(when="to add the hosts' haproxy.cfg")
+        note = "HAProxy must then be running, also on a standby. To test without the VIP, leave keepalived.conf out"
+        members.problems.add(UserInputError("proxy", got, expected, [advice], note=note), decisive=True)
+        return None
+
+    _mark_unused(members, proxy)
+    nginx_files = proxy.tree.select_nginx()
+    if not nginx_files:
+        return None
+    return DraftMember(name=name, tree=proxy.tree, files=nginx_files, hostname=proxy.hostname, address=proxy.address)
+
+
+def _mark_unused(members: Members, proxy: DraftMember) -> None:
+    members.used.difference_update(file.origin for file in proxy.files)
+
+
+def _is_fragment_with_servers(name: str, path: Path, haproxy_folder: Path) -> bool:
+    """Return whether a file such as ``services.d/amqp.cfg``, in or just below HAProxy's folder, declares servers."""
+    is_nearby = haproxy_folder in (path.parent, path.parent.parent)
+    is_fragment = path.suffix == ".cfg" and path.name != HAPROXY_CFG
+    if not is_nearby or not is_fragment:
+        return False
+    parent_name = str(Path(name).parent).removesuffix(".d")  # is_backup would reject every folder named *.d
+    if is_backup(path.stem) or is_backup(parent_name):
+        return False
+    return _HAPROXY_SERVER.search(read_head(path)) is not None
+
+
+def _reject_unread_servers(proxy: DraftMember, listing: Listing) -> None:
+    """Raise UserInputError if the servers are in further files, which only HAProxy's command line would name."""
+    main_file = find_file(proxy.files, HAPROXY_CFG)
+    if main_file is None:
+        return
+
+    folder = main_file.origin.parent
+    unread = [name for name, path in listing.files.items() if _is_fragment_with_servers(name, path, folder)]
+    if not unread:
+        return
+
+    drop_in_folder = quote_path(folder / "conf.d")
+    sources = " ".join(quote_path(listing.folder / name) for name in unread)
+    command = Command(f"mkdir -p {drop_in_folder} && mv {sources} {drop_in_folder}")
+    alternatives = [
+        advise(command, when="if HAProxy loads these files"),
+        advise(draft_roles([proxy.name], StatedRole.IGNORE), when="to test without this proxy"),
+    ]
+    got = f"no server in {HAPROXY_CFG}, but some in {format_list(unread)}"
+    expected = f"servers in {HAPROXY_CFG} or conf.d/*.cfg, which are the files that a run loads"
+    raise UserInputError("HAProxy's servers", got, expected, alternatives)

@@ -1,0 +1,1 @@
+"""What a run or a plan finds: verdicts, symptoms, assumptions, known failures and notes."""

@@ -1,0 +1,49 @@
+"""Describes the end of a release series' support, and what is assumed about an unknown or unstated series."""
+
+from __future__ import annotations
+
+from datetime import date
+
+from pytest_rmqha.model.releases import RELEASES
+from pytest_rmqha.model.releases.series import Series
+
+
+def describe_ended_support(series: str, today: date) -> str:
+    """Return when the support of a known series ended, or an empty string if it has not."""
+    last_day = RELEASES[series].end_of_support
+    source = RELEASES[series].support_source
+    if today <= last_day:
+        return ""
+    return f"support for RabbitMQ {series}, including commercial support, ended on {last_day} ({source})"
+
+
+def describe_assumed_series(series: str) -> str:
+    """Return the warning for a run of the user's files on the default series."""
+    return f"your brokers run RabbitMQ {series}, the default. Results differ by series: state yours with --rmq-version"
+
+
+def describe_asked_patch(asked: str, running: str = "") -> str:
+    """Return the warning that a patch release selects only its series. ``running`` is the real one, if it is known."""
+    if running:
+        fact = f"the brokers ran {running}"
+    else:
+        fact = "that selects only its series, so the brokers may run another patch release"
+    advice = f"To test exactly {asked}, name an image such as rabbitmq:{asked}-management"
+    return f"RabbitMQ {asked} was asked for, but {fact}. {advice}"
+
+
+def describe_assumed_expectations(unknown_series: str, series: Series) -> str:
+    """Return the expectations that an unknown series takes over from ``series``."""
+    expectations = [f"the metadata store is {series.store.capitalize()}"]
+    if not series.has_mirrors:
+        expectations.append("classic queues are not mirrored")
+    if not series.has_partition_strategies:
+        expectations.append("cluster_partition_handling has no effect")
+    if not series.allows_transient_queues:
+        expectations.append("transient queues must be exclusive")
+    if series.delivery_limit:
+        expectations.append(f"quorum queues have a delivery limit of {series.delivery_limit}")
+    if series.waits_for_disconnected:
+        expectations.append("they wait consumer_disconnected_timeout for the consumers of a lost node")
+    heading = f"RabbitMQ {unknown_series} is not a known series, so it is judged by the expectations for {series.name}"
+    return f"{heading}: {'; '.join(expectations)}"

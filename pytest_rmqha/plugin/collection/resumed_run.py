@@ -1,0 +1,116 @@
+"""Applies ``--rmq-resume`` to a session: inherits the seed, and finds the tests that have a verdict already."""
+
+from __future__ import annotations
+
+import hashlib
+import sys
+from collections.abc import Sequence
+
+import pytest
+
+from pytest_rmqha.backends.common.upgrade_files import load_files_for
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.findings.notes import format_list
+from pytest_rmqha.plugin.planning.config_base import read_deployed
+from pytest_rmqha.plugin.planning.inputs import SessionInputs
+from pytest_rmqha.plugin.stash import EARLIER, RUN, is_dry_run
+from pytest_rmqha.results.model import StackIdentity
+from pytest_rmqha.results.runs import identity, resume
+from pytest_rmqha.results.runs.digests import compute_code_digests, compute_config_digest, compute_keyed_digests
+from pytest_rmqha.results.runs.resume import Resumed
+from pytest_rmqha.settings.settings import Settings
+
+RESUMED: pytest.StashKey[Resumed] = pytest.StashKey()
+MAX_NAMED_TESTS = 5
+ALL_PENDING = "a session that selects every test without a verdict in that run"
+SAME_SELECTION = "use the same paths, -k, -m and --rmq-shard as that run"
+
+
+def begin(config: pytest.Config, settings: Settings) -> Settings:
+    """Return the settings to continue with. Raise UserInputError if the run to resume cannot be read."""
+    config.stash[EARLIER] = resume.read_earlier(settings)
+    return resume.inherit_seed(settings, config.stash[EARLIER])
+
+
+def load_settled(config: pytest.Config, inputs: SessionInputs) -> Resumed:
+    """Return the verdicts of the earlier run, if any, and record the digests that a later run will compare."""
+    settings = inputs.settings
+    earlier = config.stash[EARLIER]
+    resumed = config.stash[RESUMED] = Resumed(run="")  # without an earlier run, nothing is settled
+    if earlier is None and is_dry_run(config):  # no manifest is written, so nothing reads the digests
+        return resumed
+
+    digest = _compute_input_digest(settings, inputs.files, is_exact=False)
+    keyed = compute_keyed_digests(inputs.files, _compute_input_digest(settings, inputs.files, is_exact=True))
+    # sys.modules holds only the last of several conftest files.
+    code = compute_code_digests([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
+    images = identity.requested_images(settings, inputs.topology)
+    facts = config.stash[RUN].facts
+    facts |= {"config_digest": digest, "keyed_digests": keyed, "code_sha256": code, "images_asked": images}
+
+    if earlier is not None:
+        resumed = resume.resume(earlier, settings, digest, code, images, keyed)
+        facts["settled_on"] = identity.inherited_stack(earlier)
+    config.stash[RESUMED] = resumed
+    return resumed
+
+
+def _compute_input_digest(settings: Settings, files: Configuration, *, is_exact: bool) -> str:
+    """Return the digest of the tested files, with an upgrade's new files and a rollout's readable deployed ones."""
+    digest = compute_config_digest(settings, files, is_exact=is_exact)
+    if settings.new_config and settings.upgrade_steps:
+        new_files = load_files_for(settings, files, settings.upgrade_steps[-1].after)
+        new_digest = compute_config_digest(settings, new_files, is_exact=is_exact)
+        digest = hashlib.sha256(f"{digest} {new_digest}".encode()).hexdigest()
+    if not settings.rollout:
+        return digest
+    try:
+        deployed_digest = compute_config_digest(settings, read_deployed(settings, files), is_exact=is_exact)
+    except UserInputError:  # the rollout itself reports unusable files
+        return digest
+    return hashlib.sha256(f"{digest} {deployed_digest}".encode()).hexdigest()
+
+
+def refuse_another_stack(config: pytest.Config) -> None:
+    """Raise UserInputError if the stack that has just started differs from that of the earlier run."""
+    earlier = config.stash[EARLIER]
+    facts = config.stash[RUN].facts
+    if earlier is None:
+        return
+    try:
+        resume.check_same_stack(earlier, StackIdentity.model_validate(facts))
+    except UserInputError:
+        # No test ran on the refused stack, so a later run must not be compared with it.
+        for key in identity.STACK_FIELDS:
+            facts.pop(key, None)  # type: ignore[misc]  # the keys are not literals
+        raise
+
+
+def is_requested(config: pytest.Config) -> bool:
+    return config.stash[EARLIER] is not None
+
+
+def refuse_empty_selection(config: pytest.Config) -> None:
+    """Raise UserInputError for a resuming session without scenarios, whose success would hide the earlier result."""
+    earlier = config.stash[EARLIER]
+    assert earlier is not None
+    remedy = f"{SAME_SELECTION}, or run without {resume.OPTION}"
+    raise UserInputError(resume.OPTION, f"{earlier.run}, and no scenario is selected", ALL_PENDING, remedy)
+
+
+def has_failed(config: pytest.Config) -> bool:
+    """Return whether the earlier run has a failure, which fails this session too."""
+    return RESUMED in config.stash and bool(config.stash[RESUMED].failed)
+
+
+def refuse_partial_selection(resumed: Resumed, selected: Sequence[pytest.Item]) -> None:
+    """Raise UserInputError if this session omits a test that the earlier run left without a verdict."""
+    if omitted := sorted(resumed.pending - {item.nodeid for item in selected}):
+        got = f"{resumed.run}, without {format_list(omitted, MAX_NAMED_TESTS)}"
+        raise UserInputError(resume.OPTION, got, ALL_PENDING, SAME_SELECTION)
+
+
+def format_earlier_problems(config: pytest.Config) -> list[str]:
+    """Return the summary's lines about the failures and losses of the earlier run."""
+    return config.stash[RESUMED].lines() if RESUMED in config.stash else []

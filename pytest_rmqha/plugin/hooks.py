@@ -1,0 +1,243 @@
+"""The hooks of a session that uses the plugin. ``activation`` registers them, and each delegates to another module.
+
+A stack is *disposable* if the run creates it in containers. Otherwise it is the user's servers, which need more care.
+Where one hook has several jobs, each has its own function, and ``specname`` names the hook.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Generator
+
+import pytest
+
+from pytest_rmqha.backends.choice import get_backend, is_disposable
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.waiting import scale_budgets
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.plugin.collection.order import list_final_restarts
+from pytest_rmqha.plugin.collection.uncollected import narrowed
+from pytest_rmqha.plugin.lifecycle import ending
+from pytest_rmqha.plugin.lifecycle.beginning import IS_LATE, is_worker
+from pytest_rmqha.plugin.lifecycle.beginning import read_settings as read_settings  # released as plugin.read_settings
+from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
+from pytest_rmqha.plugin.output import allure_view, live, server_reports
+from pytest_rmqha.plugin.output.header import describe_tested_stack
+from pytest_rmqha.plugin.pytest_internals import XDIST_SESSION
+from pytest_rmqha.plugin.runtest import inapplicable, recorder
+from pytest_rmqha.plugin.runtest.recorder import (
+    build_record,
+    is_scenario,
+    is_unsuccessful,
+    record_phase,
+    refuse_unwatched,
+    require_verdict,
+    to_no_verdict,
+)
+from pytest_rmqha.plugin.stash import ACCEPTED, CHOSEN, CONFIGURATION, FINAL_RESTARTS, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.plugin.usage import BY_RUNNING_TEST
+from pytest_rmqha.results.migrations.former_names import find_former_nodeid, to_present_nodeid
+from pytest_rmqha.results.model import FAILED, PASSED
+from pytest_rmqha.results.runs.records import ScenarioRecord
+
+pytest_plugins = (
+    "pytest_rmqha.plugin.lifecycle.stack_fixture",
+    "pytest_rmqha.plugin.runtest.repetition",
+    "pytest_rmqha.plugin.runtest.stage_fixture",
+    "pytest_rmqha.plugin.output.plain_test_risks",
+    "pytest_rmqha.plugin.output.plain_tracebacks",
+    "pytest_rmqha.plugin.output.terminal_summary",
+)
+
+
+def pytest_unconfigure(config: pytest.Config) -> None:
+    scale_budgets(1.0)
+    live.end(config)
+    if CLEAN_STOP in config.stash:
+        config.stash[CLEAN_STOP].restore()
+
+
+def pytest_report_header(config: pytest.Config) -> list[str]:
+    return [clean(line) for line in config.stash[SETTINGS].header()]
+
+
+@pytest.hookimpl(specname="pytest_report_collectionfinish")
+def pytest_report_late_header(config: pytest.Config) -> list[str]:
+    """Print the header after collection if the plugin was activated too late for pytest's own."""
+    return pytest_report_header(config) if config.stash[IS_LATE] and _wants_header(config) else []
+
+
+@pytest.hookimpl(specname="pytest_terminal_summary")
+def pytest_report_header_at_end(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    """Print the header, which has the seed, at the end if a running test has activated the plugin."""
+    if BY_RUNNING_TEST in config.stash and _wants_header(config):
+        for line in [*pytest_report_header(config), *describe_tested_stack(config)]:
+            terminalreporter.write_line(line)
+
+
+def _wants_header(config: pytest.Config) -> bool:
+    return config.get_verbosity() >= 0 and not config.getoption("no_header", False)
+
+
+def pytest_report_collectionfinish(config: pytest.Config, items: list[pytest.Item]) -> list[str]:
+    return describe_tested_stack(config, items)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection(session: pytest.Session) -> None:
+    """Let the command line name a renamed test by its former node id."""
+    session.config.args[:] = map(to_present_nodeid, session.config.args)
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Let -k and --deselect match a renamed test by its former name."""
+    if former := find_former_nodeid(item.nodeid):
+        _, _, former_name = former.partition("::")
+        item.extra_keyword_matches.add(former_name)
+        deselected_prefixes = tuple(item.config.option.deselect or ())
+        if former.startswith(deselected_prefixes):
+            item.config.option.deselect.append(item.nodeid)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_rmqha_topology(config: pytest.Config) -> Topology:
+    settings = config.stash[SETTINGS]
+    backend = get_backend(settings)
+    return backend.preview_topology(settings) if is_dry_run(config) else backend.read_topology(settings)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtestloop(session: pytest.Session) -> object:
+    """Run no test in a plan. A result other than None keeps pytest's own loop from being called."""
+    return True if session.config.stash[SETTINGS].plan else None
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Start the run. pytest also calls this after a usage error, in which case nothing is written."""
+    config = session.config
+    settings = config.stash[SETTINGS]
+    if not is_disposable(settings) and server_reports.has_started(config):
+        server_reports.require_private(config)
+    chosen = [item for item in session.items if is_scenario(item)]
+    config.stash[CHOSEN] = chosen
+    config.stash[FINAL_RESTARTS] = list_final_restarts(chosen)
+    if chosen and not is_dry_run(config) and not is_worker(config):
+        _start_run(config, chosen)
+
+
+def _start_run(config: pytest.Config, chosen: list[pytest.Item]) -> None:
+    """Show the status line and write the first manifest. In a parallel run, the controller does both later."""
+    settings = config.stash[SETTINGS]
+    is_serial = not config.pluginmanager.hasplugin(XDIST_SESSION)
+    if is_serial:
+        live.begin(config, chosen, ending.load_estimates(config, chosen))
+    config.stash[RUN].facts["narrowed"] = narrowed(config)
+    if ACCEPTED not in config.stash:  # collection has ended with a usage error
+        return
+
+    deployment = config.stash[CONFIGURATION].deployment
+    if deployment.is_inferred:
+        config.stash[RUN].facts["deployment"] = get_backend(settings).describe_deployment(deployment, settings)
+    if is_serial:
+        recorder.write_progress(config, [item.nodeid for item in chosen])
+
+
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
+    """Require a verdict from the test. As the innermost wrapper, it does not count the audit that follows."""
+    if not is_scenario(pyfuncitem):
+        return (yield)
+    with require_verdict(pyfuncitem):
+        return (yield)
+
+
+@pytest.hookimpl(specname="pytest_runtest_setup", tryfirst=True)
+def pytest_seed_scenario(item: pytest.Item) -> None:
+    if is_scenario(item):
+        random.seed(item.config.stash[SETTINGS].seed_of(item.nodeid))
+
+
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, object]:
+    """Report a scenario as undecided if one of its fixtures skips."""
+    try:
+        return (yield)
+    except pytest.skip.Exception as skipped:
+        if not is_scenario(item) or inapplicable.REASON in item.stash:
+            raise
+        raise to_no_verdict(skipped) from None
+
+
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
+    """Report a scenario as undecided if it is not a plain function, because its verdicts were not recorded."""
+    result = yield
+    if is_scenario(item):
+        refuse_unwatched(item)
+    return result
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Save a scenario's record after its teardown, and as soon as an earlier phase has not passed."""
+    if not is_scenario(item):
+        return (yield)
+
+    final_record = record_phase(item, call)
+    report = yield
+    if call.when == "teardown":
+        allure_view.begin(item)  # a test that ended in its setup was never called
+    if final_record is not None:
+        _end_scenario(item, final_record)
+    elif is_unsuccessful(item):
+        recorder.save_record(item, build_record(item))
+    return report
+
+
+def _end_scenario(item: pytest.Item, record: ScenarioRecord) -> None:
+    """Save and publish the record, and stop a run in which no further scenario can or may be tried."""
+    recorder.save_record(item, record)
+    allure_view.finish(item, record)
+    item.config.hook.pytest_rmqha_scenario_ended(config=item.config, record=record)
+    if not is_disposable(item.config.stash[SETTINGS]) and _must_spare_servers(item, record):
+        item.session.shouldfail = f"the servers get no further fault after {' '.join(record.ids)}"
+    elif record.outcome == FAILED and record.exception and record.exception.stack_not_up:
+        item.session.shouldfail = "the stack does not start"  # every further scenario would repeat this failure
+
+
+def _must_spare_servers(item: pytest.Item, record: ScenarioRecord) -> bool:
+    """Return whether a message was lost, or the stack has not recovered by itself."""
+    from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK  # pytest must import it first, as a plugin
+
+    if STACK not in item.config.stash:  # it did not come up, or the scenario reads only the files
+        return record.outcome != PASSED
+    return bool(record.safety_failures) or item.config.stash[STACK].needs_rebuild
+
+
+@pytest.hookimpl(specname="pytest_collection", wrapper=True)
+def pytest_collection_on_servers(session: pytest.Session) -> Generator[None, object, object]:
+    """Write no report if a run on servers is refused or interrupted before it starts."""
+    try:
+        return (yield)
+    finally:
+        config = session.config
+        if not is_disposable(config.stash[SETTINGS]) and not server_reports.has_started(config):
+            server_reports.keep_previous(config)
+
+
+@pytest.hookimpl(specname="pytest_collection", wrapper=True)
+def pytest_collection_of_plan(session: pytest.Session) -> Generator[None, object, object]:
+    """Keep a plan from writing pytest's cache. The plugins that write it have applied --lf and --nf by then."""
+    try:
+        return (yield)
+    finally:
+        if session.config.stash[SETTINGS].plan:
+            for name in ("lfplugin", "nfplugin"):
+                session.config.pluginmanager.set_blocked(name)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    ending.finish(session)

@@ -1,0 +1,1 @@
+"""Begins and ends a session: its images, its stack, signals and the result."""

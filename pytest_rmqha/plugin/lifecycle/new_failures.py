@@ -1,0 +1,60 @@
+"""Tells new failures from known ones while a run goes on, so that ``-x`` stops only at a new one."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.model.findings.notes import format_count
+from pytest_rmqha.plugin import pytest_internals
+from pytest_rmqha.plugin.stash import DESELECTED, RECORDS, RUN, SETTINGS
+from pytest_rmqha.results.known.comparison import compare_run
+from pytest_rmqha.results.known.entries import FAILING
+from pytest_rmqha.results.known.problems import find_standings, is_covered
+from pytest_rmqha.results.model import FAILED, ScenarioRecord
+from pytest_rmqha.results.runs import manifest
+from pytest_rmqha.results.verdict.problems import collect_test_problems
+
+IS_NEW = "rmqha_is_new"
+"""An attribute of the report of a scenario that has not passed. It also travels from a pytest-xdist worker."""
+IS_KNOWN = "rmqha_is_known"
+"""Another such attribute. A test that is undecided is neither new nor known."""
+
+
+def mark_report(config: pytest.Config, report: pytest.TestReport, record: ScenarioRecord) -> None:
+    """Say on the report how the test compares, given the tests that have run so far."""
+    stash = config.stash
+    if not stash[SETTINGS].fail_on_new or "baseline" not in stash[RUN].facts:
+        return
+    records = [*(other for other in stash[RECORDS] if other.nodeid != record.nodeid), record]
+    deselected = stash[DESELECTED]
+    compared = compare_run(manifest.build(stash[RUN], stash[SETTINGS], records, deselected, (), exit_status=None))
+    problems = collect_test_problems(record)
+    is_new = any(not find_standings(problem, compared).isdisjoint(FAILING) for problem in problems)
+    setattr(report, IS_NEW, is_new)
+    setattr(report, IS_KNOWN, record.outcome == FAILED and all(is_covered(problem, compared) for problem in problems))
+
+
+def take_over_maxfail(config: pytest.Config) -> None:
+    """Count the failures for ``-x`` and ``--maxfail`` in pytest's place, which would count the known ones too."""
+    maxfail = config.getoption("maxfail", 0)
+    if not maxfail or not config.stash[SETTINGS].fail_on_new:
+        return
+    config.option.maxfail = 0
+    pytest_internals.disable_xdist_maxfail(config)
+    config.pluginmanager.register(_NewFailureCounter(config, maxfail), "rmqha-maxfail")
+
+
+class _NewFailureCounter:
+    def __init__(self, config: pytest.Config, maxfail: int) -> None:
+        self._config = config
+        self._maxfail = maxfail
+        self._failed_tests: set[str] = set()
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if not getattr(report, IS_NEW, report.failed):  # any failure of an ordinary test counts
+            return
+        self._failed_tests.add(report.nodeid)
+        session = self._config.pluginmanager.get_plugin("session")
+        if isinstance(session, pytest.Session) and len(self._failed_tests) >= self._maxfail:
+            session.shouldfail = f"stopping after {format_count(len(self._failed_tests), 'new failure')}"

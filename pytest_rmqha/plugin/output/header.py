@@ -1,0 +1,120 @@
+"""The part of the session's header that is known only after collection."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import pytest
+
+from pytest_rmqha.backends.choice import get_backend
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.text.escaping import escape
+from pytest_rmqha.base.text.short_paths import shorten_paths
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.deployment import UsualSubstitution
+from pytest_rmqha.importers.describe import describe, format_description
+from pytest_rmqha.model.releases.support import describe_asked_patch
+from pytest_rmqha.plugin.markers import MARKS
+from pytest_rmqha.plugin.planning import config_base, new_config
+from pytest_rmqha.plugin.planning.agreement import wants_only_answer
+from pytest_rmqha.plugin.planning.upgrade import format_steps
+from pytest_rmqha.plugin.runtest.notes import describe_series_assumptions, greets_ports
+from pytest_rmqha.plugin.stash import (
+    ACCEPTED,
+    CONFIGURATION,
+    DESELECTED,
+    ENGINE,
+    SETTINGS,
+    get_verbosity,
+    is_command_output,
+)
+from pytest_rmqha.results.verdict.requests import list_requested_ids, list_unmet_requests
+from pytest_rmqha.rules.preflight.peers import describe_two_node_cluster
+from pytest_rmqha.settings.settings import Settings, list_compose_images
+
+
+def describe_tested_stack(config: pytest.Config, selected: Sequence[pytest.Item] = ()) -> list[str]:
+    """Return the lines about the engine, the images and the configuration, or none if no test needs them."""
+    settings = config.stash[SETTINGS]
+    if CONFIGURATION not in config.stash:
+        return []
+    files = config.stash[CONFIGURATION]
+    unmet_requests = _describe_unmet_requests(config, selected)
+    if files.own and is_command_output(config) and wants_only_answer(config):
+        lines = [*config_base.format_header(config), *unmet_requests]
+        return _describe_engine(config) + [escape(line) for line in lines]
+    lines = _describe_images(settings, files)
+    lines += _describe_files(config, files, selected)
+    lines += format_steps(config)
+    lines += new_config.format_header(config)
+    lines += describe_two_node_cluster(files.brokers, settings.series)
+    if settings.own_files is not None:
+        lines += config_base.format_header(config)
+    return _describe_engine(config) + [escape(line) for line in [*lines, *unmet_requests]]
+
+
+def _describe_unmet_requests(config: pytest.Config, selected: Sequence[pytest.Item]) -> list[str]:
+    """Return a line for each scenario that was asked for, but will not run."""
+    if ACCEPTED not in config.stash:  # no scenario was collected, or the selection was refused
+        return []
+    settings = config.stash[SETTINGS]
+    requested_ids = list_requested_ids(scenario=settings.scenario, upgrade_to=settings.upgrade_to)
+    selected_ids = {name for item in selected for name in item.stash[MARKS].ids}
+    deselected = config.stash[DESELECTED]
+    requests = list_unmet_requests(requested_ids, selected_ids, deselected)
+    return [f"{request.id} was asked for, but will not run: {request.reason}" for request in requests]
+
+
+def _describe_engine(config: pytest.Config) -> list[str]:
+    if ENGINE not in config.stash:
+        return []
+    lines = [config.stash[ENGINE]]
+    is_worker = hasattr(config, "workerinput")  # it would measure the other workers
+    if ACCEPTED in config.stash and not is_worker:
+        settings = config.stash[SETTINGS]
+        get_backend(settings).warn_if_busy(settings, lines.append)
+    return lines
+
+
+def _describe_images(settings: Settings, files: Configuration) -> list[str]:
+    origin = "from the Compose file" if files.deployment.compose_file else "from the deployment"
+    series_origin = settings.sources["version"]
+    if files.deployment.is_image_assumed and not settings.image:
+        origin = series_origin = "assumed"
+    lines = [f"{role} image: {tag} ({origin})" for role, tag in list_compose_images(settings, files.topology)]
+    if settings.is_series_detected:
+        series = settings.unknown_series or settings.series
+        lines.append(f"RabbitMQ series: {series}, {series_origin}")
+    lines += [f"ASSUMED: {text}" for text in describe_series_assumptions(settings)]
+    for patch in (settings.asked_patch, *settings.asked_upgrade_patches):
+        if patch and settings.servers is None:
+            lines.append(f"ASSUMED: {describe_asked_patch(patch)}")
+    return lines
+
+
+def _describe_files(config: pytest.Config, files: Configuration, selected: Sequence[pytest.Item]) -> list[str]:
+    settings = config.stash[SETTINGS]
+    lines = []
+    if files.deployment.is_inferred:
+        description = get_backend(settings).describe_deployment(files.deployment, settings)
+        if is_command_output(config) and get_verbosity(config) <= 0:
+            unusual = [text for text in description.substitutions if not isinstance(text, UsualSubstitution)]
+            description = replace(description, substitutions=tuple(unusual))
+        lines = format_description(description)
+    elif is_command_output(config):  # pytest's header, which names the topology, is not printed
+        lines = _describe_topology(settings, files)
+
+    if settings.own_files is not None:
+        origin = files.origin(greets_ports=greets_ports(config, selected))
+        lines += [shorten_paths(line, files.own) for line in origin]
+    elif not settings.is_reference:
+        lines.append("configuration: reference files only; use --rmq-deployment to test yours")
+    return [clean(line) for line in lines]
+
+
+def _describe_topology(settings: Settings, files: Configuration) -> list[str]:
+    title = "the reference stack" if settings.is_reference else "the topology"
+    description = replace(describe(files.deployment), version=str(settings.series))
+    _, *details = format_description(description)
+    return [f"{title} {settings.subject}", *details]

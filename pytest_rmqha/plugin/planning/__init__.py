@@ -1,0 +1,1 @@
+"""Reads the inputs of a session, and works out its plan."""

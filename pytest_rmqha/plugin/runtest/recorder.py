@@ -1,0 +1,417 @@
+"""Builds the ScenarioRecord of a test from its phases, and requires every scenario to record a verdict."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from typing import Literal, SupportsFloat
+
+import pytest
+
+from pytest_rmqha.backends.clients.debug_log import warn_on_error
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.text.location import Location, format_locations
+from pytest_rmqha.base.waiting import format_error
+from pytest_rmqha.checkers.deferral import defer_failures
+from pytest_rmqha.checkers.verdict import recording
+from pytest_rmqha.deployment.shipped import suites_folder
+from pytest_rmqha.errors import (
+    UNCHECKED_REST,
+    DiagnosedError,
+    HarnessError,
+    InvariantNotUpheld,
+    NoVerdict,
+    add_further_error,
+    get_further_errors,
+)
+from pytest_rmqha.execution.experiments.divergence import Divergence
+from pytest_rmqha.model.findings.verdict import CLEANS_UP, Outcome, Verdict
+from pytest_rmqha.plugin.markers import MARKS
+from pytest_rmqha.plugin.planning.agreement import accept_deviations, compares_failures, runs_profile_on_copy
+from pytest_rmqha.plugin.runtest import inapplicable
+from pytest_rmqha.plugin.runtest.leads import collect_leads
+from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, RUNBOOK, UPGRADE_STEP, collect_notes
+from pytest_rmqha.plugin.runtest.observations import OBSERVED
+from pytest_rmqha.plugin.stash import CHOSEN, DESELECTED, EARLIER, MEASURED, RECORDS, RUN, SETTINGS
+from pytest_rmqha.report.allure.verdict import write_verdict
+from pytest_rmqha.report.wording.upgrade import list_step_properties
+from pytest_rmqha.results.migrations.former_names import find_former_nodeid
+from pytest_rmqha.results.model import (
+    ACCEPTED,
+    FAILED,
+    HARNESS,
+    PASSED,
+    SKIPPED,
+    SUCCESSFUL,
+    UNDECIDED,
+    Check,
+    Error,
+    Manifest,
+    Measured,
+    ScenarioRecord,
+    worst,
+)
+from pytest_rmqha.results.runs import manifest, resume
+from pytest_rmqha.results.verdict.repairs import mark_faults, mark_test
+from pytest_rmqha.scenarios.catalogue import PROFILES, PROMISE
+
+MAX_MESSAGE = 2000
+"""Characters of an error message that are stored. The first line of an arbitrary exception can be of any length."""
+OUTCOMES: dict[Outcome, Literal["passed", "failed", "undecided"]] = {
+    Outcome.HELD: "passed",
+    Outcome.UNDECIDED: "undecided",
+    Outcome.BROKEN: "failed",
+}
+
+
+@dataclass
+class Phases:
+    """What the setup, call and teardown of one test have produced so far."""
+
+    outcomes: list[str] = field(default_factory=list)
+    """One for each phase and each verdict. The worst is the outcome of the test."""
+    seconds: float = 0.0
+    error: Error | None = None
+    """The first error."""
+    verdicts: tuple[Verdict, ...] = ()
+    was_called: bool = False
+    watched: bool = False
+    """Whether the test function ran within ``require_verdict``."""
+    reported_verdict: Verdict | None = None
+    """The verdict for which ``error`` was raised, if it says nothing else."""
+    error_symptoms: tuple[str, ...] = ()
+    divergence: Divergence | None = None
+    """It is found after the verdicts were recorded, when the logs of a failed test are searched."""
+
+    def keep_first_error(self, error: BaseException) -> None:
+        if self.error is not None:
+            return
+        self.error = to_error(error)
+        if isinstance(error, DiagnosedError):
+            self.error_symptoms = tuple(error.symptoms)
+        if isinstance(error, DiagnosedError) and error.verdicts and not error.known_defects:
+            self.reported_verdict = error.verdicts[0]
+
+    def list_symptoms(self) -> list[tuple[str, ...]]:
+        """Return the symptoms of each failed check, and those of the error."""
+        of_checks = [verdict.symptoms for verdict in self.verdicts if verdict.outcome is Outcome.BROKEN]
+        return [*of_checks, self.error_symptoms]
+
+    def describe_error(self) -> Error | None:
+        """Return the error. A shared experiment may have raised it for a verdict that this test has not recorded."""
+        if self.error is None:
+            return None
+        return replace(self.error, repeats_check=self.reported_verdict in self.verdicts)
+
+
+PHASES: pytest.StashKey[Phases] = pytest.StashKey()
+
+
+def is_scenario(item: pytest.Item) -> bool:
+    return MARKS in item.stash and bool(item.stash[MARKS].ids)
+
+
+def to_check(verdict: Verdict) -> Check:
+    return Check(
+        checker=verdict.checker,
+        outcome=OUTCOMES[verdict.outcome],
+        message=str(verdict.reason),
+        value=_to_number(verdict.measured),
+        unit=verdict.unit or ("s" if verdict.measure else ""),  # every service level is a duration
+        limit=_to_number(verdict.budget),
+        is_minimum=verdict.is_minimum,
+        total=verdict.total,
+        metric=verdict.measure,
+        accepted=verdict.is_accepted,
+        locations=tuple(verdict.locations),
+        findings=tuple(verdict.findings),
+        fix=verdict.fix,
+        severity=verdict.severity,
+        risks_loss=verdict.risks_loss,
+        subjects=verdict.subjects,
+        blames_machine=verdict.blames_machine,
+        excused_value=_to_number(verdict.excused_value),
+        is_worst_case=verdict.is_worst_case,
+    )
+
+
+def _to_number(value: object) -> float | None:
+    """Return None for anything but a number. A user's checker must not make the manifest invalid."""
+    return float(value) if isinstance(value, SupportsFloat) else None
+
+
+def to_error(error: BaseException) -> Error:
+    name = type(error).__name__
+    further_errors = tuple(map(_first_line, get_further_errors(error)))
+    if not isinstance(error, DiagnosedError):
+        message = format_error(error) if str(error) else ""
+        return Error(name, _first_line(message), further_errors=further_errors)
+    return Error(
+        type=name,
+        message=_first_line(error.args[0] if error.args else ""),
+        locations=tuple(error.locations),
+        findings=tuple(clean(finding) for finding in error.findings),
+        stack_not_up=error.stack_not_up,
+        known_defects=error.known_defects,
+        check=to_check(error.verdicts[0]).name if error.verdicts else error.check,
+        blames_machine=error.blames_machine,
+        further_errors=further_errors,
+        further_checks=tuple(map(_name_further_check, get_further_errors(error).values())),
+        further_locations=tuple(map(_get_locations, get_further_errors(error).values())),
+        is_failed_recovery=error.is_failed_recovery,
+        subject=error.subject,
+        further_subjects=tuple(map(_get_subject, get_further_errors(error).values())),
+    )
+
+
+def _get_subject(error: BaseException) -> str:
+    return error.subject if isinstance(error, DiagnosedError) else ""
+
+
+def _get_locations(error: BaseException) -> tuple[Location, ...]:
+    return tuple(error.locations) if isinstance(error, DiagnosedError) else ()
+
+
+def _name_further_check(error: BaseException) -> str:
+    """Return "" for an error of the harness, and for failed checks, whose subjects a name cannot hold."""
+    if not isinstance(error, InvariantNotUpheld) or error.verdicts:
+        return ""
+    return error.check or CLEANS_UP
+
+
+def _first_line(message: object) -> str:
+    lines = clean(str(message)).strip().splitlines()
+    return lines[0][:MAX_MESSAGE] if lines else ""
+
+
+def format_verdict(verdict: Verdict) -> str:
+    """Return the line that ``ScenarioRecord.verdicts`` and the JUnit property ``rmq.verdict`` hold."""
+    check = to_check(verdict)
+    numbers = ""
+    if check.value is not None and check.limit:
+        numbers = f" (measured {check.value:g}, budget {check.limit:g})"
+    return f"{verdict.word} {check.checker}: {check.summary}{format_locations(check.locations)}{numbers}"
+
+
+@contextmanager
+def require_verdict(item: pytest.Item) -> Iterator[None]:
+    """Record the verdicts of a test function. Raise NoVerdict if it records none, or ends with a skip or an xfail."""
+    phases = item.stash.setdefault(PHASES, Phases())
+    phases.watched = True
+    with recording() as verdicts, accept_deviations(item):
+        try:
+            with _make_every_check(item):
+                yield
+        except (pytest.skip.Exception, pytest.xfail.Exception) as skip:
+            if inapplicable.REASON in item.stash:
+                raise
+            raise to_no_verdict(skip) from None
+        finally:
+            phases.verdicts = tuple(verdicts)
+            # A failed verdict counts even if the test caught its exception.
+            phases.outcomes += [ACCEPTED if verdict.is_accepted else OUTCOMES[verdict.outcome] for verdict in verdicts]
+    if not phases.verdicts:
+        raise NoVerdict(
+            "the scenario recorded no result, and a plain assert records none. End it with "
+            "verify(history, <checkers>) or judge(<verdicts>)"
+        )
+
+
+def _make_every_check(item: pytest.Item) -> contextlib.AbstractContextManager[None]:
+    """Let a promise of the gate go on after a failure on a copy, so that one subject cannot hide another.
+
+    Any other promise does so only if failures are compared. A user's own may rely on ``judge`` to raise.
+    """
+    if item.stash[MARKS].kind == PROMISE and (compares_failures(item.config) or _is_gate_on_copy(item)):
+        return defer_failures(lambda verdicts: save_failures(item, verdicts))
+    return contextlib.nullcontext()
+
+
+def _is_gate_on_copy(item: pytest.Item) -> bool:
+    is_shipped = item.path.resolve().is_relative_to(suites_folder().resolve())
+    return is_shipped and item.stash[MARKS].profile == PROFILES[0] and runs_profile_on_copy(item.config)
+
+
+def add_verdicts(item: pytest.Item, verdicts: Sequence[Verdict]) -> None:
+    """Record verdicts that were reached outside the test function."""
+    phases = item.stash.setdefault(PHASES, Phases())
+    phases.verdicts += tuple(verdicts)
+    phases.outcomes += [OUTCOMES[verdict.outcome] for verdict in verdicts]
+
+
+def add_divergence(item: pytest.Item, divergence: Divergence | None) -> None:
+    """Let the record name a diverged quorum queue in the checks that it explains."""
+    item.stash.setdefault(PHASES, Phases()).divergence = divergence
+
+
+def to_no_verdict(skip: BaseException) -> NoVerdict:
+    """Return the error for a scenario that ended with a skip or an xfail."""
+    return NoVerdict(
+        f"the scenario ended as {type(skip).__name__.lower()} ({skip}). Use rmq_requires or rmq_profile to deselect "
+        "a scenario that does not apply"
+    )
+
+
+def refuse_unwatched(item: pytest.Item) -> None:
+    """Raise NoVerdict for a test whose call did not go through ``require_verdict``."""
+    if not item.stash.setdefault(PHASES, Phases()).watched:
+        raise NoVerdict("the verdicts of this test could not be recorded: write it as a plain function")
+
+
+def is_unsuccessful(item: pytest.Item) -> bool:
+    return worst(item.stash[PHASES].outcomes) not in SUCCESSFUL
+
+
+def record_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioRecord | None:
+    """Record one phase, and return the record after the last. JUnit reads the properties of the teardown report."""
+    phases = item.stash.setdefault(PHASES, Phases())
+    error = call.excinfo.value if call.excinfo else None
+    outcome = classify(error)
+    phases.outcomes.append(outcome)
+    phases.seconds += call.duration
+
+    # A test that turns out not to apply ends with a skip, which is not an error.
+    is_deselection = outcome == SKIPPED and inapplicable.REASON in item.stash
+    if error is not None and not is_deselection:
+        phases.keep_first_error(error)
+    if call.when == "call":
+        phases.was_called = True
+    if call.when != "teardown":
+        return None
+
+    if not phases.was_called and worst(phases.outcomes) == PASSED:
+        phases.outcomes.append(UNDECIDED)
+        phases.keep_first_error(NoVerdict("pytest did not call the test: omit --setup-only and --setup-plan"))
+    record = build_record(item)
+    if inapplicable.list_as_deselected(item, record):
+        return None
+    item.user_properties += properties(record)
+    return record
+
+
+def save_record(item: pytest.Item, record: ScenarioRecord) -> None:
+    """Replace the test's record, and write the manifest so far."""
+    records = item.config.stash[RECORDS]
+    records[:] = [known for known in records if known.nodeid != item.nodeid]
+    if not inapplicable.list_as_deselected(item, record):
+        records.append(record)
+    write_progress(item.config, [chosen.nodeid for chosen in item.config.stash[CHOSEN]])
+
+
+def save_failures(item: pytest.Item, verdicts: Sequence[Verdict], error: BaseException | None = None) -> None:
+    """Record the failures of a test that has not ended, so that they count if the process is killed.
+
+    ``error`` is what its experiment has raised. It counts only if it is a failure of the stack.
+    """
+    failures = tuple(verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN)
+    if failures:
+        error = InvariantNotUpheld(str(failures[0]))
+        error.verdicts = failures
+        if compares_failures(item.config):  # even if these failures are known, a merge must not pass
+            add_further_error(error, UNCHECKED_REST, NoVerdict("the session ended during the test"))
+    if error is not None and classify(error) == FAILED:
+        phases = Phases([FAILED], verdicts=failures)
+        phases.keep_first_error(error)
+        save_record(item, build_record(item, phases))
+
+
+def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRecord:
+    """Return the record so far. A failure is recorded at once, because the session can end before teardown does."""
+    phases = phases or item.stash[PHASES]
+    marks = item.stash[MARKS]
+    verdicts = phases.divergence.annotate(phases.verdicts) if phases.divergence else phases.verdicts
+    record = ScenarioRecord(
+        ids=marks.ids,
+        nodeid=item.nodeid,
+        kind=marks.kind,
+        outcome=worst(phases.outcomes),
+        seconds=phases.seconds,
+        measured=item.stash.get(MEASURED, Measured()),
+        verdicts=tuple(map(format_verdict, verdicts)),
+        error=str(phases.error or ""),
+        accepted=tuple(format_verdict(verdict) for verdict in phases.verdicts if verdict.is_accepted),
+        costs=tuple(dict.fromkeys(verdict.cost for verdict in phases.verdicts if verdict.cost)),
+        checks=tuple(map(to_check, verdicts)),
+        exception=phases.describe_error(),
+        notes=collect_notes(item),
+        runbook=item.stash.get(RUNBOOK, ()),
+        upgrade=item.stash.get(UPGRADE_STEP, None),
+        campaign=item.stash.get(CAMPAIGN, None),
+        former_nodeid=find_former_nodeid(item.nodeid),
+    )
+    if record.outcome == FAILED and OBSERVED in item.stash:
+        record = replace(record, observed=item.stash[OBSERVED].abnormal_state)
+    if record.outcome == FAILED and record.kind == PROMISE:
+        record = replace(record, leads=collect_leads(item, record, phases.list_symptoms()))
+    faults = item.config.stash[RUN].facts.get("outages", {}).get(record.measured.experiment, ())
+    return mark_test(record, mark_faults(faults, [record]))
+
+
+def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
+    """Return the record as JUnit properties."""
+    rows: list[tuple[str, object]] = [("rmq.scenario", name) for name in record.ids]
+    rows += [("rmq.kind", record.kind), ("rmq.outcome", record.outcome)]
+    if record.former_nodeid:
+        rows.append(("rmq.former_nodeid", record.former_nodeid))
+    if record.measured.outage is not None:
+        rows.append(("rmq.outage.seconds", round(record.measured.outage, 3)))
+    if record.measured.needed_repair:
+        rows.append(("rmq.outage.needed_repair", "true"))
+    if record.measured.at_risk is not None:
+        rows.append(("rmq.at_risk", record.measured.at_risk))
+    waits = {"ordinary_outage": record.measured.ordinary_outage, "longest_delay": record.measured.longest_delay}
+    for name, wait in waits.items():
+        if wait is not None:
+            rows += [(f"rmq.{name}.seconds", wait.seconds), (f"rmq.{name}.precision", wait.precision)]
+    rows += [(f"rmq.{name}", getattr(record.measured, name)) for name in ("lost", "undecided", "duplicated", "unknown")]
+    if record.upgrade:
+        rows += list_step_properties(record.upgrade)
+    return rows + [("rmq.verdict", line) for line in record.verdicts]
+
+
+def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: int | None) -> Manifest:
+    records = config.stash[RECORDS]
+    deselected_tests = config.stash[DESELECTED]
+    deselected = {test.nodeid for test in deselected_tests}
+    selected = [nodeid for nodeid in selected if nodeid not in deselected]
+    own_results = manifest.build(
+        config.stash[RUN], config.stash[SETTINGS], records, deselected_tests, selected, exit_status=exit_status
+    )
+    earlier = config.stash.get(EARLIER, None)
+    return own_results if earlier is None else resume.take_over(own_results, earlier)
+
+
+def write_progress(config: pytest.Config, selected: Sequence[str], exit_status: int | None = None) -> None:
+    """Write the manifest and Allure's verdict so far, which are what a killed run leaves.
+
+    An error in writing either does not stop the run, and is reported at the end of the session.
+    """
+    with contextlib.suppress(OSError):
+        data = manifest.serialise(build_manifest(config, selected, exit_status))
+        manifest.write_running(config.stash[RUN].folder, data)
+    with warn_on_error("write the verdict so far for Allure"):
+        write_allure_verdict(config)
+
+
+def write_allure_verdict(config: pytest.Config) -> None:
+    """Write the verdict into ``--alluredir``, if that is set. A worker knows only its part of the run."""
+    results = config.getoption("allure_report_dir", None)
+    if results and not hasattr(config, "workerinput"):
+        folder = config.stash[RUN].folder
+        stored = manifest.read_manifest(folder, asked_by="--alluredir")  # only the stored manifest is masked
+        write_verdict(config.invocation_params.dir / results, stored, folder)
+
+
+def classify(error: BaseException | None) -> str:
+    """Return the outcome for an exception. An assertion is a failure of the stack; anything else is a harness error."""
+    if error is None:
+        return PASSED
+    if isinstance(error, NoVerdict):
+        return UNDECIDED
+    if isinstance(error, pytest.skip.Exception):
+        return SKIPPED
+    if isinstance(error, AssertionError | pytest.fail.Exception) and not isinstance(error, HarnessError):
+        return FAILED
+    return HARNESS

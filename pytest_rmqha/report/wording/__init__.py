@@ -1,0 +1,1 @@
+"""Words the results once, for the terminal, the HTML report and CI."""

@@ -1,0 +1,1 @@
+"""Brings the manifests of earlier formats up to date."""

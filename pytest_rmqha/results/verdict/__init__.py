@@ -1,0 +1,1 @@
+"""Derives the verdict, its causes and the exit code from a manifest."""

@@ -1,0 +1,1 @@
+"""Rules for the definitions: queues, policies, routes and users."""

@@ -1,0 +1,132 @@
+"""Diagnosis rules for dead-lettering that the definitions ask for, and that the broker does not give."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import replace
+
+from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, ROUTING_KEY
+from pytest_rmqha.formats.definitions.declared_queues import DeclaredQueue, get_name, get_object
+from pytest_rmqha.formats.definitions.definitions import Entry
+from pytest_rmqha.model import releases
+from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.model.queues.queue import DEAD_LETTER_STRATEGY, Queue, quote_name
+from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE
+from pytest_rmqha.rules.engine import remedies
+from pytest_rmqha.rules.engine.context import Context
+from pytest_rmqha.rules.engine.entries import find_policy_doubt, list_defined
+from pytest_rmqha.rules.engine.examples import Example, FileTexts, definitions_json, queue_json
+from pytest_rmqha.rules.engine.rule import Certainty, Place, always, finder_rule
+
+DOWNGRADED = "definitions.downgraded-dead-lettering"
+FALLS_BACK = "without the overflow setting reject-publish, the broker dead-letters at most once"
+REJECT_PUBLISH = (
+    "Set overflow to reject-publish in the policy that applies to the queue, or x-overflow in its arguments, in place "
+    "of any other value. Its publishers must then expect a full queue to reject messages. "
+    f"{remedies.SET_POLICY_OR_REDECLARE}"
+)
+_AT_LEAST_ONCE = {"x-queue-type": "quorum", f"x-{EXCHANGE}": "failed", f"x-{DEAD_LETTER_STRATEGY}": "at-least-once"}
+
+
+@finder_rule(
+    id=DOWNGRADED,
+    title="At-least-once dead-lettering is not in effect",
+    severity=Severity.LOSS,
+    claims={Certainty.DEFECT: always},
+    source="rabbitmq.com/docs/quorum-queues",
+    message=FALLS_BACK,
+    fix=REJECT_PUBLISH,
+    example=Example(
+        before=queue_json(_AT_LEAST_ONCE), after=queue_json({**_AT_LEAST_ONCE, "x-overflow": "reject-publish"})
+    ),
+)
+def find_downgraded_dead_lettering(context: Context) -> Iterator[Place]:
+    series = context.stack.series
+    if series is not None and releases.SAFE_DEAD_LETTERING.is_missing_from(series.name):
+        return
+    for source in list_defined(context, "queues", "policies"):
+        for declared in source.list_queues(context):
+            queue = declared.queue
+            is_argument = f"x-{DEAD_LETTER_STRATEGY}" in queue.arguments  # which takes precedence over a policy
+            if is_argument != (source.section == "queues"):
+                continue
+            if queue.asks_for_safe_dead_lettering and "reject-publish" not in queue.stated_overflows:
+                key = f"x-{DEAD_LETTER_STRATEGY}" if is_argument else DEAD_LETTER_STRATEGY
+                detail = f"{queue} can lose dead letters when a broker fails: {FALLS_BACK}"
+                place = source.place(key, detail, depends_on=find_policy_doubt(declared, context))
+                yield replace(place, subject=str(queue))
+
+
+def _build_two_policies(cap: dict[str, object]) -> FileTexts:
+    return definitions_json(
+        queues=[{"vhost": "/", "name": "orders"}],
+        policies=[
+            {"vhost": "/", "name": "dlx", "pattern": "^orders", "priority": 1, "definition": {EXCHANGE: "failed"}},
+            {"vhost": "/", "name": "cap", "pattern": "^orders$", "priority": 10, "definition": cap},
+        ],
+    )
+
+
+@finder_rule(
+    id="definitions.hidden-dead-lettering",
+    title="A policy outranks the one that gives a queue its dead-lettering",
+    severity=Severity.LOSS,
+    claims={Certainty.DEFECT: always},
+    source="rabbitmq.com/docs/parameters",
+    message="only the policy with the highest priority applies to a queue, so the other one's keys have no effect",
+    fix=(
+        "Copy the dead-letter and overflow keys of the outranked policy into this one or, if the loss is intended, "
+        f"list the queue under lossy_queues in the agreement. {remedies.SET_POLICY}"
+    ),
+    example=Example(
+        before=_build_two_policies({"max-length": 100000}),
+        after=_build_two_policies({"max-length": 100000, EXCHANGE: "failed"}),
+    ),
+)
+def find_hidden_dead_lettering(context: Context) -> Iterator[Place]:
+    """Yield the applied policy. It is a defect if a length limit then drops messages, and otherwise a risk."""
+    for source in list_defined(context, "policies"):
+        for declared in source.list_queues(context):
+            queue = declared.queue
+            hidden = _find_hidden_policy(declared, context)
+            if hidden is None:
+                continue
+            doubt = find_policy_doubt(declared, context)
+            if _drops_when_full(queue):
+                effect = "drops its oldest messages when it is full"
+            else:
+                effect = "drops the messages that are rejected or expire"
+                doubt = doubt or "whether its messages are ever rejected or expire"
+            _vhost, hidden_name = get_name(hidden)
+            policies = f"the policy {quote_name(queue.policy)} outranks {quote_name(hidden_name)}"
+            detail = f"{policies}, so {queue} has no dead-letter exchange, and {effect}"
+            yield replace(source.place("name", detail, depends_on=doubt), subject=str(queue))
+
+
+def _find_hidden_policy(declared: DeclaredQueue, context: Context) -> Entry | None:
+    """Return an outranked policy that would give the queue the dead-letter exchange which it lacks."""
+    queue = declared.queue
+    if queue.type == "stream" or queue.setting(EXCHANGE) is not None:
+        return None
+    for policy in declared.outranked:
+        definition = get_object(policy, "definition")
+        if EXCHANGE in definition and not _receives_dead_letters(queue, definition, context):
+            return policy
+    return None
+
+
+def _receives_dead_letters(queue: Queue, definition: Entry, context: Context) -> bool:
+    """Return whether the policy dead-letters to this queue, which is then exempt on purpose, to avoid a cycle."""
+    exchange = definition[EXCHANGE]
+    if exchange == DEFAULT_EXCHANGE:
+        return definition.get(ROUTING_KEY) == queue.name
+    for binding in context.stack.definitions.list_entries("bindings"):
+        ends = (binding.get("vhost"), binding.get("source"), binding.get("destination"))
+        if ends == (queue.vhost, exchange, queue.name):
+            return True
+    return False
+
+
+def _drops_when_full(queue: Queue) -> bool:
+    return math.isfinite(queue.capacity(message_size=1)) and not queue.rejects_publishes

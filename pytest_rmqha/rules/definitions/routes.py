@@ -1,0 +1,128 @@
+"""Diagnosis rules for routes that lead to no queue."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from pytest_rmqha.formats.definitions.dead_letter_routes import (
+    EXCHANGE,
+    ROUTING_KEY,
+    DeadLetterRoute,
+    list_dead_letter_routes,
+)
+from pytest_rmqha.formats.definitions.declared_queues import get_name
+from pytest_rmqha.model.findings.notes import format_list
+from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.model.queues.queue import describe, quote_name
+from pytest_rmqha.rules.engine import remedies
+from pytest_rmqha.rules.engine.context import Context
+from pytest_rmqha.rules.engine.entries import list_defined
+from pytest_rmqha.rules.engine.examples import Example, FileTexts, definitions_json, queue_json
+from pytest_rmqha.rules.engine.rule import Certainty, Place, always, describe_unread, finder_rule
+
+UNBOUND_ROUTE = "definitions.unbound-dead-letter-route"
+LOST_ROUTE = "definitions.lost-dead-letter-route"
+BIND_ROUTE = (
+    "Bind a durable queue to the dead-letter exchange with this key, in the running cluster too, or correct the key or "
+    f"the exchange. {remedies.SET_POLICY_OR_REDECLARE}"
+)
+MAX_SHOWN = 3
+
+
+def _build_binding(queue: str, key: str) -> FileTexts:
+    arguments = {"x-dead-letter-exchange": "requeue", "x-dead-letter-routing-key": "orders"}
+    binding = {"source": "requeue", "destination": queue, "destination_type": "queue", "routing_key": key}
+    return definitions_json(
+        queues=[{"vhost": "/", "name": "orders"}, {"vhost": "/", "name": "retry", "arguments": arguments}],
+        exchanges=[{"vhost": "/", "name": "requeue", "type": "direct"}],
+        bindings=[{"vhost": "/", **binding}],
+    )
+
+
+@finder_rule(
+    id=UNBOUND_ROUTE,
+    title="Dead letters reach no queue",
+    severity=Severity.LOSS,
+    claims={Certainty.DEFECT: always},
+    source="rabbitmq.com/docs/dlx",
+    message="the broker drops a dead letter that no binding routes to a queue",
+    fix=BIND_ROUTE,
+    example=Example(before=_build_binding("orders", "order"), after=_build_binding("orders", "orders")),
+)
+def find_unbound_routes(context: Context) -> Iterator[Place]:
+    """Yield each route once, as a risk. ``stack_findings`` makes it a defect if it is known to have had a binding."""
+    routes = [route for route in list_dead_letter_routes(context.stack.definitions) if route.is_unbound]
+    routes_by_first_queue = {route.queues[0]: route for route in routes}
+    # An argument takes precedence over a policy.
+    for source in list_defined(context, "queues", "policies") if routes else ():
+        for declared in source.list_queues(context):
+            route = routes_by_first_queue.get(declared.queue)
+            key = _name_setting(route, source.section) if route else ""
+            if route and key in source.settings:
+                del routes_by_first_queue[declared.queue]
+                queues = format_list(route.queues, MAX_SHOWN)
+                detail = f"{route} leads to no durable queue, so the broker drops the dead letters of {queues}"
+                place = source.place(key, detail, depends_on="whether an application adds the binding at run time")
+                yield replace(place, subject=str(route))
+
+
+def _name_setting(route: DeadLetterRoute, section: str) -> str:
+    key = EXCHANGE if route.key is None else ROUTING_KEY
+    return f"x-{key}" if section == "queues" else key
+
+
+@finder_rule(
+    id=LOST_ROUTE,
+    title="A queue has lost its dead-letter route",
+    severity=Severity.LOSS,
+    claims={Certainty.DEFECT: always},
+    source="rabbitmq.com/docs/dlx",
+    message="a queue whose dead-letter exchange a change has removed drops the messages that are rejected or expire",
+    fix=(
+        "Set dead-letter-exchange again, in the queue's arguments or in the one policy that applies to it. "
+        f"{remedies.SET_POLICY_OR_REDECLARE}"
+    ),
+    example=Example(before=queue_json({}), after=queue_json({"x-dead-letter-exchange": "failed"})),
+)
+def find_queues_without_route(context: Context) -> Iterator[Place]:
+    """Yield each queue that has no dead-letter exchange. ``stack_findings`` keeps those that are known to have had one.
+
+    The place is the queue's policy, which may have displaced another, or else the queue.
+    """
+    for source in list_defined(context, "queues", "policies"):
+        for declared in source.list_queues(context):
+            queue = declared.queue
+            section = "policies" if queue.policy else "queues"
+            if source.section != section or queue.setting(EXCHANGE) is not None:
+                continue
+            detail = "neither an argument nor a policy sets a dead-letter exchange"
+            if queue.policy:
+                detail = f"the policy {quote_name(queue.policy)} applies, and sets no dead-letter exchange"
+            place = source.place("name", detail, depends_on="whether the queue had a dead-letter route")
+            yield replace(place, subject=str(queue))
+
+
+@finder_rule(
+    id="definitions.binding-without-queue",
+    title="A binding leads to a queue that is not defined",
+    severity=Severity.LOSS,
+    claims={Certainty.DEFECT: always},
+    source="rabbit_definitions.erl",
+    message="RabbitMQ 4 refuses to import a binding whose queue is missing, and earlier releases drop it silently",
+    fix="Define the queue, or remove the binding.",
+    example=Example(before=_build_binding("order", "orders"), after=_build_binding("orders", "orders")),
+)
+def find_bindings_without_queue(context: Context) -> Iterator[Place]:
+    queues = {get_name(queue) for queue in context.stack.definitions.list_entries("queues")}
+    files = context.stack.configuration
+    doubt = describe_unread(files.unread_definitions) if files else ""
+    for binding in list_defined(context, "bindings"):
+        entry = binding.entry
+        vhost = str(entry.get("vhost"))
+        name = str(entry.get("destination"))
+        is_server_named = name.startswith("amq.")  # rabbitmqctl exports the bindings of exclusive queues
+        if entry.get("destination_type") == "queue" and (vhost, name) not in queues and not is_server_named:
+            subject = f"binding from {entry.get('source')} to {describe('queue', vhost, name)}"
+            detail = f"the {subject} cannot be imported, because that queue is not defined"
+            yield replace(binding.place("destination", detail, depends_on=doubt), subject=subject)

@@ -1,0 +1,1 @@
+"""Rules for the deployment as a whole: its hosts, containers and pods."""

@@ -1,0 +1,1 @@
+"""Defines what a rule is, and applies the rules to a deployment's files."""

@@ -1,0 +1,1 @@
+"""Rules for HAProxy's configuration."""

@@ -1,0 +1,1 @@
+"""Rules for keepalived's configuration."""

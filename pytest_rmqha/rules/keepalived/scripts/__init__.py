@@ -1,0 +1,1 @@
+"""Finds out what keepalived's check and notify scripts do."""

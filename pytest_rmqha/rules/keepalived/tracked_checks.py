@@ -1,0 +1,129 @@
+"""Finds the VRRP instances that serve RabbitMQ, and the checks on which they depend."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.haproxy.binds import list_bind_addresses
+from pytest_rmqha.formats.haproxy.parser import get_word
+from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement, parse_statements
+from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, list_sync_partners
+from pytest_rmqha.model.balancer_system import BalancerSystem
+from pytest_rmqha.rules.engine.context import Context
+
+SENDS_A_REQUEST = re.compile(r"\b(?:curl|wget|socat)\b|\b(?:nc|ncat|netcat)\b(?!.*\s-\w*z)")  # curl URL, not nc -z
+_PATH = re.compile(r"/[^\s\"';|&]+")  # each of the two paths in: script "/bin/sh /etc/keepalived/check.sh"
+
+
+@dataclass(frozen=True)
+class ScriptCheck:
+    """A ``vrrp_script`` block."""
+
+    name: str
+    command: ReadLine
+    """Its ``script`` line."""
+    scripts: tuple[ConfigFile, ...]
+    """The scripts that the command names."""
+    tracked_by: dict[str, ReadLine]
+    """By the name of an instance or a sync group, the line that tracks the check."""
+
+    @property
+    def lines(self) -> list[str]:
+        """The command, and the code of its scripts."""
+        return [self.command.text, *(text for script in self.scripts for _, text in script.bare_lines)]
+
+
+def list_statements(context: Context) -> list[Statement]:
+    return list(parse_statements(context.keepalived.lines))
+
+
+def get_system(context: Context) -> BalancerSystem:
+    systems = context.stack.facts.systems if context.stack.facts else {}
+    return systems.get(context.member.address, BalancerSystem())
+
+
+def find_block(file: ConfigFile | None, number: int, context: Context) -> Statement | None:
+    """Return a statement of the outermost block that has this line."""
+    for statement in reversed(list_statements(context)):
+        if statement.heading.number <= number and statement.heading.file == file:
+            return statement
+    return None
+
+
+def list_checks(context: Context) -> list[ScriptCheck]:
+    statements = list_statements(context)
+    tracking = [statement for statement in statements if statement.inner_blocks == ("track_script",)]
+    checks = []
+    for statement in statements:
+        if statement.outer_kind != "vrrp_script" or statement.keyword != "script":
+            continue
+        name = statement.outer_name
+        paths = _PATH.findall(statement.line.text)
+        checks.append(
+            ScriptCheck(
+                name=name,
+                command=statement.line,
+                scripts=tuple(file for file in context.files if file.is_script and file.target in paths),
+                tracked_by={tracker.outer_name: tracker.line for tracker in tracking if tracker.keyword == name},
+            )
+        )
+    return checks
+
+
+def list_serving_instances(context: Context) -> list[VrrpInstance]:
+    """Return the instances of the tested VIP, with those that move with them. If it is unknown, return all."""
+    facts = context.stack.facts
+    if facts is None or not facts.vip:
+        return list(context.instances)
+    names = set()
+    for instance in context.instances:
+        if facts.vip in instance.vips:
+            names |= {instance.name, *list_sync_partners(instance.name, list_statements(context))}
+    return [instance for instance in context.instances if instance.name in names]
+
+
+def list_foreign_instances(context: Context) -> set[str]:
+    """Return the names of the instances that serve something else, such as a web server."""
+    serving = {instance.name for instance in list_serving_instances(context)}
+    return {instance.name for instance in context.instances} - serving if serving else set()
+
+
+def find_password_include(instance: VrrpInstance, context: Context) -> ReadLine | None:
+    """Return the include of a missing file that directly follows ``auth_type``, where the password belongs."""
+    if "auth_type" not in instance.values:
+        return None
+    type_line = instance.values["auth_type"].line
+    following = [number for number, text in type_line.file.bare_lines[type_line.number :] if text.strip()]
+    for include in context.keepalived.unavailable_includes:
+        if include.file == type_line.file and include.number in following[:1]:
+            return include
+    return None
+
+
+def decides_on_haproxy(line: str, context: Context) -> bool:
+    """Return whether the VIP may rely on this line of a check to leave a frozen HAProxy.
+
+    It does not if only foreign instances run the line, or if another check asks HAProxy's own page.
+    """
+    foreign = list_foreign_instances(context)
+    tracked = [check for check in list_checks(context) if check.tracked_by]
+    serving = [check for check in tracked if not foreign.issuperset(check.tracked_by)]
+    if any(line in check.lines for check in tracked) and not any(line in check.lines for check in serving):
+        return False
+    return not any(asks_monitor_page(check, context) for check in serving if line not in check.lines)
+
+
+def asks_monitor_page(check: ScriptCheck, context: Context) -> bool:
+    """Return whether the check requests one of the ``monitor-uri`` of this balancer's HAProxy."""
+    requests = [text for text in check.lines if SENDS_A_REQUEST.search(text)]
+    for section in context.sections:
+        uri = section.find_last("monitor-uri")
+        if uri is None:
+            continue
+        for bind in list_bind_addresses(section):
+            end_of_url = f":{bind.address.rpartition(':')[2]}{get_word(uri.words, 1)}"
+            if any(end_of_url in request for request in requests):
+                return True
+    return False

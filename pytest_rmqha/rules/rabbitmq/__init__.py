@@ -1,0 +1,1 @@
+"""Rules for the brokers' settings and releases."""

@@ -1,1 +1,0 @@
-"""The pytest plugin's implementation: hooks, markers, fixtures, selection and order of tests, and live output."""

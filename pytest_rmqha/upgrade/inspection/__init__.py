@@ -1,0 +1,1 @@
+"""Compares what each version answers: its API, metrics, alert rules and logs."""

@@ -1,0 +1,41 @@
+"""``rmqha run`` starts pytest locally, and still accepts the options of the former runner container."""
+
+import subprocess
+import sys
+
+import pytest
+
+from pytest_rmqha import cli
+
+
+def run(folder, *words):
+    command = [sys.executable, "-m", "pytest_rmqha.cli", "run", *words]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True)
+
+
+@pytest.mark.slow
+def test_exit_code_and_arguments_are_those_of_pytest(tmp_path):
+    (tmp_path / "test_a.py").write_text("def test_good(): assert 1\ndef test_bad(): assert 0\n")
+
+    selected, unfiltered = run(tmp_path, "--", "-k", "good"), run(tmp_path, "test_a.py")
+
+    assert (selected.returncode, selected.stderr, unfiltered.returncode) == (0, "", 1)
+
+
+@pytest.mark.parametrize("option", ["--engine-socket", "--registry"])
+def test_former_option_says_that_it_has_no_effect(monkeypatch, capsys, option):
+    started = []
+    monkeypatch.setattr("os.execv", lambda _, words: started.append(words[3:]) or sys.exit(0))
+
+    with pytest.raises(SystemExit):
+        cli.main(["run", option, "value", "--plan", "--", "a", "--", "b"])
+
+    assert started == [["--rmq-plan", "a", "--", "b"]]
+    assert f"{option} has no effect" in capsys.readouterr().err
+
+
+def test_images_command_accepts_the_runner_option(monkeypatch, capsys):
+    monkeypatch.setattr("pytest_rmqha.cli.commands.images.find_missing", list)
+
+    assert cli.main(["images", "list", "--runner"]) == 0
+    assert "--runner has no effect" in capsys.readouterr().err

@@ -1,0 +1,228 @@
+"""The first page of the sign-off document is enough to sign, and leads to the rest."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import combinations
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.importers.describe import Description
+from pytest_rmqha.model.findings.notes import Note
+from pytest_rmqha.model.releases.known_hangs import NO_DELIVERIES_AFTER_RESTART, STALE_LEADER, UNANNOUNCED_LEADER
+from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.report.charts.stack_diagram import build_stack_diagram
+from pytest_rmqha.report.html import page
+from pytest_rmqha.report.html.cover import LINES, build_cover
+from pytest_rmqha.report.locales.translator import ENGLISH, LANGUAGES
+from pytest_rmqha.report.wording.overview import summarise_risk
+from pytest_rmqha.results.layout import build_layout, find_layout
+from pytest_rmqha.results.model import (
+    AgreedDeviation,
+    Agreement,
+    Check,
+    Deselected,
+    Manifest,
+    ScenarioRecord,
+    StackHost,
+    StackLayout,
+)
+from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
+from tests.support.summaries import LOSS, make_failed_record, make_record
+
+KILL = make_record("N1", play="kill", outage=4.0, rate=200)
+SLOW = Check("x", "failed", "too slow", 9.0, "s", 5)
+LATE_VIP = replace(SLOW, message="late VIP", metric="failover", accepted=True)
+ACCEPTED = replace(make_record("V1"), outcome="accepted", checks=(LATE_VIP,))
+DEVIATION = AgreedDeviation("V1", "failover", 10, owner="A. Rossi", reason="old switch", expires="2027-01-01")
+KUBERNETES = Description("bus", (), "", "", orchestrator="Kubernetes")
+
+
+def make_manifest(*records: ScenarioRecord, **fields: Any) -> Manifest:
+    return Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **fields})
+
+
+def render(folder: Path, manifest: Manifest, **options: Any) -> str:
+    page.write(manifest, folder, **options)
+    return (folder / "verdict.html").read_text(encoding="utf-8")
+
+
+def read_cover(folder: Path, manifest: Manifest, **options: Any) -> str:
+    return ParsedPage(render(folder, manifest, **options).partition("<nav")[0]).text
+
+
+def test_cover_has_everything_needed_for_sign_off(tmp_path: Path) -> None:
+    manifest = make_manifest(
+        replace(KILL, notes=(Note("known_risk", "a race"),)),
+        make_record("B3", play="restart", outage=36.0),
+        layout=StackLayout((StackHost("mq1", brokers=1), StackHost("mq2", brokers=1)), "10.0.0.9"),
+        stack={"cores": "2", "memory": "7.7 GiB"},
+        deployment=KUBERNETES,
+    )
+    wanted = (
+        "SAFE",
+        "Kubernetes itself",
+        "from a single failure 4.0 s",
+        "confirmed messages lost 0",
+        "from several failures at once 36.0 s",
+        "Broker killed - 0 4.0 s passed",
+        "Network cut - - - not tested",
+        "Next: ",
+        "200 messages/s",
+        "cores: 2, memory: 7.7 GiB",
+        "Known risks (1) see section 1 a race",
+        "your application",
+        "Released by",
+        "its files cannot be verified",
+    )
+
+    cover = read_cover(tmp_path, manifest)
+
+    assert [text for text in wanted if text not in cover] == []
+    assert "VIP 10.0.0.9 mq1 mq2" in ParsedPage(render(tmp_path, manifest)).text
+
+
+def test_cover_has_the_most_serious_problem_first_and_the_terms_of_a_deviation(tmp_path: Path) -> None:
+    failed = [make_failed_record("G1", SLOW), make_failed_record("N2", LOSS)]
+    manifest = make_manifest(*failed, ACCEPTED, agreement=Agreement(deviations=(DEVIATION,)))
+
+    cover = read_cover(tmp_path, manifest)
+
+    assert "Causes, worst first (2) see section 1" in cover
+    assert cover.index("my stack/topology.json:21") < cover.index("54 were lost (N2)") < cover.index("too slow (G1)")
+    assert "V1 · accepted by A. Rossi until 2027-01-01: old switch; late VIP" in cover
+
+
+@pytest.mark.parametrize("lang", ["en", "zh"])
+def test_only_applied_deviations_are_listed_and_they_stay_text(tmp_path: Path, lang: str) -> None:
+    applied = replace(DEVIATION, reason=f"{HOSTILE_TEXT} old switch")
+    unused = replace(DEVIATION, measure="delivery", owner="B. Bianchi")
+    manifest = make_manifest(ACCEPTED, agreement=Agreement(deviations=(applied, unused)))
+
+    document = ParsedPage(render(tmp_path, manifest, lang=lang))
+
+    assert LANGUAGES[lang]("verdict_conditions") in document.text
+    assert "old switch A. Rossi 2027-01-01" in document.text
+    assert "Bianchi" not in document.text
+    assert not FETCHING_TAGS & set(document.tags)
+
+
+@pytest.mark.parametrize("lang", ["en", "zh"])
+def test_long_lists_are_cut_but_no_kind_and_no_open_item_is_hidden(tmp_path: Path, lang: str) -> None:
+    kinds = ("known_risk", "assumption", "loss_by_design", "not_tested")
+    notes = tuple(Note(kind, f"{kind} {number} " * 30) for kind in kinds for number in range(20))
+    failures = [make_failed_record(f"N{number}", replace(SLOW, message=f"slow {number} " * 30)) for number in range(20)]
+    manifest = make_manifest(
+        replace(KILL, notes=notes), *failures, narrowed=["a"], uncollected=["b"], not_reached=["c"]
+    )
+
+    cover = build_cover(page.write(manifest, tmp_path, lang=lang))
+
+    open_items = cover.lists[0]
+    assert len(cover.lists) == 5 and all(cover_list.shown for cover_list in cover.lists)
+    assert (len(open_items.shown), open_items.omitted) == (3, 0)
+    assert sum(sum(cover_list.lines) for cover_list in cover.lists) + len(cover.sentences) <= LINES
+    assert len(cover.causes) < 20
+    assert cover.causes[0].has_details and not cover.causes[-1].has_details
+
+
+def test_every_section_is_in_the_contents_and_every_link_has_a_target(tmp_path: Path) -> None:
+    markup = render(tmp_path, make_manifest(make_failed_record("N1", LOSS), not_reached=["x"]))
+    contents = markup[markup.index("<nav") : markup.index("</nav>")]
+    attributes = ParsedPage(markup).attributes
+    sections = [f"#{value}" for name, value in attributes if name == "id" and str(value).startswith("section-")]
+
+    assert [value for name, value in ParsedPage(contents).attributes if name == "href"] == sections
+    assert {value for name, value in attributes if name == "href"} == set(sections)
+
+
+def test_plot_is_linked_from_wherever_the_document_is_written(tmp_path: Path) -> None:
+    (tmp_path / "r" / "scenarios").mkdir(parents=True)
+    (tmp_path / "r" / "scenarios" / "kill.svg").touch()
+    manifest = make_manifest(KILL, outages={"kill": [{"fault": "rmq1 killed", "seconds": 4.0}]})
+
+    page.write(manifest, tmp_path / "r", into=tmp_path / "signed.html")
+
+    assert (tmp_path / "signed.html").read_text().count('href="r/scenarios/kill.svg"') == 3
+
+
+def test_only_untested_scenarios_that_concern_the_stack_are_printed(tmp_path: Path) -> None:
+    nightly = Deselected("a", ("N3",), "", code="profile", profile="nightly")
+    left_out = [
+        nightly,
+        replace(nightly, ids=("V5",), suits_stack=False),
+        replace(nightly, ids=("S13",), kind="demonstration"),
+        replace(nightly, ids=("N1",)),
+        Deselected("b", ("V1",), "requires a VIP"),
+    ]
+
+    section = render(tmp_path, make_manifest(KILL, left_out=left_out)).partition('id="section-not_tested"')[2]
+    printed, _, folded = section.partition('<details class="screen-only">')
+
+    assert [name for name in ("N3", "V5", "S13", "N1", "V1") if f"<b>{name}</b>" in printed] == ["N3"]
+    assert "requires a VIP" in folded
+
+
+def test_note_without_names_applies_to_the_whole_stack(tmp_path: Path) -> None:
+    markup = render(tmp_path, make_manifest(replace(KILL, notes=(Note("known_risk", "a race"),))))
+
+    assert "the whole stack a race" in ParsedPage(markup).text
+
+
+@pytest.mark.parametrize("brokers", [1, 3, 5, 7, 12])
+@pytest.mark.parametrize(("proxies", "vip"), [(0, ""), (1, ""), (2, "10.0.0.9"), (5, "10.0.0.9")])
+def test_boxes_fit_the_diagram_and_distinguish_long_names(brokers: int, proxies: int, vip: str) -> None:
+    hosts = [StackHost(f"rabbitmq-production-{number}.example.org", brokers=1) for number in range(brokers)]
+    hosts += [StackHost(f"lb{number}", proxies=("haproxy",)) for number in range(proxies)]
+
+    diagram = build_stack_diagram(ENGLISH, StackLayout(tuple(hosts), vip))
+
+    assert diagram is not None
+    assert len(diagram.arrows) == 1 + bool(vip) + bool(proxies)
+    assert len({box.shown.name for box in diagram.boxes if box.kind == "broker"}) == min(brokers, 8)
+    for box in diagram.boxes:
+        assert box.x + box.width <= diagram.width and box.y + box.height <= diagram.height
+        assert len(box.shown.name) * 6 <= box.width
+    for first, second in combinations(diagram.boxes, 2):
+        assert first.x + first.width <= second.x or first.y + first.height <= second.y
+
+
+def test_names_in_the_diagram_stay_text(tmp_path: Path) -> None:
+    layout = StackLayout((StackHost(HOSTILE_TEXT, HOSTILE_TEXT, 1, (HOSTILE_TEXT,)),), HOSTILE_TEXT)
+
+    assert not FETCHING_TAGS & set(ParsedPage(render(tmp_path, make_manifest(KILL, layout=layout))).tags)
+
+
+def test_recorded_layout_equals_the_one_that_an_older_run_implies() -> None:
+    topology = Topology(
+        name="t",
+        brokers=(BrokerSpec("mq", "a", "10.0.0.1"),),
+        balancers=(BalancerSpec("lb", "a", "10.0.0.1"),),
+        vip="10.0.0.9",
+        subnet="",
+        gateway="",
+        network="",
+    )
+    rows = (("a", "10.0.0.1", "eth0", "RabbitMQ (mq), HAProxy, keepalived (lb)"),)
+    deployment = make_manifest(deployment=Description("d", rows, "VIP 10.0.0.9", ""))
+    reference = make_manifest(config_sha256={"mq": {"rabbitmq.conf": ""}, "lb": {"haproxy.cfg": ""}})
+
+    assert build_layout(topology) == StackLayout((StackHost("a", "10.0.0.1", 1, ("haproxy",)),), "10.0.0.9")
+    assert find_layout(deployment) == build_layout(topology)
+    assert find_layout(reference) == StackLayout((StackHost("mq", brokers=1), StackHost("lb", proxies=("haproxy",))))
+
+
+@pytest.mark.parametrize("lang", ["en", "zh"])
+def test_conditions_stay_on_a_cover_full_of_failures(tmp_path: Path, lang: str) -> None:
+    hangs = (STALE_LEADER, UNANNOUNCED_LEADER, NO_DELIVERIES_AFTER_RESTART)
+    notes = tuple(Note("condition", hang.risk) for hang in hangs)
+    failures = [make_failed_record(f"N{number}", replace(SLOW, message=f"slow {number} " * 30)) for number in range(20)]
+    manifest = make_manifest(
+        replace(KILL, notes=notes), *failures, narrowed=["a"], uncollected=["b"], not_reached=["c"]
+    )
+
+    cover = read_cover(tmp_path, manifest, lang=lang)
+
+    assert [note for note in notes if summarise_risk(LANGUAGES[lang], note) not in cover] == []

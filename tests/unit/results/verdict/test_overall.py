@@ -1,0 +1,156 @@
+"""Only promises decide the overall result, and one that did not run is not a pass."""
+
+from __future__ import annotations
+
+import ast
+import re
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.results.verdict.overall import OverallResult, overall_result
+from pytest_rmqha.scenarios import catalogue
+from pytest_rmqha.settings.settings import PROFILES
+from tests.support.manifests import NOT_CHOSEN, left_out, merge, parse, scenario
+from tests.support.run_folders import measured, old_manifest
+
+SUITES = Path(__file__).resolve().parents[4] / "suites"
+
+
+def result_of(data: dict[str, Any]) -> OverallResult:
+    return overall_result(parse(data))
+
+
+def test_run_passes_if_every_promise_ran_and_passed() -> None:
+    result = result_of(old_manifest())
+    assert (result.state, result.failed, result.open) == ("passed", (), ())
+
+
+@pytest.mark.parametrize("outcome", ["failed", "harness", "undecided"])
+def test_a_demonstration_never_counts_against_the_stack(outcome: str) -> None:
+    shown = {**scenario("s", outcome, ids=("S1",)), "kind": "demonstration"}
+    result = result_of(old_manifest("old", measured(), shown))
+    assert (result.state, result.failed, result.verdict) == ("incomplete", (), "undecided")
+    assert [(item.why, item.ids) for item in result.open] == [("blind", ("S1",))], "a loss may go unseen"
+
+
+def test_one_failed_promise_fails_even_an_incomplete_run() -> None:
+    result = result_of(old_manifest("old", measured(outcome="failed"), not_reached=["x"]))
+    assert (result.state, result.failed, result.verdict) == ("failed", ("N1",), "not_safe")
+    assert [item.why for item in result.open] == ["not_reached"]
+
+
+def test_scenario_passes_when_all_its_tests_pass() -> None:
+    records = (measured(("P2",)), {**measured(("P2",), outcome="failed"), "nodeid": "another"})
+    result = result_of(old_manifest("old", *records))
+    assert result.failed == ("P2",)
+
+
+def test_accepted_deviation_makes_the_pass_conditional() -> None:
+    result = result_of(old_manifest("old", measured(outcome="accepted"), exit_status=0))
+    assert (result.state, result.failed, result.verdict) == ("conditions", (), "conditions")
+
+
+@pytest.mark.parametrize(
+    ("fields", "why", "ids"),
+    [
+        ({"left_out": [left_out("n", NOT_CHOSEN)]}, "not_chosen", ("N2",)),
+        ({"left_out": [left_out("n", "belongs to shard 2/3")]}, "shard", ("N2",)),
+        ({"left_out": [left_out("n", "passed already in run-1")]}, "elsewhere", ("N2",)),
+        ({"not_reached": ["n"], "promises": ["N1", "N2"]}, "not_reached", ("N2",)),
+        ({"unfinished": True, "exit_status": None}, "not_reached", ()),
+        ({"promises": ["N1", "V4"]}, "not_collected", ("V4",)),
+        ({"uncollected": ["a.py"]}, "uncollected", ()),
+        ({"narrowed": ["only test_a.py was asked"]}, "narrowed", ()),
+        ({"lacking": ["shard 2/2 is not among the runs"]}, "lacking", ()),
+        ({"exit_status": 3}, "ended", ()),
+        ({"exit_status": 1}, "ended", ()),
+    ],
+)
+def test_promise_without_a_result_leaves_the_run_incomplete(
+    fields: dict[str, Any], why: str, ids: tuple[str, ...]
+) -> None:
+    result = result_of(old_manifest(**fields))
+    assert (result.state, [(item.why, item.ids) for item in result.open]) == ("incomplete", [(why, ids)])
+
+
+def test_reason_for_an_early_end_is_reported() -> None:
+    result = result_of(old_manifest(not_reached=["n"], ended_by="the deadline of 5 minutes has passed", exit_status=2))
+    assert [(item.why, item.detail) for item in result.open] == [
+        ("not_reached", "1"),
+        ("ended", "the deadline of 5 minutes has passed"),
+    ]
+
+
+def test_an_undecided_promise_leaves_the_run_incomplete() -> None:
+    result = result_of(old_manifest("old", measured(outcome="undecided")))
+    assert (result.state, [(item.why, item.ids) for item in result.open]) == ("incomplete", [("undecided", ("N1",))])
+
+
+def test_deselected_demonstration_is_not_an_open_item() -> None:
+    deselected = {**left_out("n", NOT_CHOSEN, ("V6",)), "kind": "demonstration"}
+    assert result_of(old_manifest(left_out=[deselected])).state == "passed"
+    assert result_of(old_manifest(left_out=[{**deselected, "kind": "promise"}])).state == "incomplete"
+
+
+def test_failure_in_the_resumed_run_is_kept() -> None:
+    failing = left_out("n", "FAILED already in run-1: a verdict is never retried")
+    result = result_of(old_manifest(left_out=[failing], exit_status=1))
+    assert (result.state, result.failed) == ("failed", ("N2",))
+
+
+def test_demonstration_that_failed_in_the_resumed_run_still_counts() -> None:
+    failing = {**left_out("n", "FAILED already in run-1: a verdict is never retried", ("S1",)), "kind": "demonstration"}
+    assert [item.why for item in result_of(old_manifest(left_out=[failing], exit_status=1)).open] == ["blind"]
+
+
+def test_a_run_without_a_promise_has_not_passed() -> None:
+    shown = {**old_manifest(), "scenarios": [], "promises": []}
+    assert [item.why for item in result_of(shown).open] == ["nothing"]
+
+
+def test_a_run_and_the_one_that_resumed_it_pass_together() -> None:
+    first = old_manifest("one", measured(), not_reached=["n"], exit_status=2)
+    deselected = [
+        left_out(record["nodeid"], "passed already in one", tuple(record["ids"])) for record in first["scenarios"]
+    ]
+    second = {**old_manifest("two"), "scenarios": [scenario("n", ids=("N2",))], "left_out": deselected}
+
+    assert {result_of(first).state, result_of(second).state} == {"incomplete"}
+    assert result_of(merge([first, second], "whole")).state == "passed"
+
+
+def test_catalogue_lists_the_promises_of_the_suites() -> None:
+    """The catalogue must match the markers, so that a partial run knows which promises it lacks."""
+    ids_by_profile: dict[str, set[str]] = {profile: set() for profile in PROFILES}
+    for file in sorted({*SUITES.glob("test_*.py")} - {SUITES / "test_9_campaign.py"}):  # which is in no profile
+        text = file.read_text(encoding="utf-8")
+        file_profile = re.search(r'^pytestmark = (?:.+\n)*?.*rmq_profile\("(\w+)"\)', text, re.MULTILINE)
+        default = ast.Constant(file_profile[1] if file_profile else "gate")
+        for node in ast.parse(text).body:
+            marks = _marks(node) if isinstance(node, ast.FunctionDef) else {}
+            profile = marks["rmq_profile"].args[0] if "rmq_profile" in marks else default
+            for call in (inner for mark in marks.values() for inner in ast.walk(mark)):  # also in pytest.param
+                if isinstance(call, ast.Call) and getattr(call.func, "attr", "") == "rmq_scenario":
+                    ids_by_profile[ast.literal_eval(profile)] |= _promised(call)
+
+    message = "a profile in catalogue.SHIPPED differs from the markers in suites/: run make scenarios"
+    assert set(catalogue.list_promises("gate")) == ids_by_profile["gate"], message
+    assert set(catalogue.list_promises("nightly")) == ids_by_profile["gate"] | ids_by_profile["nightly"], message
+    assert set(catalogue.list_promises("weekly")) == set().union(*ids_by_profile.values()), message
+
+
+def _marks(function: ast.FunctionDef) -> dict[str, ast.Call]:
+    calls = [
+        decorator
+        for decorator in function.decorator_list
+        if isinstance(decorator, ast.Call) and isinstance(decorator.func, ast.Attribute)
+    ]
+    return {call.func.attr: call for call in calls if isinstance(call.func, ast.Attribute)}
+
+
+def _promised(call: ast.Call) -> set[str]:
+    stated = next((ast.literal_eval(keyword.value) for keyword in call.keywords if keyword.arg == "kind"), None)
+    ids = [ast.literal_eval(argument) for argument in call.args]
+    return {name for name in ids if (stated or catalogue.CATALOGUE[name].kind) == catalogue.PROMISE}

@@ -1,0 +1,53 @@
+"""What the plan states about dead-lettering that the broker does not give."""
+
+import pytest
+
+from pytest_rmqha.model.queues.queue import LossyQueues
+from tests.unit.rules.engine.test_stack_findings import list_stated, policy, quorum
+
+DEAD_LETTERS = {"dead-letter-exchange": "", "dead-letter-routing-key": "failed"}
+AT_LEAST_ONCE = {**DEAD_LETTERS, "dead-letter-strategy": "at-least-once"}
+CAP = {"max-length": 200_000}
+
+
+def find(folder, *policies, **stack):
+    queues = [quorum("orders"), quorum("failed")]
+    findings = list_stated(folder, queues=queues, policies=list(policies), **stack)
+    return [(finding.rule.removeprefix("definitions."), finding.kind, finding.subject) for finding in findings]
+
+
+@pytest.mark.parametrize(
+    ("definition", "is_downgraded"),
+    [
+        (AT_LEAST_ONCE, True),
+        ({**AT_LEAST_ONCE, "overflow": "reject-publish-dlx"}, True),
+        ({**AT_LEAST_ONCE, "overflow": "reject-publish"}, False),
+        ({"dead-letter-strategy": "at-least-once"}, False),
+        (DEAD_LETTERS, False),
+    ],
+)
+def test_at_least_once_needs_reject_publish(tmp_path, definition, is_downgraded):
+    expected = [("downgraded-dead-lettering", "defect", "queue orders in vhost /")] if is_downgraded else []
+
+    assert find(tmp_path, policy(definition, pattern="^orders")) == expected
+
+
+@pytest.mark.parametrize(
+    ("pattern", "definition", "kinds"),
+    [
+        ("^orders", CAP, ["defect"]),
+        ("^orders", {**CAP, "overflow": "reject-publish"}, ["risk"]),
+        ("^orders", {**CAP, **DEAD_LETTERS}, []),
+        ("^failed", CAP, []),
+    ],
+)
+def test_policy_that_outranks_dead_lettering_is_named(tmp_path, pattern, definition, kinds):
+    findings = find(tmp_path, policy(DEAD_LETTERS, "dlx"), policy(definition, "cap", priority=10, pattern=pattern))
+
+    assert findings == [("hidden-dead-lettering", kind, "queue orders in vhost /") for kind in kinds]
+
+
+def test_lossy_queue_may_lack_its_dead_lettering(tmp_path):
+    policies = policy(DEAD_LETTERS, "dlx"), policy(CAP, "cap", priority=10, pattern="^orders")
+
+    assert find(tmp_path, *policies, lossy=[LossyQueues("^orders$", "samples")]) == []

@@ -1,0 +1,79 @@
+"""A file whose structure is broken is a defect, and unusual but valid syntax is not."""
+
+import pytest
+import yaml
+
+from pytest_rmqha.cli.commands.fix import request as fix_request
+from pytest_rmqha.rules.catalogue import ALL_RULES
+from pytest_rmqha.rules.engine.stack_check import make_warning, match_configuration
+from pytest_rmqha.rules.text import structure
+from tests.support.inputs.balancer_pair import EAST, HAPROXY, HAPROXY_TEXT, write_pair
+
+RULES = [rule for rule in ALL_RULES if rule.finder and rule.finder.__module__ == structure.__name__]
+FRONTEND = "frontend more\nbind :5680\n"
+
+
+def find(folder):
+    request = fix_request.read_request(fix_request.build_parser().parse_args([str(folder)]))
+    return match_configuration(RULES, request.files, request.settings.series)
+
+
+@pytest.mark.parametrize(
+    ("file", "text", "rule", "line"),
+    [
+        (EAST, "global_defs {", "keepalived.broken-structure", 19),
+        (EAST, "}", "keepalived.broken-structure", 19),
+        (EAST, "<<<<<<< HEAD", "keepalived.broken-structure", 19),
+        (HAPROXY, FRONTEND + "default_backend AMQP", "haproxy.undefined-backend", 24),
+        (HAPROXY, FRONTEND + "use_backend alive if TRUE", "haproxy.undefined-backend", 24),
+        (HAPROXY, "=======", "haproxy.broken-structure", 22),
+        (HAPROXY, ".if 1", "haproxy.broken-structure", 22),
+        (HAPROXY, ".endif", "haproxy.broken-structure", 22),
+        ("rabbitmq.conf", "default_pass hunter22", "rabbitmq.not-a-setting", 2),
+        ("rabbitmq.conf", "a = '''\nb\n'''\n=======", "rabbitmq.not-a-setting", 5),
+        ("advanced.config", "[{rabbit, []}]", "rabbitmq.invalid-terms", 1),
+        ("enabled_plugins", "[rabbitmq_management rabbitmq_top].", "rabbitmq.invalid-terms", 1),
+    ],
+)
+def test_broken_structure_is_a_defect(file, text, rule, line, tmp_path):
+    matches = find(write_pair(tmp_path, [(file, "", text + "\n")]))
+
+    assert {(match.rule.id, match.number, match.kind) for match in matches} == {(rule, line, "defect")}
+    assert "hunter22" not in make_warning(matches[0]).text
+
+
+@pytest.mark.parametrize(
+    "additions",
+    [
+        {EAST: 'vrrp_script x\n{ # {\nscript "grep \\"}\\" a" ! }\nunknown_word\n}'},
+        {EAST: "global_defs {\ninclude end.conf", "east/etc/keepalived/end.conf": "}"},
+        {EAST: "@other global_defs {\n}"},
+        {EAST: "~SEQ(N, 1, 1) global_defs {\n}"},
+        {HAPROXY: FRONTEND + 'use_backend mq_%[dst_port]\ndefault_backend "$POOL"\nbalanse source'},
+        {HAPROXY: FRONTEND + "default_backend gone\ndefault_backend amqp"},
+        {HAPROXY: FRONTEND + "disabled\ndefault_backend gone"},
+        {HAPROXY: FRONTEND + ".if 0\ndefault_backend gone\n.else\n.endif"},
+        {HAPROXY: FRONTEND + 'default_backend pool\nbackend "$POOL"'},
+        {HAPROXY: FRONTEND + "default_backend pool", "conf.d/pool.cfg": "backend pool"},
+        {"rabbitmq.conf": "include site/*.conf\n # it's\na = '''\nit's\n'''\nb = 'c\nd'\nunknown.word = 1\r"},
+        {"advanced.config": '[{rabbit, [{cluster_name, ~"orders"}]}].'},
+    ],
+)
+def test_valid_structure_is_not_reported(additions, tmp_path):
+    changes = [(file, "", text + "\n") for file, text in additions.items()]
+
+    assert find(write_pair(tmp_path, changes)) == []
+
+
+def test_backend_that_another_file_may_define_is_only_a_risk(tmp_path):
+    services = {name: {"image": "rabbitmq:3.13-management", "hostname": name} for name in ("mq1", "mq2", "mq3")}
+    services["proxy"] = {
+        "image": "haproxy:2.8",
+        "volumes": ["./haproxy.cfg:/etc/haproxy/haproxy.cfg"],
+        "command": "haproxy -f /etc/haproxy/haproxy.cfg -f /opt/pool.cfg",
+    }
+    files = {"compose.yaml": yaml.safe_dump({"services": services}), HAPROXY: HAPROXY_TEXT}
+
+    (match,) = find(write_pair(tmp_path, [(HAPROXY, "", FRONTEND + "default_backend pool\n")], files))
+
+    assert match.kind == "risk"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-import json
+import io
 import stat
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -11,6 +11,7 @@ from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.comments import get_comment_stripper
 from pytest_rmqha.formats.limits import refuse_excessive_definitions, refuse_large_file
@@ -91,11 +92,12 @@ class ConfigFile:
     @property
     def text(self) -> str:
         """Return the content as text, without a byte order mark and with invalid bytes replaced."""
-        return convert_to_utf8(self.content).decode(errors="replace")
+        return decode_text(self.content)
 
     @property
     def lines(self) -> list[str]:
-        return [line.decode(errors="replace") for line in convert_to_utf8(self.content).splitlines()]
+        """Return the lines, which end only at CR or LF. ``str.splitlines`` would also end one at a form feed."""
+        return [line.removesuffix("\n") for line in io.StringIO(self.text, newline=None)]
 
     @cached_property
     def bare_lines(self) -> Sequence[tuple[int, str]]:
@@ -206,12 +208,6 @@ def get_member(files: Sequence[ConfigFile]) -> MemberFiles:
     return files if isinstance(files, MemberFiles) else MemberFiles(files)
 
 
-def convert_to_utf8(content: bytes) -> bytes:
-    """Convert UTF-16 text, or text with a byte order mark, to plain UTF-8."""
-    encoding = json.detect_encoding(content)
-    return content if encoding == "utf-8" else content.decode(encoding, errors="replace").encode()
-
-
 def read_file(path: Path, target: str, folder: Path | None = None) -> ConfigFile:
     """Read a file, or raise UserInputError. If it is in the user's ``folder``, reports name it from there."""
     try:
@@ -221,7 +217,7 @@ def read_file(path: Path, target: str, folder: Path | None = None) -> ConfigFile
         raise UserInputError(
             "configuration file", str(path), "a readable file", f"make it readable ({error.strerror})"
         ) from None
-    refuse_excessive_definitions(path, convert_to_utf8(content))
+    refuse_excessive_definitions(path, content)
     mode = 0o755 if path.stat().st_mode & stat.S_IXUSR else 0o644
     return ConfigFile(name=path.name, origin=path, target=target, content=content, mode=mode, folder=folder)
 

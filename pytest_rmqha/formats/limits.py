@@ -7,6 +7,7 @@ import re
 from functools import lru_cache
 from pathlib import Path
 
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
 
 MEGABYTE = 1_000_000
@@ -22,7 +23,7 @@ SMALL_FILE_BYTES = 100_000
 SETTINGS_SUFFIXES = (".conf", ".config", ".cfg")
 REDUCE_DEFINITIONS = "verify some vhosts at a time, or keep a few objects of each kind"
 
-_DEFINITIONS_SECTION = re.compile(rb'"(?:vhosts|users|queues|exchanges|bindings|policies|parameters)"\s*:\s*\[')
+_DEFINITIONS_SECTION = re.compile(r'"(?:vhosts|users|queues|exchanges|bindings|policies|parameters)"\s*:\s*\[')
 """Matches the start of a section of definitions, such as ``"queues": [``."""
 _STRING_OR_BRACKET = re.compile(r'"(?:[^"\\]++|\\.)*+"?|[\[\]{}]', re.DOTALL)
 """Matches ``"text"`` or a bracket. An unterminated string extends to the end, so no text is searched twice."""
@@ -38,22 +39,23 @@ def refuse_large_file(path: Path, size: int) -> None:
 
 
 def refuse_excessive_definitions(path: Path, content: bytes) -> None:
-    """Raise UserInputError if the content, in UTF-8, is that of definitions that not even a plan accepts."""
-    has_section = content.lstrip().startswith(b"{") and _DEFINITIONS_SECTION.search(content) is not None
+    """Raise UserInputError if the content is that of definitions that not even a plan accepts."""
+    text = decode_text(content)
+    has_section = text.lstrip().startswith("{") and _DEFINITIONS_SECTION.search(text) is not None
     if has_section or path.suffix == ".json":
-        _refuse_excessive_json(path, content)
+        _refuse_excessive_json(path, text)
 
 
 @lru_cache(maxsize=16)  # a file is read for each broker, and again after each edit of ``rmqha fix``
-def _refuse_excessive_json(path: Path, content: bytes) -> None:
+def _refuse_excessive_json(path: Path, text: str) -> None:
     what = f"definitions {path}"
-    _refuse_size(what, len(content), MAX_DEFINITIONS_MEGABYTES, REDUCE_DEFINITIONS)
+    size = len(text.encode())
+    _refuse_size(what, size, MAX_DEFINITIONS_MEGABYTES, REDUCE_DEFINITIONS)
 
-    text = content.decode(errors="replace")
     if line := find_excessive_nesting(text):
         expected = f"at most {MAX_DEPTH} levels"
         raise UserInputError(f"{what}:{line}", "deeper nesting of lists and objects", expected, "check the brackets")
-    if len(content) > SMALL_FILE_BYTES:
+    if size > SMALL_FILE_BYTES:
         _refuse_too_many_objects(what, text)
 
 

@@ -6,7 +6,6 @@ than its YAML type, so a date may be quoted and ``010`` is ten.
 
 from __future__ import annotations
 
-import codecs
 import contextlib
 import difflib
 import re
@@ -17,6 +16,7 @@ from typing import ClassVar
 
 import yaml
 
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.quantities import advise_on_comma
 from pytest_rmqha.formats.yaml_loader import (
@@ -81,18 +81,28 @@ class YamlReader:
         return raw
 
     def _decode(self, raw: bytes) -> str:
-        is_utf16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        try:
-            return raw.decode("utf-16" if is_utf16 else "utf-8-sig").translate(UNICODE_SPACES)
-        except UnicodeDecodeError as error:
-            line = raw[: error.start].count(b"\n") + 1
-            got = f"the byte 0x{raw[error.start]:02X}"
-            raise self._make_error(line, "text", got, "UTF-8", "save the file as UTF-8") from None
+        return decode_text(raw).translate(UNICODE_SPACES)
 
     def _parse_yaml(self, raw: bytes) -> yaml.Node | None:
         text = self._decode(raw)
         with self._explaining_errors(text):
-            return parse_nodes(text)
+            root = parse_nodes(text)
+        has_invalid_bytes = decode_text(raw, errors="ignore") != decode_text(raw)
+        if root is not None and has_invalid_bytes:
+            self._refuse_replaced_characters(root)
+        return root
+
+    def _refuse_replaced_characters(self, root: yaml.Node) -> None:
+        """Refuse a key or a value that has lost a character in decoding. In a comment, that does no harm."""
+        pending = [root]
+        while pending:
+            node = pending.pop()
+            if isinstance(node, yaml.MappingNode):
+                pending += reversed([part for entry in node.value for part in entry])
+            elif isinstance(node, yaml.SequenceNode):
+                pending += reversed(node.value)
+            elif "\N{REPLACEMENT CHARACTER}" in node.value:
+                raise self._reject_node(node, "text", "UTF-8", "save the file as UTF-8")
 
     def _parse_documents(self, text: str) -> list[yaml.Node]:
         """Return the root of each document that is not empty."""

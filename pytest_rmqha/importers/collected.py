@@ -12,8 +12,8 @@ from typing import Annotated, Any, Literal, get_args, get_origin
 import yaml
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError
 
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.config_file import convert_to_utf8
 from pytest_rmqha.formats.yaml_reader import YamlReader, describe_node, get_line, is_null, list_entries
 
 FILE_NAME = "servers.yaml"
@@ -211,7 +211,7 @@ class _RecordReader(YamlReader):
 
     def read(self, path: Path) -> Collected | None:
         """Return the record, or None if the file is evidently something else."""
-        text = convert_to_utf8(self._read_head(path)).decode(errors="replace")
+        text = decode_text(self._read_head(path))
         has_header = HEADER.search(text) is not None
         try:
             root = self._parse_yaml(self._read_bytes(path))

@@ -11,6 +11,7 @@ import tomllib
 from collections.abc import Collection
 from pathlib import Path
 
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.releases import SERIES, STORES
 
@@ -46,7 +47,7 @@ def _read_marker(file: Path) -> dict[str, str]:
     expected = f'a line such as version = "{SERIES[-1]}", and optionally one such as store = "{STORES[-1]}"'
     remedy = "correct the file, or state the release series with --rmq-version"
     try:
-        options = tomllib.loads(file.read_text(encoding="utf-8-sig", errors="replace"))
+        options = tomllib.loads(decode_text(file.read_bytes()))
     except (OSError, ValueError) as error:
         raise UserInputError(str(file), f"a file that cannot be read ({error})", expected, remedy) from None
     for name, value in options.items():

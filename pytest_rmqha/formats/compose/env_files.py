@@ -17,6 +17,7 @@ from pytest_rmqha.base.text.advice import (
     advise,
     quote_path,
 )
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.compose.interpolation import InterpolationError, interpolate
 
@@ -131,7 +132,7 @@ def _read_text(file: Path) -> str:
         raise UserInputError(
             f"env file {file}", f"{encoding} text", "UTF-8, which Compose requires", [advice], note=note
         )
-    return content.decode("utf-8-sig", "surrogateescape")
+    return decode_text(content, errors="surrogateescape")  # the values reach the containers byte for byte
 
 
 def _skip_gap(text: str, position: int) -> int:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.masking.words import find_secrets_in_data
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.formats.compose.env_files import find_env_files
 from pytest_rmqha.formats.compose.syntax import MAX_BYTES
 
@@ -18,5 +19,5 @@ def register_project_secrets(file: Path) -> None:
         with contextlib.suppress(OSError):
             if path == file and path.stat().st_size > MAX_BYTES:  # it is refused without being quoted
                 continue
-            text = path.read_text(encoding="utf-8", errors="replace")
+            text = decode_text(path.read_bytes())
             learn(find_secrets_in_data(text.splitlines()))

@@ -12,9 +12,9 @@ from typing import Any
 
 import yaml
 
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.compose.keys import SERVICE_KEYS, TOP_LEVEL_KEYS
-from pytest_rmqha.formats.config_file import convert_to_utf8
 from pytest_rmqha.formats.yaml_loader import compose_document
 
 Tree = dict[str, Any]
@@ -103,7 +103,7 @@ def _has_tag(value: object, tag: str) -> bool:
 @lru_cache(maxsize=16)  # a file is read several times while its project is found and loaded
 def _parse_yaml(content: bytes) -> Any:
     """Return the parsed file. The result is shared, so the caller must copy it, as ``_TagStripper`` does."""
-    root = compose_document(content.decode())
+    root = compose_document(decode_text(content, errors="strict"))  # Compose refuses an invalid byte too
     return None if root is None else _Constructor().construct_document(root)
 
 
@@ -122,7 +122,7 @@ def load_file(file: Path) -> tuple[Tree, list[KeyPath]]:
     try:
         if file.stat().st_size > MAX_BYTES:
             raise ValueError(f"it is larger than {MAX_BYTES} bytes")
-        loaded = _parse_yaml(convert_to_utf8(file.read_bytes()))
+        loaded = _parse_yaml(file.read_bytes())
         config = stripper.strip(loaded)
     except (OSError, ValueError, RecursionError, yaml.YAMLError) as error:
         remedy = f"correct it: {_describe_error(error)}"

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import codecs
+import contextlib
 import json
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.formats.config_file import ConfigFile
 
 BYTE_ORDER_MARK = "\ufeff"
@@ -54,16 +56,15 @@ class LineSpan:
 
 @dataclass(frozen=True)
 class SourceText:
-    """A decoded file. The byte order mark and invalid bytes stay in ``text``, so that encoding restores them."""
+    """A decoded file. Invalid bytes stay in ``text`` as surrogates, so that encoding restores them."""
 
     text: str = field(repr=False)
-    encoding: str
+    content: bytes = field(repr=False)
 
     @cached_property
     def lines(self) -> list[LineSpan]:
-        first = 1 if self.text.startswith(BYTE_ORDER_MARK) else 0
         spans = []
-        for line in _LINE.finditer(self.text, first):
+        for line in _LINE.finditer(self.text):
             ending = line["ending"] or ""
             spans.append(LineSpan(line.start(), line.end() - len(ending), line.end()))
         return spans
@@ -83,17 +84,22 @@ class SourceText:
             pieces.append(splice.text.replace("\n", newline))
             position = splice.end
         pieces.append(self.text[position:])
-        return "".join(pieces).encode(self.encoding, "surrogateescape")
+        return self._encode("".join(pieces))
+
+    def _encode(self, text: str) -> bytes:
+        """Return the text in the file's encoding, with the file's byte order mark if it has one."""
+        encoding = json.detect_encoding(self.content)
+        if encoding in ("utf-16", "utf-32"):  # these codecs would write the machine's byte order
+            encoding += "-le" if self.content.startswith(codecs.BOM_LE) else "-be"
+            text = BYTE_ORDER_MARK + text
+        return text.encode(encoding, "surrogateescape")
 
 
 @lru_cache(maxsize=16)
 def decode(content: bytes) -> SourceText:
-    """Decode a file's content, or raise NotEditable."""
-    encoding = json.detect_encoding(content).removesuffix("-sig")
-    if encoding in ("utf-16", "utf-32"):  # these codecs would write the machine's byte order
-        encoding += "-le" if content.startswith(codecs.BOM_LE) else "-be"
-    try:
-        text = content.decode(encoding, "surrogateescape" if encoding == "utf-8" else "strict")
-    except UnicodeDecodeError:
-        raise NotEditable(f"a file is not valid {encoding.upper()}") from None
-    return SourceText(text, encoding)
+    """Decode a file's content. Raise NotEditable if it could not be written back unchanged."""
+    with contextlib.suppress(UnicodeError):
+        source = SourceText(decode_text(content, errors="surrogateescape"), content)
+        if source.apply([]) == content:
+            return source
+    raise NotEditable(f"a file is not valid {json.detect_encoding(content).upper()}")

@@ -12,9 +12,9 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.deployment.files.tree import select_subfolder
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.config_file import convert_to_utf8
 from pytest_rmqha.model.findings.notes import format_count
 
 MAX_ENTRIES = 100_000
@@ -235,6 +235,6 @@ def read_head(path: Path) -> str:
     """Return the start of a file for recognising it, or nothing if it is unreadable."""
     try:
         with path.open("rb") as stream:
-            return convert_to_utf8(stream.read(HEAD_BYTES)).decode(errors="replace")
+            return decode_text(stream.read(HEAD_BYTES))
     except OSError:
         return ""

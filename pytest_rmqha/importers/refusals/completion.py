@@ -29,6 +29,7 @@ from pytest_rmqha.base.text.advice import (
     merge_settings,
     verify_command,
 )
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.base.text.escaping import Lines, concatenate, escape, join_lines
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
@@ -209,7 +210,7 @@ def _check_node_names(deployment: Deployment) -> None:
 
 
 def _add_settings(path: Path, draft: Draft) -> None:
-    text = path.read_text(encoding="utf-8") if path.exists() else ""
+    text = decode_text(path.read_bytes()) if path.exists() else ""
     try:
         root = parse_nodes(text)
         constructor: Any = yaml.constructor.BaseConstructor()  # it builds only text, so 3.10 does not become 3.1
@@ -221,7 +222,7 @@ def _add_settings(path: Path, draft: Draft) -> None:
 
 
 def _correct(source: Path, destination: Path, correction: Correction) -> None:
-    lines = source.read_text(encoding="utf-8").split("\n")
+    lines = decode_text(source.read_bytes()).split("\n")
     index = correction.line - 1
     if index < len(lines):
         lines[index] = lines[index].replace(correction.old, correction.new, 1)

@@ -14,12 +14,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from pytest_rmqha.base.text.advice import end_sentence
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.base.text.escaping import join_lines
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment, UntestedPart
 from pytest_rmqha.deployment.origin import find_imported_definitions
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.config_file import ConfigFile, convert_to_utf8
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.damage import EMPTY, LFS_POINTER, START_BYTES, Damage, find_damage
 from pytest_rmqha.formats.definitions.definitions import parse_lenient_json
 from pytest_rmqha.formats.limits import SETTINGS_SUFFIXES
@@ -220,5 +221,5 @@ def _list_definitions(configuration: Configuration) -> list[ConfigFile]:
 
 def _inspect_content(file: ConfigFile) -> Damage | None:
     """Return the damage, except for an empty file, which its program either accepts or reports."""
-    damage = find_damage(convert_to_utf8(file.content[: 4 * START_BYTES]).decode(errors="replace"))
+    damage = find_damage(decode_text(file.content[: 4 * START_BYTES]))
     return None if damage is EMPTY else damage

@@ -51,6 +51,7 @@ def read(tmp_path: Path) -> Read:
         CLEAN.encode(),
         CLEAN.encode("utf-8-sig"),
         CLEAN.encode("utf-16"),
+        "# geprüft\n".encode("latin-1") + CLEAN.encode(),
         CLEAN.replace("\n", "\r\n").encode(),
         CLEAN.replace("2027-03-31", '"2027-03-31"').replace(" 80", ' "80"').encode(),
         CLEAN.replace("2027-03-31", "2027-3-31").replace(" 80", " 80.0").encode(),
@@ -59,7 +60,7 @@ def read(tmp_path: Path) -> Read:
         CLEAN.replace("measure: ", "measure:\u00a0").encode(),
         CLEAN.replace("    owner", "\u00a0\u00a0\u00a0 owner").encode(),
     ],
-    ids=["clean", "BOM", "UTF-16", "CRLF", "quotes", "short", "case", "keys", "blanks", "indented"],
+    ids=["clean", "BOM", "UTF-16", "Latin-1", "CRLF", "quotes", "short", "case", "keys", "blanks", "indented"],
 )
 def test_editor_formatting_does_not_change_the_agreement(read: Read, saved: bytes) -> None:
     result = read(saved)
@@ -121,7 +122,7 @@ def test_mistake_is_reported_with_file_line_and_remedy(read: Read, old: str, new
         (b"# nothing agreed yet\n", ":1: the file: got nothing"),
         (b"- a\n- b\n", ":1: the file: got a list; expected objectives, deviations"),
         (b"P2 is fine\n", ":1: the file: got 'P2 is fine'"),
-        (CLEAN.encode("latin-1"), r":9: text: got the byte 0xFC; expected UTF-8"),
+        (CLEAN.encode("latin-1"), r":9: text: got 'M\ufffdller'; expected UTF-8"),
         (b"objectives: []\n\x07\n", r":2: text: got the character U\+0007"),
         (
             CLEAN.encode() + CLEAN[CLEAN.index("  - scenario") :].encode(),

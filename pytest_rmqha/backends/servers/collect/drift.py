@@ -12,6 +12,7 @@ from pathlib import Path, PurePosixPath
 from pytest_rmqha.backends.servers.collect import substitutes
 from pytest_rmqha.backends.servers.collect.named_files import find_paths
 from pytest_rmqha.backends.servers.ssh.remote_files import RemoteFile
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.importers import collected, overrides
 from pytest_rmqha.importers.collected import Collected, CollectedHost
 from pytest_rmqha.importers.servers.folder.account_files import is_collected
@@ -50,7 +51,7 @@ def _has_uncollected_accounts(stored: Path, live: RemoteFile) -> bool:
 
 
 def _lists_collected_accounts(content: bytes) -> bool:
-    return is_collected(content.decode(errors="replace").splitlines())
+    return is_collected(decode_text(content).splitlines())
 
 
 def compare_records(known: Collected, live: Collected) -> Iterator[str]:
@@ -104,7 +105,7 @@ def _find_foreign_files(stored: set[str], unread: set[str], folder: Path) -> set
     while pending:
         name = pending.pop()
         host = name.partition("/")[0]
-        for path in find_paths((folder / name).read_text(errors="replace")):
+        for path in find_paths(decode_text((folder / name).read_bytes())):
             named = {other for other in stored - foreign if PurePosixPath(other).is_relative_to(f"{host}{path}")}
             foreign |= named
             pending += named

@@ -14,6 +14,7 @@ from pytest_rmqha.backends.servers.collect.named_accounts import read_account_fi
 from pytest_rmqha.backends.servers.collect.named_files import Named
 from pytest_rmqha.backends.servers.collect.survey import HAPROXY, KEEPALIVED, RABBITMQ, Survey
 from pytest_rmqha.backends.servers.ssh.remote_files import NEVER_READ, RemoteFile, RemoteFileSystem
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.formats.config_file import BROKER_TARGETS, DROP_INS, ConfigFile, MemberFiles
 
@@ -219,7 +220,7 @@ class _FileFetcher:
         for path in self._remote.expand(named.data):
             file = self._remote.files.get(path)
             if file and file.content:
-                paths |= named_files.find_paths(file.content.decode(errors="replace"))
+                paths |= named_files.find_paths(decode_text(file.content))
         return self._remote.expand(paths)
 
 

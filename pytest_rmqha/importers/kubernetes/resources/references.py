@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from pytest_rmqha.base.text.advice import Command, advise, join_words, quote_path
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import BROKER_TARGETS
 from pytest_rmqha.formats.editing.derived import DerivedFile
@@ -30,7 +31,7 @@ class Item(NamedTuple):
 
     @property
     def text(self) -> str:
-        return decode_base64(self.value).decode(errors="replace") if self.is_base64 else self.value.text
+        return decode_text(decode_base64(self.value)) if self.is_base64 else self.value.text
 
     def extract(self, target: str, mode: int = 0o644) -> DerivedFile:
         return extract_file(self.value, target, is_base64=self.is_base64, mode=mode)

@@ -16,6 +16,7 @@ from pytest_rmqha.backends.servers.collect.definitions import (
     omit_transient_queues,
 )
 from pytest_rmqha.backends.servers.collect.survey import Survey, query_broker
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.formats.definitions.definitions import parse_lenient_json
 from pytest_rmqha.rollout.state import GENERATED
@@ -101,7 +102,7 @@ def _parse(host: str, path: str, encoded: str | None) -> Definitions:
     if encoded is None:
         raise ToolFailed(f"{host} imports {path} at boot, but the broker cannot read it")
     try:
-        definitions = parse_lenient_json(base64.b64decode(encoded).decode("utf-8-sig", errors="replace"))
+        definitions = parse_lenient_json(decode_text(base64.b64decode(encoded)))
     except ValueError:
         definitions = None
     if not isinstance(definitions, dict):

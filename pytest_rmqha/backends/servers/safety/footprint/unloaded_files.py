@@ -11,6 +11,7 @@ from pytest_rmqha.backends.servers.collect import host_files, substitutes
 from pytest_rmqha.backends.servers.collect.named_files import find_paths
 from pytest_rmqha.backends.servers.collect.survey import KEEPALIVED, RABBITMQ, Survey
 from pytest_rmqha.backends.servers.ssh.remote_files import RemoteFile
+from pytest_rmqha.base.text.decoding import decode_text
 
 START_TOLERANCE = 2
 """Seconds by which a file may be newer than its program, because both times are rounded."""
@@ -44,7 +45,7 @@ def _list_program_files(program: str, files: Mapping[str, RemoteFile]) -> list[s
     """Return the paths of the files in the program's folder, and of the files that they name."""
     in_program_folder = {path for path in files if program in path.split("/")}
     contents = [files[path].content or b"" for path in in_program_folder]
-    text = b"\n".join(contents).decode(errors="replace")
+    text = "\n".join(decode_text(content) for content in contents)
     named = {*find_paths(text), *_list_certificates(text)} - {host_files.HOSTS}
     return sorted(in_program_folder | named.intersection(files))
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.deployment.deployment import Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.compose.candidate import Candidate, list_candidates, list_inactive, split_image
@@ -21,7 +22,6 @@ from pytest_rmqha.importers.compose.members.service import KEPT_KEYS, NOTED_KEYS
 from pytest_rmqha.importers.compose.roles import is_broker
 from pytest_rmqha.importers.compose.selection.files import FILES_READ, INACTIVE, STANDARD_NAMES, read_project
 from pytest_rmqha.importers.notes import Notes
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.model.topology import AMQP
 
 ROLE_LABEL = "rmqha.role"

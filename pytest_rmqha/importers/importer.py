@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.overrides import Overrides
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.model.topology import Topology
 
 

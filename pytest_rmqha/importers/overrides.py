@@ -13,6 +13,7 @@ from typing import Any
 
 import yaml
 
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.text.advice import (
     Advice,
     Command,
@@ -27,7 +28,6 @@ from pytest_rmqha.formats.keepalived.vrrp import is_ipv4
 from pytest_rmqha.formats.yaml_loader import MAX_BRACKETS, TooManyValues
 from pytest_rmqha.formats.yaml_reader import describe_node, get_line, is_null, list_entries, parse_nodes
 from pytest_rmqha.importers.common.listing import is_file
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.model.releases.feature_flags import KNOWN_FLAGS, is_known_flag
 from pytest_rmqha.model.releases.series import KHEPRI, KHEPRI_FLAG, MNESIA, STORES, normalise_version
 

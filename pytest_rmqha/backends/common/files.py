@@ -8,6 +8,7 @@ from itertools import chain
 from pathlib import Path
 
 from pytest_rmqha.base.masking.known import exempt_name
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.text.advice import (
     Draft,
     Untestable,
@@ -26,7 +27,6 @@ from pytest_rmqha.importers.compose.images.broker_image import read_version
 from pytest_rmqha.importers.importer import ImportRefused
 from pytest_rmqha.importers.kubernetes.search import explain_other_cluster
 from pytest_rmqha.importers.overrides import read_overrides
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.importers.refusals.damaged_files import reject_damaged_members
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.limit import refuse_too_many_queues

@@ -30,6 +30,7 @@ from pytest_rmqha.backends.containers.maintenance import next_version
 from pytest_rmqha.backends.containers.network.addresses import allocate
 from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment
@@ -38,7 +39,6 @@ from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.importers.common.cluster_state import has_stock_brokers, refuse_unknown_flags
 from pytest_rmqha.importers.compose.images.broker_image import is_official, read_version
 from pytest_rmqha.importers.describe import Description
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.model.findings.assumptions import Assumption
 from pytest_rmqha.model.releases.series import find_series, is_patch_release, remove_patch
 from pytest_rmqha.model.topology import Topology

@@ -24,6 +24,7 @@ from pytest_rmqha.backends.servers.ssh.inventory import list_hosts
 from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.backends.servers.stack import ServerStack
 from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.text.escaping import format_items
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment
@@ -31,7 +32,6 @@ from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.importers.collected import require_collected
 from pytest_rmqha.importers.describe import Description, describe
 from pytest_rmqha.importers.overrides import read_overrides
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.model.findings.assumptions import Assumption
 from pytest_rmqha.model.releases.series import find_series
 from pytest_rmqha.model.topology import HAPROXY, Topology

@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.importers.compose.members.amendment import Amendment
 from pytest_rmqha.importers.compose.selection.files import FOLDER
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import Overrides
-from pytest_rmqha.importers.problems import Problems
 
 
 @dataclass(frozen=True)

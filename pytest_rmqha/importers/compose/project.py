@@ -13,6 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.base.problems import Problems, SeveralProblems
 from pytest_rmqha.base.text.advice import (
     NewFile,
     advise,
@@ -71,7 +72,6 @@ from pytest_rmqha.importers.compose.selection.search import find_compose_files
 from pytest_rmqha.importers.importer import Source
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import Overrides, StatedRole, draft_roles
-from pytest_rmqha.importers.problems import Problems, SeveralProblems
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.topology import BY_OPERATOR
 

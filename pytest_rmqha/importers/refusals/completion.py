@@ -15,6 +15,7 @@ from typing import Any
 
 import yaml
 
+from pytest_rmqha.base.problems import SeveralProblems
 from pytest_rmqha.base.text.advice import (
     Advice,
     Correction,
@@ -38,7 +39,6 @@ from pytest_rmqha.formats.yaml_reader import parse_nodes
 from pytest_rmqha.importers.common.listing import search_folder
 from pytest_rmqha.importers.common.versions import advise_unknown_version, choose_step_to_series, choose_testable_series
 from pytest_rmqha.importers.overrides import ANY_SERVICE
-from pytest_rmqha.importers.problems import SeveralProblems
 from pytest_rmqha.model.releases.series import find_series
 
 MAX_ROUNDS = 4

@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.text.advice import end_sentence
 from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.base.text.escaping import join_lines
@@ -30,7 +31,6 @@ from pytest_rmqha.importers.common.manual_setup import has_definitions_name, is_
 from pytest_rmqha.importers.importer import Source
 from pytest_rmqha.importers.kubernetes.resources.resources import YAML_SUFFIXES
 from pytest_rmqha.importers.overrides import FILE_NAME, StatedRole
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.importers.servers.folder.main_files import PROGRAMS, has_unused_folder, is_main_name
 
 BROKEN_LINK = Damage("a link that leads nowhere", "copy the file itself, for example with cp -L or rsync -L")

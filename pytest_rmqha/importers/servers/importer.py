@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.text.advice import Draft, VerifyCommand
 from pytest_rmqha.deployment.deployment import BalancerImageNote, BrokerSoftware, Deployment, Service, UntestedPart
 from pytest_rmqha.deployment.facts.local_proxies import find_foreign_vip
@@ -23,7 +24,6 @@ from pytest_rmqha.importers.importer import ImportRefused, Source
 from pytest_rmqha.importers.kubernetes.search import explain_other_cluster
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import DEBIAN, FILE_NAME, StatedRole
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.importers.refusals.templates import reject_templates
 from pytest_rmqha.importers.refusals.unsupported import ADVISED_BROKERS, explain_missing_brokers
 from pytest_rmqha.importers.servers.additions import (

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.text.advice import (
     Draft,
     advise,
@@ -22,7 +23,6 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile, Export, read_file
 from pytest_rmqha.formats.definitions.definitions import parse_definitions
 from pytest_rmqha.importers.common.manual_setup import is_export
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.importers.servers.folder.layout import Layout
 
 _BACKUP_ENDINGS = (".orig", "~")

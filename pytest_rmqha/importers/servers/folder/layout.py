@@ -13,6 +13,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.text.advice import (
     Advice,
     advise,
@@ -22,7 +23,6 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.common.listing import Listing, read_head
 from pytest_rmqha.importers.common.manual_setup import has_definitions_name
 from pytest_rmqha.importers.overrides import Overrides, StatedRole
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.importers.servers.folder.main_files import (
     BROKER_KINDS,
     DROP_IN,

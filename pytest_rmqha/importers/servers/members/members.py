@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.formats.config_file import MemberFiles
 from pytest_rmqha.formats.haproxy.parser import Section, read_balancer_sections
 from pytest_rmqha.formats.keepalived.parser import Statement
@@ -18,7 +19,6 @@ from pytest_rmqha.importers.common.discovery import HOST_NAME
 from pytest_rmqha.importers.common.network import is_host_address, read_instances
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import Overrides, StatedRole
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.importers.servers.folder.files import HostFiles
 from pytest_rmqha.importers.servers.folder.layout import Layout
 from pytest_rmqha.model.topology import ServiceEndpoint

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 import yaml
 
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.text.advice import Command, Correction, Draft, NewFile, Untestable, advise
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.importers.problems import Problems
 
 ROLES = Draft({"roles": {"mq1": "broker"}})
 

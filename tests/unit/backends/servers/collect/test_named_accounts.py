@@ -8,11 +8,11 @@ import pytest
 from pytest_rmqha.backends.servers.collect import drift, host_files
 from pytest_rmqha.backends.servers.collect.programs import Program
 from pytest_rmqha.backends.servers.collect.survey import Survey
+from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.importers.common.listing import list_folder
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.importers.overrides import Overrides
-from pytest_rmqha.importers.problems import Problems
 from pytest_rmqha.importers.servers.folder.files import HostFiles
 from pytest_rmqha.importers.servers.folder.layout import read_layout
 from tests.support.advice import write_files

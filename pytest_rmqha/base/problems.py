@@ -1,4 +1,4 @@
-"""Collects everything that keeps a deployment from being tested, so that the user sees it in one pass."""
+"""Collects everything that is wrong with an input, so that the user sees it in one pass."""
 
 from __future__ import annotations
 
@@ -39,15 +39,17 @@ class Problems:
             self.add(error)
 
     def raise_if_any(self) -> None:
-        """Raise the first problem, with the others appended to its remedy."""
-        if not self._errors:
-            return
+        if self._errors:
+            raise self.combine()
+
+    def combine(self) -> UserInputError:
+        """Return the first problem, with the others appended to its remedy. There must be at least one."""
         if len(self._errors) == 1:
-            raise self._errors[0]
+            return self._errors[0]
 
         has_advice = all(error.advice for error in self._errors)
         advice = merge_advice([error.advice[0] for error in self._errors]) if has_advice else None
-        raise SeveralProblems(self._errors, advice)
+        return SeveralProblems(self._errors, advice)
 
 
 class SeveralProblems(UserInputError):

@@ -14,7 +14,7 @@ from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import SUCCESSFUL, worst
 from pytest_rmqha.results.runs import manifest as runs_manifest
-from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
+from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
 
 ENGLISH = LANGUAGES["en"]
 LONGEST_ERROR = 300
@@ -85,7 +85,7 @@ def read_outcomes(manifest: Mapping[str, Any]) -> tuple[dict[str, str], dict[str
 
 
 def read_verdict(manifest: Mapping[str, Any]) -> RunVerdict:
-    return overall_result(runs_manifest.parse_manifest(manifest)).verdict
+    return assess(runs_manifest.parse_manifest(manifest)).verdict
 
 
 def describe_verdict(verdict: RunVerdict | None) -> str:

@@ -157,9 +157,11 @@ def _run_pytest(arguments: Sequence[str], observer: _Observer) -> int:
 
 def _choose_exit_code(observer: _Observer, status: int, arguments: Sequence[str]) -> int:
     from pytest_rmqha.results.verdict import exit_code
+    from pytest_rmqha.results.verdict.assessment import assess
 
     if observer.config is not None and (result := _read_result(observer.config)):
-        return exit_code.get_exit_code_of_command(result, status)
+        is_finished = result.exit_status is not None
+        return exit_code.get_exit_code_of_command(assess(result).exit_code, status, is_finished=is_finished)
     if status == pytest.ExitCode.OK:
         has_shown_typed_help = not observer.help_options.isdisjoint(arguments)
         if has_shown_typed_help or _has_shown_requested_list(observer, arguments):

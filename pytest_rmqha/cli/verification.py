@@ -20,9 +20,9 @@ from pytest_rmqha.errors import ConsentRequired, UserInputError
 from pytest_rmqha.plugin import pytest_internals
 from pytest_rmqha.plugin.collection.uncollected import list_collection_errors
 from pytest_rmqha.plugin.output.server_reports import find_junit_report
-from pytest_rmqha.plugin.stash import ACCEPTED, ENGINE, MANIFEST, RUN, SETTINGS, get_verbosity, is_dry_run
+from pytest_rmqha.plugin.stash import ACCEPTED, ASSESSMENT, ENGINE, RUN, SETTINGS, get_verbosity, is_dry_run
 from pytest_rmqha.report.allure import files as allure_files
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, WRONG_USE, get_exit_code, get_exit_code_without_run
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, WRONG_USE, get_exit_code_without_run
 
 JUNIT_REPORT = OutputKind(
     "JUnit report of rmqha",
@@ -206,7 +206,6 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None, None, None]
 def _choose_exit_code(config: pytest.Config, status: int) -> int:
     if is_dry_run(config):
         return status
-    manifest = config.stash.get(MANIFEST, None)
-    if manifest is not None:
-        return get_exit_code(manifest)
+    if ASSESSMENT in config.stash:
+        return config.stash[ASSESSMENT].exit_code
     return NO_VERDICT if list_collection_errors(config) else get_exit_code_without_run(status)

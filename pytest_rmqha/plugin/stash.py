@@ -11,6 +11,7 @@ from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.plugin.markers import Marks
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.records import Deselected, Measured, Run, ScenarioRecord
+from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.settings.settings import Settings
 
 SETTINGS: pytest.StashKey[Settings] = pytest.StashKey()
@@ -31,8 +32,8 @@ DEFECTS: pytest.StashKey[list[Finding]] = pytest.StashKey()
 """Those findings, together with the plan's predictions."""
 EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
 """The manifest of the run to resume, or None without ``--rmq-resume``."""
-MANIFEST: pytest.StashKey[Manifest] = pytest.StashKey()
-"""The final manifest; not set after a usage error."""
+ASSESSMENT: pytest.StashKey[Assessment] = pytest.StashKey()
+"""The assessment of the final manifest; not set after a usage error."""
 MEASURED: pytest.StashKey[Measured] = pytest.StashKey()
 CHOSEN: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 """The selected scenarios, in running order."""

@@ -2,7 +2,7 @@
 
 Start at ``Manifest``, near the end. It has a ``ScenarioRecord`` for each test that ran, with that test's ``Check``
 results, and a ``Deselected`` for each that did not. Field names are the keys of stored runs, so they cannot be renamed.
-The stored lists ``problems`` and ``untested`` follow from the rest, by ``collect_problems`` and ``collect_untested``.
+The stored lists ``problems`` and ``untested`` follow from the rest, by ``assess`` and ``collect_untested``.
 
 Fields that hold a sentence (``message``, ``reason``, ``verdicts``, ``error``, ``lacking``) are for display. No code
 parses them. The parts are plain dataclasses; pydantic validates them as fields of ``Manifest``.

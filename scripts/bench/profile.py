@@ -22,8 +22,8 @@ from typing import Any
 from pytest_rmqha.backends.containers.docker import endpoint
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.runs.manifest import MANIFEST, read_manifest
+from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import WRONG_USE
-from pytest_rmqha.results.verdict.overall import overall_result
 from scripts.bench import cpu, share
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -118,7 +118,7 @@ def add_run(profile: Profile, folder: Path) -> None:
     profile.run = folder
     try:
         manifest = read_manifest(folder, asked_by="profile", with_ledgers=False)
-        profile.verdict = overall_result(manifest).verdict.name.replace("_", " ")
+        profile.verdict = assess(manifest).verdict.name.replace("_", " ")
         events, began, ended = share.read_timeline(folder)
     except (UserInputError, OSError, ValueError) as error:
         profile.warnings.append(f"the wall time is not divided: {error}")

@@ -13,7 +13,8 @@ from pytest_rmqha.base.text.location import format_locations
 from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, ScenarioRecord
 from pytest_rmqha.results.runs.manifest import parse_manifest
-from pytest_rmqha.results.verdict.overall import OpenReason, RunVerdict, overall_result
+from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 
 # The outcomes, as stored in results.json.
@@ -159,19 +160,19 @@ def judge_sound(change: str, manifest: Mapping[str, Any] | None, output: str, re
         return replace(result, outcome=FALSE_ALARM) if result.outcome == REFUSED else result
 
     run = parse_manifest(manifest)
-    overall = overall_result(run)
+    assessment = assess(run)
     outcomes = {RunVerdict.SAFE: PASSED_GATE, RunVerdict.CONDITIONS: PASSED_GATE, RunVerdict.NOT_SAFE: FALSE_ALARM}
-    undecided = overall.find_open(OpenReason.UNDECIDED)
+    undecided = assessment.find_open(OpenReason.UNDECIDED)
     ids: list[str] = []
     for record in run.scenarios:
         ids += record.ids
     result = Result(
         change=change,
-        outcome=outcomes.get(overall.verdict, NO_VERDICT),
-        line=" ".join(format_final_lines(run))[:MAX_MESSAGE_LENGTH],
+        outcome=outcomes.get(assessment.verdict, NO_VERDICT),
+        line=" ".join(format_final_lines(assessment))[:MAX_MESSAGE_LENGTH],
         ran=tuple(dict.fromkeys(ids)),
-        verdict=name_result(overall),
-        failed=overall.failed,
+        verdict=name_result(assessment.verdict),
+        failed=assessment.failed,
         undecided=undecided.ids if undecided else (),
     )
 

@@ -1,8 +1,8 @@
 """The installed wheel runs a scenario on containers, outside the checkout."""
 
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT
-from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
 from tests.sabotage.ending import run_to_completion
 from tests.support.installed import find_foreign_lines
 
@@ -17,6 +17,6 @@ def test_installed_command_gives_a_verdict_without_output_of_pytest(installed_pr
     (file,) = tmp_path.glob("reports/*/manifest.json")
     manifest = read_manifest(file.parent, asked_by="the test")
     assert {(record.ids, record.outcome) for record in manifest.scenarios} == {(("V4",), "passed")}
-    assert overall_result(manifest).verdict is RunVerdict.INCOMPLETE
+    assert assess(manifest).verdict is RunVerdict.INCOMPLETE
     assert "\nINCOMPLETE: " in run.output
     assert file.with_name("verdict.html").is_file()

@@ -8,7 +8,6 @@ from pytest_rmqha.model.findings.known_failures import (
     MemberNames,
 )
 from pytest_rmqha.model.findings.subjects import Subjects
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.model import (
     Check,
     Error,
@@ -18,6 +17,7 @@ from pytest_rmqha.results.model import (
     Setting,
     worst,
 )
+from pytest_rmqha.results.verdict.assessment import assess
 
 TODAY = "2030-01-10"
 
@@ -72,4 +72,4 @@ def run(*records, entries=(), defects=(), deviations=(), balancers=("gw1", "gw2"
 
 
 def standings(manifest):
-    return {str(item.key): item.standing for item in compare_run(manifest)}
+    return {str(item.key): item.standing for item in assess(manifest).known_failures}

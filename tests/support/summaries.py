@@ -10,6 +10,7 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, Manifest, Measured, ScenarioRecord
+from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.scenarios.catalogue import PROMISE
 
 LIMIT = Location("my stack/topology.json", 21, '"x-delivery-limit": 0', "a redelivery drops the message", "remove it")
@@ -33,7 +34,7 @@ def make_failed_record(name: str, *checks: Check, exception: Error | None = None
 
 def summarise(*records: ScenarioRecord, width: int = 100, verbose: bool = False, **more: Any) -> list[str]:
     manifest = Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **more})
-    return format_summary(manifest, Path("reports/r/verdict.html"), width, verbose=verbose)
+    return format_summary(assess(manifest), Path("reports/r/verdict.html"), width, verbose=verbose)
 
 
 def read_first_row(lines: list[str]) -> str:

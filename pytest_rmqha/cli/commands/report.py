@@ -37,7 +37,7 @@ from pytest_rmqha.results.runs import manifest
 from pytest_rmqha.results.runs.folder import find_run_folder
 from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest, read_unaltered, read_verified
 from pytest_rmqha.results.runs.merge import ASKED_BY, merge
-from pytest_rmqha.results.verdict.exit_code import get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.settings.parsers import BadValue, flag
 from pytest_rmqha.settings.settings import LANGUAGES
 
@@ -206,17 +206,18 @@ def run_merge(arguments: argparse.Namespace) -> int:
     merged = merge([read_unaltered(folder, asked_by=ASKED_BY) for folder in folders], into.resolve().name)
     fail_on_new = arguments.fail_on_new or _read_flag("RMQ_FAIL_ON_NEW")
     merged = _set_fail_on_new(merged, fail_on_new=fail_on_new)
+    assessment = assess(merged)
     with _keep_private(bool(merged.cluster), [into]):
         with outputs.build_folder(into, option) as new_folder:
-            write_draft(merged, new_folder)
+            write_draft(assessment, new_folder)
             manifest.write(new_folder, manifest.serialise(merged))
             page.write(merged, new_folder)
         print(f"merged: {format_count(len(merged.merged), 'run')}")
         allure_folders = [arguments.alluredir] if arguments.alluredir else _find_allure_results(merged, folders)
         for results in allure_folders:
             _update_allure_results(results, merged, into)
-    print("\n".join(format_summary(merged, into / DOCUMENT, get_width())))
-    return get_exit_code(merged)
+    print("\n".join(format_summary(assessment, into / DOCUMENT, get_width())))
+    return assessment.exit_code
 
 
 def _read_flag(variable: str) -> bool:
@@ -308,7 +309,7 @@ def show(table: Matrix, page_file: Path) -> int:
     matrix_page.write(table, page_file)
     print("\n".join(format_matrix(table)))
     print(f"page: {page_file}")
-    incomplete = [column.name for column in table.columns if column.overall and column.overall.open]
+    incomplete = [column.name for column in table.columns if column.assessment and column.assessment.open]
     if table.failed:
         print(f"matrix: not passed: {', '.join(table.failed)}")
     elif incomplete:
@@ -327,7 +328,7 @@ def print_annotations(arguments: argparse.Namespace) -> int:
     else:
         run_manifest = read_verified(path, asked_by=ANNOTATIONS)
         checkout = Checkout(run_manifest.own_folder, Path.cwd())
-        annotations = build_annotations(run_manifest, checkout)
+        annotations = build_annotations(assess(run_manifest), checkout)
     format_annotations = FORMATS[arguments.format]
     print(format_annotations(annotations, checkout), end="")
     return 0

@@ -30,11 +30,11 @@ from pytest_rmqha.plugin.planning.outlook import format_outlook, format_short_an
 from pytest_rmqha.plugin.runtest.recorder import PHASES, build_record
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
+    ASSESSMENT,
     CHOSEN,
     COMMAND_VERBOSITY,
     CONFIGURATION,
     DEFECTS,
-    MANIFEST,
     ORDINARY,
     SETTINGS,
     get_verbosity,
@@ -154,7 +154,7 @@ def has_plan(config: pytest.Config) -> bool:
     """Return whether the session has planned a run of at least one scenario, or of ordinary tests on a stack."""
     if config.stash.get(ORDINARY, []) and CONFIGURATION in config.stash:
         return True
-    is_accepted = ACCEPTED in config.stash and MANIFEST not in config.stash
+    is_accepted = ACCEPTED in config.stash and ASSESSMENT not in config.stash
     return is_accepted and config.stash[SETTINGS].plan and bool(config.stash.get(CHOSEN, None))
 
 

@@ -35,15 +35,13 @@ from pytest_rmqha.report.terminal.findings import count_findings, get_promise_ti
 from pytest_rmqha.report.wording.causes import describe_cause
 from pytest_rmqha.report.wording.known_draft import draft_run
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import ComparedFailure
 from pytest_rmqha.results.model import Manifest, RunProblem, Untested, name_outcome, worst
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.manifest import DOCUMENT
-from pytest_rmqha.results.verdict.causes import Cause, collect_causes
-from pytest_rmqha.results.verdict.exit_code import SAFE, get_exit_code
-from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
-from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.assessment import Assessment, RunVerdict, assess
+from pytest_rmqha.results.verdict.causes import Cause
+from pytest_rmqha.results.verdict.exit_code import SAFE
 from pytest_rmqha.results.verdict.untested import collect_notes, collect_untested
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.upgrade.blockers import UpgradeBlocker
@@ -58,11 +56,12 @@ def format_document(
     """Return the JSON text. ``result`` is the manifest on disk, and ``refusal`` the error that ended the session."""
     document: Document = {"exit_code": exit_code}
     if config is not None and result is not None:
-        document |= describe_result(result, config.stash[RUN].folder, get_command(config))
+        assessment = assess(result)
+        document |= describe_result(assessment, config.stash[RUN].folder, get_command(config))
         if result.baseline:
-            document |= _describe_comparison(compare_run(result), draft_run(result), result.baseline)
-        has_failed_afterwards = exit_code != SAFE and get_exit_code(result) == SAFE
-        if has_failed_afterwards and not overall_result(result).failed:
+            document |= _describe_comparison(assessment.known_failures, draft_run(assessment), result.baseline)
+        has_failed_afterwards = exit_code != SAFE and assessment.exit_code == SAFE
+        if has_failed_afterwards and not assessment.failed:
             document |= {"verdict": ENGLISH(f"verdict_{RunVerdict.INCOMPLETE}"), "summary": ENDED_ABNORMALLY}
     elif config is not None and has_plan(config):
         document |= _describe_plan(build_plan(config))
@@ -160,18 +159,19 @@ def _describe_blocker(blocker: UpgradeBlocker) -> Document:
     return {"id": blocker.id, "file": place.file, "line": place.line, "message": blocker.message, "fix": place.fix}
 
 
-def describe_result(manifest: Manifest, folder: Path, command: str) -> Document:
+def describe_result(assessment: Assessment, folder: Path, command: str) -> Document:
+    manifest = assessment.manifest
     records = manifest.scenarios
     report = folder / DOCUMENT
-    causes = [_describe_cause(manifest, cause) for cause in collect_causes(manifest)]
+    causes = [_describe_cause(manifest, cause) for cause in assessment.causes]
     changes = [{"fix": cause["fix"], "lines": cause["lines"], "ids": cause["ids"]} for cause in causes if cause["fix"]]
     return {
-        "verdict": name_result(overall_result(manifest)),
-        "summary": spell_options(command, " ".join(format_final_lines(manifest))),
+        "verdict": name_result(assessment.verdict),
+        "summary": spell_options(command, " ".join(format_final_lines(assessment))),
         "report": str(report) if report.is_file() else None,
         "manifest": str(folder / MANIFEST),
         "experiments": [_describe_experiment(experiment) for experiment in group_experiments(records)],
-        "problems": _describe_problems(collect_problems(manifest)),
+        "problems": _describe_problems(assessment.problems),
         "untested": [_describe_untested(item) for item in collect_untested(manifest)],
         "client_limit": next((note.text for note in collect_notes(manifest) if note.kind == CLIENT_LIMIT), None),
         "causes": causes,

@@ -20,8 +20,7 @@ from pytest_rmqha.formats.findings import Finding, describe_expected_failure
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.causes import describe_cause
-from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.results.verdict.causes import collect_causes
+from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.rules.catalogue import ALL_RULES, RULES_BY_ID
 from pytest_rmqha.rules.definitions.streams import UNSYNCED_STREAM
 from pytest_rmqha.rules.engine.rule import Prediction, Rule
@@ -134,8 +133,8 @@ def format_plan(plan: FixPlan, originals: Revision, width: int) -> list[str]:
     return lines or ["No edit can be made before a run. Without --plan, the gate looks for failures to repair."]
 
 
-def format_outcome(outcome: SearchResult, gate: Manifest, originals: Revision, width: int) -> list[str]:
-    """Return the edits, the decisions and the suggestions. ``gate`` is the manifest of the outcome's gate."""
+def format_outcome(outcome: SearchResult, gate: Assessment, originals: Revision, width: int) -> list[str]:
+    """Return the edits, the decisions and the suggestions. ``gate`` is the assessment of the outcome's gate."""
     effect = outcome.decision_effect
     edits = [(judged.repair, describe_proof(judged)) for judged in outcome.repairs]
     decisions = [(decision, describe_decision(decision, effect)) for decision in outcome.decisions]
@@ -224,12 +223,12 @@ def _list_obstacles(plan: FixPlan) -> list[str]:
     return _add_titles(obstacles)
 
 
-def _list_suggestions(outcome: SearchResult, gate: Manifest) -> list[str]:
+def _list_suggestions(outcome: SearchResult, gate: Assessment) -> list[str]:
     """Return the advice of the remaining failures, except what an edit or a decision has taken up."""
     drafted = [*outcome.decisions, *(judged.repair for judged in outcome.dropped)]
     taken_up = _list_wordings([*(repair.rule for repair in drafted), *outcome.settled_by_decisions])
 
-    causes = collect_causes(gate)
+    causes = gate.causes
     advised = {cause.fix for cause in causes}
     # A rule that is only suspect has no finding, so its variant comes from the run.
     variants = advised | {finding.fix_variant for finding in outcome.findings}
@@ -238,7 +237,7 @@ def _list_suggestions(outcome: SearchResult, gate: Manifest) -> list[str]:
 
     suggestions = [_describe_defect(finding) for finding in outcome.without_edit if _get_advice(finding) not in advised]
     for cause in causes:
-        text = describe_cause(ENGLISH, gate, cause)
+        text = describe_cause(ENGLISH, gate.manifest, cause)
         if not cause.ids or not text.fix or cause.fix in taken_up:
             continue
         if cause.rule == UNSYNCED_STREAM:  # it is presented as a decision for the agreement
@@ -252,7 +251,7 @@ def _list_suggestions(outcome: SearchResult, gate: Manifest) -> list[str]:
             sentences.append(f"No edit was made, because {obstacles.pop(cause.fix)}.")
         suggestions.append(" ".join(sentences))
     suggestions += [f"{fix} No edit was made, because {reason}." for fix, reason in obstacles.items()]
-    suggestions += [f"The files are refused: {line}" for line in gate.refused]
+    suggestions += [f"The files are refused: {line}" for line in gate.manifest.refused]
     return suggestions
 
 

@@ -23,11 +23,11 @@ from pytest_rmqha.plugin.runtest import recorder
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
     AGREEMENT,
+    ASSESSMENT,
     CHOSEN,
     CONFIGURATION,
     DEFECTS,
     FINDINGS,
-    MANIFEST,
     ORDINARY,
     RECORDS,
     RUN,
@@ -36,28 +36,13 @@ from pytest_rmqha.plugin.stash import (
 )
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.wording.known_draft import write_draft
-from pytest_rmqha.results.known.comparison import compare_run, has_new
 from pytest_rmqha.results.model import SUCCESSFUL, WITHHELD, Manifest
 from pytest_rmqha.results.runs import manifest
 from pytest_rmqha.results.runs.digests import compute_config_digest
 from pytest_rmqha.results.runs.estimates import Estimates
 from pytest_rmqha.results.runs.manifest import newest_first, read_manifest
+from pytest_rmqha.results.verdict.assessment import Assessment, assess
 from pytest_rmqha.results.verdict.exit_code import SAFE
-from pytest_rmqha.results.verdict.overall import OpenReason, overall_result
-
-SELECTED_BY_USER = frozenset(
-    {
-        OpenReason.NO_PROMISES,
-        OpenReason.NOT_CHOSEN,
-        OpenReason.NOT_COLLECTED,
-        OpenReason.NARROWED,
-        OpenReason.OTHER_SHARD,
-        OpenReason.PASSED_EARLIER,
-        OpenReason.CAMPAIGN,
-        OpenReason.WITHHELD,  # by an option; a selected test that is withheld fails the session
-    }
-)
-"""With only these, a session passes as in any use of pytest: the tests that were asked for have passed."""
 
 
 def load_estimates(config: pytest.Config, items: Sequence[pytest.Item]) -> Durations:
@@ -118,43 +103,31 @@ def _finish_run(session: pytest.Session, selected_nodeids: list[str]) -> None:
         run.facts["ended_by"] = ended_by
     if uncollected := list_collection_errors(config):
         run.facts["uncollected"] = uncollected
-    config.stash[MANIFEST] = recorder.build_manifest(config, selected_nodeids, int(session.exitstatus))
+    result = recorder.build_manifest(config, selected_nodeids, int(session.exitstatus))
+    if selected_nodeids and session.exitstatus == pytest.ExitCode.OK and _prevents_success(result, selected_nodeids):
+        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+        # The manifest records the exit status, so it is built again.
+        result = recorder.build_manifest(config, selected_nodeids, int(session.exitstatus))
+    assessment = assess(result)
+    config.stash[ASSESSMENT] = assessment
     if not selected_nodeids:
         return
 
-    if session.exitstatus == pytest.ExitCode.OK and _prevents_success(config.stash[MANIFEST], selected_nodeids):
-        session.exitstatus = pytest.ExitCode.TESTS_FAILED
-        # The manifest records the exit status, so it is built again.
-        config.stash[MANIFEST] = recorder.build_manifest(config, selected_nodeids, int(session.exitstatus))
-    _write_manifest(session)
+    _write_manifest(session, assessment)
     _write_document(config, run.folder)
     _write_allure_verdict(config)
-    if config.stash[SETTINGS].fail_on_new and _has_new_or_unconfirmed(config.stash[MANIFEST]):
-        fail_if_successful(session)  # neither need fail any test
-    if _is_open_unasked(config.stash[MANIFEST]):
+    if assessment.fails_session:
         fail_if_successful(session)
 
 
-def _is_open_unasked(result: Manifest) -> bool:
-    """Return whether the run lacks a verdict for another reason than that the user has selected only some tests."""
-    reasons = {item.why for item in overall_result(result).open}
-    if result.setting("fail_on_new"):  # the comparison decides, because the deployed files may vouch for these
-        reasons.discard(OpenReason.UNCONFIRMED)
-    return bool(reasons - SELECTED_BY_USER)
-
-
-def _has_new_or_unconfirmed(result: Manifest) -> bool:
-    return has_new(compare_run(result)) or bool(result.baseline and result.baseline.unconfirmed)
-
-
-def _write_manifest(session: pytest.Session) -> None:
+def _write_manifest(session: pytest.Session, assessment: Assessment) -> None:
     config = session.config
     run = config.stash[RUN]
-    data = manifest.serialise(config.stash[MANIFEST])
+    data = manifest.serialise(assessment.manifest)
     config.hook.pytest_rmqha_manifest(config=config, manifest=data)
     try:
-        complete_script(run.folder, config.stash[MANIFEST])
-        write_draft(config.stash[MANIFEST], run.folder)
+        complete_script(run.folder, assessment)
+        write_draft(assessment, run.folder)
         manifest.write(run.folder, data)
     except OSError as error:
         session.exitstatus = pytest.ExitCode.INTERNAL_ERROR

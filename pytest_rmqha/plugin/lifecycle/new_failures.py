@@ -7,11 +7,9 @@ import pytest
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.plugin import pytest_internals
 from pytest_rmqha.plugin.stash import DESELECTED, RECORDS, RUN, SETTINGS
-from pytest_rmqha.results.known.comparison import compare_run
-from pytest_rmqha.results.known.entries import FAILING
-from pytest_rmqha.results.known.problems import find_standings, is_covered
 from pytest_rmqha.results.model import FAILED, ScenarioRecord
 from pytest_rmqha.results.runs import manifest
+from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.problems import collect_test_problems
 
 IS_NEW = "rmqha_is_new"
@@ -27,11 +25,10 @@ def mark_report(config: pytest.Config, report: pytest.TestReport, record: Scenar
         return
     records = [*(other for other in stash[RECORDS] if other.nodeid != record.nodeid), record]
     deselected = stash[DESELECTED]
-    compared = compare_run(manifest.build(stash[RUN], stash[SETTINGS], records, deselected, (), exit_status=None))
+    assessment = assess(manifest.build(stash[RUN], stash[SETTINGS], records, deselected, (), exit_status=None))
     problems = collect_test_problems(record)
-    is_new = any(not find_standings(problem, compared).isdisjoint(FAILING) for problem in problems)
-    setattr(report, IS_NEW, is_new)
-    setattr(report, IS_KNOWN, record.outcome == FAILED and all(is_covered(problem, compared) for problem in problems))
+    setattr(report, IS_NEW, any(assessment.is_new(problem) for problem in problems))
+    setattr(report, IS_KNOWN, record.outcome == FAILED and all(assessment.is_known(problem) for problem in problems))
 
 
 def take_over_maxfail(config: pytest.Config) -> None:

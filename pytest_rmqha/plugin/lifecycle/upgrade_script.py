@@ -9,8 +9,8 @@ import pytest
 from pytest_rmqha.base.masking.known import clean, mask_known
 from pytest_rmqha.base.masking.words import MASKED
 from pytest_rmqha.plugin.stash import RUN
-from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.results.verdict.overall import OpenReason, overall_result
+from pytest_rmqha.results.verdict.assessment import Assessment
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from pytest_rmqha.results.verdict.upgrade import assemble_upgrade
 from pytest_rmqha.upgrade.script.rendering import FILE_NAME, set_result
 
@@ -32,27 +32,27 @@ def save_script(config: pytest.Config, script: str, output: str) -> None:
         (folder / OUTPUT).write_text(clean(output), encoding="utf-8")
 
 
-def complete_script(folder: Path, manifest: Manifest) -> None:
+def complete_script(folder: Path, assessment: Assessment) -> None:
     """Write the result of the run into its script, if it has one."""
     file = folder / FILE_NAME
     if not file.exists():
         return
     script = mask_known(file.read_text(encoding="utf-8"))
-    refusal = IS_MASKED if MASKED in script else _explain_refusal(manifest)
-    has_gate = manifest.setting("upgrade_first") and not overall_result(manifest).open
+    refusal = IS_MASKED if MASKED in script else _explain_refusal(assessment)
+    has_gate = assessment.manifest.setting("upgrade_first") and not assessment.open
     file.write_text(set_result(script, refusal, "" if has_gate or refusal else WITHOUT_GATE), encoding="utf-8")
     file.chmod(0o755)
 
 
-def _explain_refusal(manifest: Manifest) -> str:
+def _explain_refusal(assessment: Assessment) -> str:
+    manifest = assessment.manifest
     upgrade = assemble_upgrade(manifest.scenarios)
-    result = overall_result(manifest)
     rehearsal_ids = {record.ids for record in manifest.scenarios if record.upgrade}
     is_partly_judged = any(test.ids in rehearsal_ids for test in manifest.left_out)
     if upgrade and upgrade.is_blocked:
         return f"The rehearsal has a finding that blocks this upgrade. {REHEARSE_AGAIN}"
     if upgrade is None or upgrade.find_obstacle() or is_partly_judged:
         return f"Not every step of the rehearsal has passed. {REHEARSE_AGAIN}"
-    if result.failed or any(item.why not in ONLY_DESELECTED for item in result.open):
+    if assessment.failed or any(item.why not in ONLY_DESELECTED for item in assessment.open):
         return f"The run that rehearsed this script was not SAFE. {REHEARSE_AGAIN}"
     return ""

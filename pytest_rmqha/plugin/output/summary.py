@@ -21,12 +21,12 @@ from pytest_rmqha.plugin.planning.agreement import wants_only_answer
 from pytest_rmqha.plugin.planning.upgrade_blockers import format_blockers, list_blockers
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
+    ASSESSMENT,
     CHOSEN,
     CONFIGURATION,
     DEFECTS,
     DESELECTED,
     FINDINGS,
-    MANIFEST,
     ORDINARY,
     RUN,
     SETTINGS,
@@ -37,9 +37,8 @@ from pytest_rmqha.plugin.stash import (
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.findings import format_problems
 from pytest_rmqha.report.terminal.summary import count_deselected, format_deselected, format_summary
-from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.manifest import DOCUMENT
-from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
+from pytest_rmqha.results.verdict.assessment import Assessment, RunVerdict
 
 COLOURS = {
     RunVerdict.SAFE: "green",
@@ -66,13 +65,13 @@ def has_summary(config: pytest.Config) -> bool:
 
 def build_summary(config: pytest.Config) -> Summary:
     """Return the summary of the run, or else the plan."""
-    manifest = config.stash.get(MANIFEST, None)
-    if manifest is None:
+    assessment = config.stash.get(ASSESSMENT, None)
+    if assessment is None:
         blockers = format_blockers(list_blockers(config)) if is_dry_run(config) else []
         return Summary(_format_plan(config), [*blockers, *predict_problems(config)], "red")
-    body = resumed_run.format_earlier_problems(config) + _format_run(config, manifest)
-    conclusion = [body.pop()] if format_final_lines(manifest) else []
-    return Summary(body, conclusion, COLOURS[overall_result(manifest).verdict])
+    body = resumed_run.format_earlier_problems(config) + _format_run(config, assessment)
+    conclusion = [body.pop()] if format_final_lines(assessment) else []
+    return Summary(body, conclusion, COLOURS[assessment.verdict])
 
 
 def write_lines(reporter: pytest.TerminalReporter, lines: Sequence[str], colour: str | None = None) -> None:
@@ -119,7 +118,8 @@ def _describe_collection_errors(config: pytest.Config) -> list[str]:
     return [f"This plan is incomplete. Correct the {format_count(len(errors), 'collection error')} above."]
 
 
-def _format_run(config: pytest.Config, manifest: Manifest) -> list[str]:
+def _format_run(config: pytest.Config, assessment: Assessment) -> list[str]:
+    manifest = assessment.manifest
     lines = [f"ENDED: {manifest.ended_by}"] if manifest.ended_by else []
     unreached_ids: list[str] = []
     for item in config.stash[CHOSEN]:
@@ -132,4 +132,4 @@ def _format_run(config: pytest.Config, manifest: Manifest) -> list[str]:
     here = config.invocation_params.dir
     short_path = document.relative_to(here) if document.is_relative_to(here) else document
     verbose = get_verbosity(config) > 0
-    return lines + format_summary(manifest, short_path if document.is_file() else None, get_width(), verbose=verbose)
+    return lines + format_summary(assessment, short_path if document.is_file() else None, get_width(), verbose=verbose)

@@ -16,9 +16,9 @@ from pytest_rmqha.plugin.planning.outlook import format_outlook, format_short_an
 from pytest_rmqha.plugin.runtest import inapplicable
 from pytest_rmqha.plugin.runtest.recorder import PHASES, build_record, is_unsuccessful, to_error
 from pytest_rmqha.plugin.stash import (
+    ASSESSMENT,
     CONFIGURATION,
     DEFECTS,
-    MANIFEST,
     SETTINGS,
     get_verbosity,
     is_command_output,
@@ -70,7 +70,7 @@ def pytest_terminal_summary(
 
     The reports themselves are not changed, so JUnit and Allure keep the traceback. pytest counts them afterwards.
     """
-    if MANIFEST in config.stash and not _wants_details(config):
+    if ASSESSMENT in config.stash and not _wants_details(config):
         with _hiding_explained_reports(terminalreporter):
             yield
     else:

@@ -25,7 +25,7 @@ from pytest_rmqha.report.wording.overview import describe_row
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.manifest import DOCUMENT
 from pytest_rmqha.results.runs.merge_gaps import list_merged_runs
-from pytest_rmqha.results.verdict.overall import RunVerdict
+from pytest_rmqha.results.verdict.assessment import RunVerdict
 
 RESULT_FILE = f"{VERDICT}-result.json"
 GLOBALS_FILE = f"{VERDICT}-globals.json"
@@ -60,7 +60,7 @@ def write_verdict(results: Path, manifest: Manifest, run_folder: Path) -> None:
 def _group_tests_by_cause(doc: Document) -> dict[str, list[str]]:
     """Return the failed tests by category. Allure gives a test only one, so its name has all of the test's causes."""
     titles_by_test: dict[str, list[str]] = {}
-    for number, (cause, text) in enumerate(zip(doc.causes, doc.describe_causes(), strict=True), 1):
+    for number, (cause, text) in enumerate(zip(doc.assessment.causes, doc.describe_causes(), strict=True), 1):
         if cause.breaks_promise:
             for nodeid in dict.fromkeys(problem.nodeid for problem in cause.problems if problem.nodeid):
                 titles_by_test.setdefault(nodeid, []).append(f"{number}. {text.title}")
@@ -100,7 +100,7 @@ def _copy_document(document: Path, results: Path) -> list[dict[str, str]]:
 
 
 def _build_result(doc: Document, cover: Cover, attachments: list[dict[str, str]]) -> dict[str, Any]:
-    title = f"{allure.VERDICT_PREFIX}{name_result(doc.overall)}"
+    title = f"{allure.VERDICT_PREFIX}{name_result(doc.verdict)}"
     now_ms = round(time.time() * 1000)  # given several folders, Allure shows the latest verdict
     labels = [
         {"name": "suite", "value": title},
@@ -131,7 +131,7 @@ def _build_environment(doc: Document, cover: Cover) -> dict[str, str]:
     lost = f"{loss.value} ({loss.detail})" if loss.detail else loss.value
     details = list_client_rows(doc.words, doc.manifest)
     rows = {
-        "verdict": name_result(doc.overall),
+        "verdict": name_result(doc.verdict),
         "next": cover.next_step,
         "messages lost": ". ".join([lost, *cover.warnings]),
         "longest outage": "; ".join(outages),
@@ -142,9 +142,10 @@ def _build_environment(doc: Document, cover: Cover) -> dict[str, str]:
         "run": f"{doc.manifest.run}, {content.describe_period(doc)}",
         "summary": " | ".join(cover.sentences),
     }
-    for number, cause in enumerate(doc.describe_causes(), 1):
+    causes = doc.describe_causes()
+    for number, cause in enumerate(causes, 1):
         evidence, *_ = [*cause.seen, *cause.computed]
-        rows[f"cause {number}/{len(doc.causes)}"] = " | ".join(filter(None, [cause.title, evidence, cause.fix]))
+        rows[f"cause {number}/{len(causes)}"] = " | ".join(filter(None, [cause.title, evidence, cause.fix]))
     for cover_list in cover.lists:
         if not cover_list.is_routine:
             rows |= _build_list_rows(cover_list)

@@ -19,11 +19,9 @@ from pytest_rmqha.report.wording.assumptions import describe_assumption
 from pytest_rmqha.report.wording.known_failures import list_new_assumptions
 from pytest_rmqha.report.wording.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.report.wording.upgrade import format_finding
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
-from pytest_rmqha.results.known.problems import find_standings
-from pytest_rmqha.results.model import FAILED, Manifest, RunProblem, ScenarioRecord
-from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.model import FAILED, RunProblem, ScenarioRecord
+from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.results.verdict.untested import collect_untested
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
 from pytest_rmqha.upgrade.findings import STEP_RAN
@@ -146,13 +144,13 @@ class _Entry(NamedTuple):
     text: str
 
 
-def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation]:
+def build_annotations(assessment: Assessment, checkout: Checkout) -> list[Annotation]:
     """Return one annotation for each suspect or refused line, and a last one for all that was not tested.
 
     GitHub shows only ten for each step, so failed promises come first, and within a level the most suspect lines.
     """
     groups: dict[_AnnotationKey, list[_Entry]] = {}
-    for entry in _list_entries(manifest, checkout):
+    for entry in _list_entries(assessment, checkout):
         groups.setdefault(entry.key, []).append(entry)
 
     def importance(key: _AnnotationKey) -> tuple[int, int, bool]:
@@ -163,10 +161,10 @@ def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation
         title = _format_title(key, groups[key])
         text = _format_text(groups[key])
         annotations.append(Annotation(level=key.level, title=title, text=text, file=key.file, line=key.line))
-    annotations += dict.fromkeys(annotate_assumptions(list_new_assumptions(manifest), checkout.find))
+    annotations += dict.fromkeys(annotate_assumptions(list_new_assumptions(assessment.manifest), checkout.find))
     annotations.sort(key=lambda annotation: list(AnnotationLevel).index(annotation.level))
 
-    lines = list_untested_lines(ENGLISH, collect_untested(manifest), MOST_NAMES)
+    lines = list_untested_lines(ENGLISH, collect_untested(assessment.manifest), MOST_NAMES)
     untested = "\n".join(sanitise(line) for line in lines)
     return [*annotations, Annotation(level=AnnotationLevel.NOTICE, title=NOT_TESTED, text=untested)]
 
@@ -184,17 +182,16 @@ def annotate_assumptions(assumptions: Sequence[Assumption], find_file: Callable[
             yield Annotation(level=level, title=title, text=text, file=file, line=(line or 1) if file else 0)
 
 
-def _list_entries(manifest: Manifest, checkout: Checkout) -> Iterator[_Entry]:
-    for record in manifest.scenarios:
+def _list_entries(assessment: Assessment, checkout: Checkout) -> Iterator[_Entry]:
+    for record in assessment.manifest.scenarios:
         yield from _describe_upgrade_findings(record, checkout)
-    compared = compare_run(manifest)
-    yield from _describe_new_defects(compared, checkout)
-    for problem in collect_problems(manifest):
+    yield from _describe_new_defects(assessment.known_failures, checkout)
+    for problem in assessment.problems:
         if problem.source == "refusal":
             yield _describe_refusal(problem, checkout)
         elif problem.source != "upgrade" or problem.name == STEP_RAN:  # each finding has an annotation already
             entries = _describe_problem(problem, checkout)
-            yield from _mark_standing(entries, find_standings(problem, compared))
+            yield from _mark_standing(entries, assessment.find_standings(problem))
 
 
 def _describe_new_defects(compared: Sequence[ComparedFailure], checkout: Checkout) -> Iterator[_Entry]:

@@ -19,16 +19,15 @@ from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, is_partial
 from pytest_rmqha.report.wording.known_failures import ComparedCause, describe_groups, is_unconfirmed, select_details
 from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
     UNDECIDED,
     FileChange,
-    Manifest,
     RunbookStep,
 )
+from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.results.verdict.exit_code import SAFE, UNSAFE
 from pytest_rmqha.upgrade.findings import ReleaseNote
 
@@ -44,20 +43,21 @@ MAX_FINDINGS = 25
 
 
 def format_markdown(doc: Document) -> str:
+    assessment = doc.assessment
     manifest = doc.manifest
     verdict = doc.words(f"verdict_{doc.verdict}")
     paragraphs: list[str] = []
     if manifest.baseline:
-        paragraphs += _format_answer(doc.words, answer_run(doc.words, manifest))
-        paragraphs += _format_draft(doc.words, draft_run(manifest), otherwise=DRAFT)
-        if draft_run(manifest) and is_partial(manifest):
+        paragraphs += _format_answer(doc.words, answer_run(doc.words, assessment))
+        paragraphs += _format_draft(doc.words, draft_run(assessment), otherwise=DRAFT)
+        if draft_run(assessment) and is_partial(manifest):
             paragraphs.append(doc.words("known_partial_draft"))
-        paragraphs += _format_other_entries(doc.words, manifest.baseline, compare_run(manifest))
+        paragraphs += _format_other_entries(doc.words, manifest.baseline, assessment.known_failures)
     paragraphs.append(f"## {doc.sign} RabbitMQ: {verdict}")
-    paragraphs += [_escape(line) for line in format_final_lines(manifest, doc.overall)]
+    paragraphs += [_escape(line) for line in format_final_lines(assessment)]
     paragraphs.append(doc.describe_counts())
 
-    if doc.causes and not manifest.baseline:
+    if assessment.causes and not manifest.baseline:
         paragraphs += [f"### {doc.words('causes')}", *_format_causes(doc.words, doc.describe_causes())]
     if doc.upgrade:
         paragraphs += _format_upgrade(doc.upgrade)
@@ -66,7 +66,7 @@ def format_markdown(doc: Document) -> str:
     if doc.upgrade and doc.upgrade.result.has_runbook:
         paragraphs += _format_runbook(doc.upgrade)
 
-    notes = [f"- {_escape(note)}" for note in _list_notes(manifest)]
+    notes = [f"- {_escape(note)}" for note in _list_notes(assessment)]
     paragraphs += [_collapse(doc.words("summary_notes"), "\n".join(notes))] if notes and manifest.baseline else notes
     paragraphs += [_format_change(doc, change) for change in manifest.config_changes or ()]
     paragraphs.append(f"{doc.words('run_again')}: {_format_code(manifest.again)}")
@@ -141,10 +141,11 @@ def _collapse(summary: str, content: str) -> str:
     return f"<details><summary>{summary}</summary>\n\n{content}\n</details>"
 
 
-def _list_notes(manifest: Manifest) -> list[str]:
+def _list_notes(assessment: Assessment) -> list[str]:
+    manifest = assessment.manifest
     notes = [f"{heading.lower()}: {text}" for heading, text in list_client_rows(ENGLISH, manifest)]
     notes += [f"preflight: {finding}" for finding in manifest.preflight]
-    notes += list_note_lines(manifest)
+    notes += list_note_lines(assessment)
     if manifest.deployment:
         notes += [f"assumption: {text}" for text in list_assumptions(manifest)]
         notes += [f"substitution: {text}" for text in list_substitutions(manifest)]
@@ -227,7 +228,7 @@ def _format_checks(doc: Document) -> Iterator[str]:
                 yield _format_check(doc, record.ids, ACCEPTED, problem.summary)
 
     lines = []
-    for problem in doc.problems:
+    for problem in doc.assessment.problems_outside_upgrade:
         if problem.ids:
             result = UNDECIDED if problem.is_undecided_part else problem.result
             lines.append(_format_check(doc, problem.ids, result, problem.summary))

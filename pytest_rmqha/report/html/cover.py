@@ -30,7 +30,7 @@ from pytest_rmqha.report.wording.untested import describe_general_limits, descri
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import ACCEPTED
 from pytest_rmqha.results.verdict.fault_groups import is_zero_doubtful
-from pytest_rmqha.results.verdict.overall import OpenItem, OpenReason
+from pytest_rmqha.results.verdict.open_items import OpenItem, OpenReason
 from pytest_rmqha.results.verdict.worst_outages import WorstOutage, find_worst_outages
 
 LINES = 28
@@ -118,10 +118,10 @@ class Cover:
 def build_cover(doc: Document) -> Cover:
     sentences = list(_list_sentences(doc))
     lists = [candidate for candidate in _build_lists(doc) if candidate.texts]
-    warnings = warn_of_mirrors(doc.words, doc.manifest, doc.overall)
-    if doc.is_change_unconfirmed:
+    warnings = warn_of_mirrors(doc.words, doc.assessment)
+    if doc.assessment.is_change_unconfirmed:
         warnings = [*warnings, doc.words("cover_unconfirmed")]
-    next_step = advise(doc.words, doc.manifest, doc.overall)
+    next_step = advise(doc.words, doc.assessment)
     client_rows = list_longer_waits(doc.words, doc.manifest)
     budget = LINES - sum(_count_lines(sentence) for sentence in (*sentences, *warnings, next_step))
     budget -= sum(_count_lines(text) for _, text in client_rows)
@@ -129,7 +129,7 @@ def build_cover(doc: Document) -> Cover:
     for cover_list in lists:
         cover_list.lines = [1] * min(len(cover_list.texts), cover_list.least_entries)
     causes = []
-    if doc.causes:
+    if doc.assessment.causes:
         budget -= CAUSES_HEADING_LINES
         causes = _fit_causes(doc.describe_causes(), budget - _count_used_lines(lists, is_crowded=True))
         budget -= sum(1 + CAUSE_DETAIL_LINES if cause.has_details else 1 for cause in causes)
@@ -143,7 +143,7 @@ def build_cover(doc: Document) -> Cover:
         warnings=warnings,
         next_step=next_step,
         figures=list(_list_figures(doc)),
-        faults=list_fault_rows(doc.words, doc.manifest, doc.overall),
+        faults=list_fault_rows(doc.words, doc.assessment),
         causes=causes,
         facts=[*client_rows, *_list_facts(doc)],
         lists=lists,
@@ -165,7 +165,7 @@ def _list_sentences(doc: Document) -> Iterator[str]:
         yield " ".join(upgrade.conclude())
 
     # A failed upgrade says nothing against the stack as it runs today.
-    summary = "upgrade_failed" if upgrade and upgrade.precedes_gate and doc.overall.failed else doc.verdict
+    summary = "upgrade_failed" if upgrade and upgrade.precedes_gate and doc.assessment.failed else doc.verdict
     yield words(f"summary_{summary}", profile=manifest.setting("profile"))
     yield doc.describe_counts()
     if manifest.cluster:

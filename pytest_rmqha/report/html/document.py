@@ -1,4 +1,4 @@
-"""The content of the sign-off document: a manifest, its overall result and the state of the evidence."""
+"""The content of the sign-off document: the assessment of a run, and the state of the evidence."""
 
 from __future__ import annotations
 
@@ -32,9 +32,8 @@ from pytest_rmqha.results.model import (
     name_outcome,
 )
 from pytest_rmqha.results.runs.manifest import Evidence, read_evidence
-from pytest_rmqha.results.verdict.causes import Cause, collect_causes
-from pytest_rmqha.results.verdict.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
-from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.assessment import Assessment, RunVerdict, assess
+from pytest_rmqha.results.verdict.open_items import OpenItem, OpenReason
 from pytest_rmqha.results.verdict.untested import collect_notes, collect_untested
 from pytest_rmqha.results.verdict.upgrade import list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios import catalogue
@@ -58,10 +57,13 @@ SIGNS: dict[str, str] = {
 class Document:
     """A run as the HTML and Markdown reports show it, in the language of ``words``."""
 
-    manifest: Manifest
+    assessment: Assessment
     words: Words
-    overall: OverallResult
     evidence: Evidence
+
+    @property
+    def manifest(self) -> Manifest:
+        return self.assessment.manifest
 
     @property
     def promises(self) -> list[ScenarioRecord]:
@@ -73,7 +75,7 @@ class Document:
 
     @property
     def verdict(self) -> RunVerdict:
-        return self.overall.verdict
+        return self.assessment.verdict
 
     @property
     def impact(self) -> Impact:
@@ -92,23 +94,10 @@ class Document:
         return SIGNS[self.signed_as]
 
     @property
-    def is_change_unconfirmed(self) -> bool:
-        return bool(self.manifest.baseline and self.manifest.baseline.unconfirmed)
-
-    @property
     def signed_as(self) -> RunVerdict:
         """The verdict whose sign and colour are shown. A copy that passes on an unconfirmed assumption gets no tick."""
         has_passed = self.verdict in (RunVerdict.SAFE, RunVerdict.CONDITIONS)
-        return RunVerdict.UNDECIDED if has_passed and self.is_change_unconfirmed else self.verdict
-
-    @cached_property
-    def problems(self) -> list[RunProblem]:
-        """The manifest's problems, without those that the section on an upgrade shows."""
-        return [problem for problem in collect_problems(self.manifest) if problem.source != "upgrade"]
-
-    @cached_property
-    def causes(self) -> list[Cause]:
-        return collect_causes(self.manifest, self.problems)
+        return RunVerdict.UNDECIDED if has_passed and self.assessment.is_change_unconfirmed else self.verdict
 
     @cached_property
     def untested(self) -> list[Untested]:
@@ -118,8 +107,8 @@ class Document:
     def open_items(self) -> list[OpenItem]:
         """What the run leaves open. A refusal explains the exit status, which is then left out."""
         if not self.manifest.refused:
-            return list(self.overall.open)
-        return [item for item in self.overall.open if item.why is not OpenReason.ENDED_ABNORMALLY]
+            return list(self.assessment.open)
+        return [item for item in self.assessment.open if item.why is not OpenReason.ENDED_ABNORMALLY]
 
     @property
     def has_power_cuts(self) -> bool:
@@ -129,7 +118,7 @@ class Document:
         """Return the problems of a test or, if the agreement accepts it, its failed checks."""
         if record.outcome == ACCEPTED:
             return record.problems
-        return [problem for problem in self.problems if problem.nodeid == record.nodeid]
+        return [problem for problem in self.assessment.problems_outside_upgrade if problem.nodeid == record.nodeid]
 
     def list_deviations(self, record: ScenarioRecord) -> list[AgreedDeviation]:
         """Return the deviations of the agreement because of which a test is accepted."""
@@ -202,7 +191,7 @@ class Document:
         return list(groups.values())
 
     def describe_causes(self) -> list[CauseText]:
-        return [describe_cause_briefly(self.words, self.manifest, cause) for cause in self.causes]
+        return [describe_cause_briefly(self.words, self.manifest, cause) for cause in self.assessment.causes]
 
     def describe_open_item(self, item: OpenItem, most_ids: int | None = None) -> str:
         if item.why is OpenReason.AUDIT:
@@ -252,10 +241,8 @@ def build_document(manifest: Manifest, folder: Path, lang: str | None) -> Docume
     """Return the document of the run in ``folder``, by default in the run's language."""
     language = lang or str(manifest.setting("lang"))
     evidence = read_evidence(folder)
-    manifest = evidence.add_to(manifest)
     return Document(
-        manifest=manifest,
+        assessment=assess(evidence.add_to(manifest)),
         words=LANGUAGES.get(language, LANGUAGES["en"]),
-        overall=overall_result(manifest),
         evidence=evidence,
     )

@@ -23,7 +23,6 @@ from pytest_rmqha.report.wording.caveats import list_assumptions, list_substitut
 from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.untested import translate_untested
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.layout import find_layout
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.manifest import DOCUMENT
@@ -55,7 +54,6 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
         content=content,
         known_failures=known_failures,
         answer_run=answer_run,
-        compared=compare_run(manifest),
         new_assumptions=describe_assumptions(doc.words, known_failures.list_new_assumptions(manifest)),
         step_heads=STEP_HEADS,
         link=lambda name: quote_path((way_to_folder / name).as_posix()),

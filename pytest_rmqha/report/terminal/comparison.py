@@ -56,7 +56,7 @@ def _format_section(heading: str, rows: Iterator[str]) -> list[str]:
 def _describe_run(run: RunFolder) -> str:
     subject = "deployment" if run.manifest.setting("deployment") else "topology"
     settings = ", ".join(f"{name} {run.manifest.setting(name)}" for name in (subject, "version", "profile"))
-    return sanitise(f"{run.name}, {settings}: {name_result(run.overall)}")
+    return sanitise(f"{run.name}, {settings}: {name_result(run.assessment.verdict)}")
 
 
 def _conclude(comparison: Comparison) -> str:
@@ -166,7 +166,7 @@ def format_matrix(matrix: Matrix) -> list[str]:
 
 def _build_rows(matrix: Matrix) -> list[list[str]]:
     series = [column.name for column in matrix.columns]
-    verdicts = [name_result(column.overall) if column.overall else "no run" for column in matrix.columns]
+    verdicts = [name_result(column.assessment.verdict) if column.assessment else "no run" for column in matrix.columns]
     empty_cells = [""] * len(matrix.columns)
 
     rows = [["", *series], ["", *verdicts]]

@@ -30,31 +30,21 @@ from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
-    SKIPPED,
     SUCCESSFUL,
     Check,
     Manifest,
     RunProblem,
     ScenarioRecord,
 )
-from pytest_rmqha.results.runs.attempts import VERDICTS, lacks_messages
-from pytest_rmqha.results.verdict.causes import collect_causes
-from pytest_rmqha.results.verdict.exit_code import WRONG_USE
+from pytest_rmqha.results.runs.resume import can_resume_help
+from pytest_rmqha.results.verdict.assessment import Assessment, RunVerdict
 from pytest_rmqha.results.verdict.fault_groups import is_zero_doubtful
-from pytest_rmqha.results.verdict.overall import (
-    OpenItem,
-    OpenReason,
-    OverallResult,
-    RunVerdict,
-    describe_unexplained_exit,
-    list_conditions,
-    overall_result,
-)
-from pytest_rmqha.results.verdict.problems import collect_problems, collect_test_problems
+from pytest_rmqha.results.verdict.open_items import OpenItem, OpenReason
+from pytest_rmqha.results.verdict.problems import collect_test_problems
 from pytest_rmqha.results.verdict.upgrade import omit_upgrade_findings
 from pytest_rmqha.results.verdict.worst_outages import WorstOutage, find_worst_outages
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
-from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
+from pytest_rmqha.scenarios.catalogue import PROMISE
 
 MAX_IDS = 8
 MAX_CONDITIONS = 2
@@ -65,43 +55,43 @@ MAX_REASON = 140
 WAIVE_DISKS = ", which --rmq-disks=off waives"
 
 
-def name_result(result: OverallResult) -> str:
+def name_result(verdict: RunVerdict) -> str:
     """Return the words with which the final line starts, such as NOT SAFE."""
-    return ENGLISH(f"verdict_{result.verdict}")
+    return ENGLISH(f"verdict_{verdict}")
 
 
-def format_final_lines(manifest: Manifest, result: OverallResult | None = None) -> list[str]:
-    """Return the final line, or nothing for a run without scenarios. ``result`` defaults to that of the manifest.
+def format_final_lines(assessment: Assessment) -> list[str]:
+    """Return the final line, or nothing for a run without scenarios.
 
     If a run that is NOT SAFE or UNDECIDED is also incomplete, a line that says so comes first.
     """
+    manifest = assessment.manifest
     has_results = manifest.scenarios or any(test.is_settled for test in manifest.left_out)
     is_partial = manifest.not_reached or manifest.gaps or manifest.uncollected or manifest.has_withheld
     if not (has_results or is_partial):
         return []
-    if result is None:
-        result = overall_result(manifest)
 
     sentences = [
-        *_state_verdict(manifest, result, _explain_result(manifest, result)),
+        *_state_verdict(assessment, _explain_result(assessment)),
         *_describe_subject(manifest),
         *describe_caveats(ENGLISH, manifest),
     ]
-    return [*list_remarks(manifest, result), " ".join(sentences)]
+    return [*list_remarks(assessment), " ".join(sentences)]
 
 
-def list_remarks(manifest: Manifest, result: OverallResult) -> list[str]:
+def list_remarks(assessment: Assessment) -> list[str]:
     """Return the line that says that a run which is NOT SAFE or UNDECIDED is also incomplete."""
-    gaps = _describe_gaps(manifest, result)
-    if gaps and result.verdict in (RunVerdict.NOT_SAFE, RunVerdict.UNDECIDED):
+    gaps = _describe_gaps(assessment)
+    if gaps and assessment.verdict in (RunVerdict.NOT_SAFE, RunVerdict.UNDECIDED):
         return [f"The run is also incomplete: {gaps}."]
     return []
 
 
-def format_last_line(manifest: Manifest, result: OverallResult) -> str:
+def format_last_line(assessment: Assessment) -> str:
     """Return the verdict with its reason, the loss and the longest outage, and what must not be read apart from it."""
-    sentences = _state_verdict(manifest, result, _explain_briefly(manifest, result))
-    sentences += warn_of_mirrors(ENGLISH, manifest, result)
+    manifest = assessment.manifest
+    sentences = _state_verdict(assessment, _explain_briefly(assessment))
+    sentences += warn_of_mirrors(ENGLISH, assessment)
     if manifest.cluster:
         sentences += _describe_subject(manifest)
     sentences += describe_scope(ENGLISH, manifest)
@@ -116,28 +106,29 @@ def list_context(manifest: Manifest) -> list[str]:
     return [*subject, *describe_caveat_counts(ENGLISH, manifest)]
 
 
-def _explain_briefly(manifest: Manifest, result: OverallResult) -> list[str]:
+def _explain_briefly(assessment: Assessment) -> list[str]:
     """Return the sentences that follow the verdict in the last line."""
+    manifest = assessment.manifest
     impact = Impact.of(manifest.scenarios)
     outage = _describe_longest_outage(manifest)
-    if result.verdict is RunVerdict.SAFE:
+    if assessment.verdict is RunVerdict.SAFE:
         if impact.lost is None and not impact.unverified:
             return ["every promise passed.", *outage]
         return [_describe_tolerated_loss(impact, NOT_FORBIDDEN), *outage]
-    if result.verdict is RunVerdict.CONDITIONS:
-        conditions, excuse = _name_conditions(manifest)
+    if assessment.verdict is RunVerdict.CONDITIONS:
+        conditions, excuse = _name_conditions(assessment)
         is_counted = impact.lost is not None or impact.unverified
         losses = [_describe_tolerated_loss(impact, excuse)] if is_counted else []
         return [conditions, *losses, *outage]
-    if result.verdict is RunVerdict.INCOMPLETE and manifest.refused:
+    if assessment.verdict is RunVerdict.INCOMPLETE and manifest.refused:
         return _explain_refusal(omit_folder(manifest, manifest.refused[0]))
 
     failed = [record for record in manifest.scenarios if record.kind == PROMISE and record.outcome == FAILED]
     if not failed:
-        return _explain_result(manifest, result)
-    sentences = _describe_failure(manifest, failed, names_worst_cause=False)
+        return _explain_result(assessment)
+    sentences = _describe_failure(assessment, failed, names_worst_cause=False)
     has_earlier_failure = any(test.has_failed for test in manifest.left_out)
-    is_doubtful = impact.unverified or is_zero_doubtful(impact) or result.open or has_earlier_failure
+    is_doubtful = impact.unverified or is_zero_doubtful(impact) or assessment.open or has_earlier_failure
     if impact.lost == 0 and not is_doubtful:
         sentences.append(f"{NONE_LOST}.")
     return [*sentences, *outage]
@@ -186,17 +177,18 @@ def _describe_assumed_series(manifest: Manifest) -> list[str]:
     return [f"RabbitMQ {version.value} was assumed; state your series with --rmq-version."]
 
 
-def _state_verdict(manifest: Manifest, result: OverallResult, explanation: list[str]) -> list[str]:
+def _state_verdict(assessment: Assessment, explanation: list[str]) -> list[str]:
     """Return the verdict and its explanation. The first sentence follows a colon, so only there is its case changed."""
-    first, *others = _add_upgrade(manifest, result, explanation)
+    first, *others = _add_upgrade(assessment, explanation)
     if first.split()[0].rstrip(":,")[1:].islower():  # an id such as G4 keeps its capital
         first = first[0].lower() + first[1:]
-    return [f"{name_result(result)}:", first, *others]
+    return [f"{name_result(assessment.verdict)}:", first, *others]
 
 
-def _add_upgrade(manifest: Manifest, result: OverallResult, explanation: list[str]) -> list[str]:
+def _add_upgrade(assessment: Assessment, explanation: list[str]) -> list[str]:
     """Add the conclusion about an upgrade to the explanation. It comes first if the run was made for the upgrade."""
-    upgrade = view_upgrade(ENGLISH, manifest, result.verdict)
+    manifest = assessment.manifest
+    upgrade = view_upgrade(ENGLISH, manifest, assessment.verdict)
     if upgrade is None:
         return explanation
     if not upgrade.precedes_gate:
@@ -217,31 +209,33 @@ def _add_upgrade(manifest: Manifest, result: OverallResult, explanation: list[st
     return sentences + remarks
 
 
-def _explain_result(manifest: Manifest, result: OverallResult) -> list[str]:
+def _explain_result(assessment: Assessment) -> list[str]:
     """Return the sentences that follow the verdict."""
-    if result.verdict is RunVerdict.SAFE:
+    manifest = assessment.manifest
+    if assessment.verdict is RunVerdict.SAFE:
         return ["every promise passed.", *_describe_impact(manifest)]
-    if result.verdict is RunVerdict.CONDITIONS:
-        conditions, excuse = _name_conditions(manifest)
+    if assessment.verdict is RunVerdict.CONDITIONS:
+        conditions, excuse = _name_conditions(assessment)
         return [conditions, *_describe_impact(manifest, excuse)]
-    if result.verdict is RunVerdict.INCOMPLETE:
-        return _explain_incomplete(manifest, result)
+    if assessment.verdict is RunVerdict.INCOMPLETE:
+        return _explain_incomplete(assessment)
 
     failed = [record for record in manifest.scenarios if record.kind == PROMISE and record.outcome == FAILED]
     if failed:
-        return [*_describe_failure(manifest, failed), *_describe_missing_recovery(manifest)]
-    if result.failed:
+        return [*_describe_failure(assessment, failed), *_describe_missing_recovery(manifest)]
+    if assessment.failed:
         earlier_runs = [test.run for test in manifest.left_out if test.has_failed]
-        return [f"{_format_ids(result.failed)} already failed in {earlier_runs[0]}, and a failure is never retried."]
-    reason, *advice = _explain_undecided(manifest, result)
+        ids = _format_ids(assessment.failed)
+        return [f"{ids} already failed in {earlier_runs[0]}, and a failure is never retried."]
+    reason, *advice = _explain_undecided(assessment)
     return [f"no promise failed, but {reason}", *advice]
 
 
-def _explain_incomplete(manifest: Manifest, result: OverallResult) -> list[str]:
-    if manifest.refused:
-        return _explain_refusal(manifest.refused[0])
-    gaps = _describe_gaps(manifest, result) or "only demonstrations ran"
-    return [f"nothing failed, but {gaps}.", *_suggest_resume(manifest, result)]
+def _explain_incomplete(assessment: Assessment) -> list[str]:
+    if assessment.manifest.refused:
+        return _explain_refusal(assessment.manifest.refused[0])
+    gaps = _describe_gaps(assessment) or "only demonstrations ran"
+    return [f"nothing failed, but {gaps}.", *_suggest_resume(assessment)]
 
 
 def _explain_refusal(message: str) -> list[str]:
@@ -249,23 +243,24 @@ def _explain_refusal(message: str) -> list[str]:
     return [f"the configuration was refused before the stack started: {first_error}."]
 
 
-def _explain_undecided(manifest: Manifest, result: OverallResult) -> list[str]:
+def _explain_undecided(assessment: Assessment) -> list[str]:
     """Return the most important reason why the run is undecided, followed by any advice."""
-    if unsafe := result.find_open(OpenReason.UNSAFE_DEMONSTRATION):
+    manifest = assessment.manifest
+    if unsafe := assessment.find_open(OpenReason.UNSAFE_DEMONSTRATION):
         checks = [check for record in manifest.scenarios for check in record.safety_failures]
         reason = _format_reason(checks[0].message)
         return [f"a demonstration failed a safety check ({_format_ids(unsafe.ids)}){reason}."]
     if manifest.untestable:
         return _explain_untestable(manifest)
-    if undecided := result.find_open(OpenReason.UNDECIDED):
+    if undecided := assessment.find_open(OpenReason.UNDECIDED):
         promises = _count_promises(undecided.ids, "undecided")
-        return [f"{promises}.", *_quote_first_reason(manifest), *_suggest_resume(manifest, result)]
-    if unconfirmed := result.find_open(OpenReason.UNCONFIRMED):
+        return [f"{promises}.", *_quote_first_reason(manifest), *_suggest_resume(assessment)]
+    if unconfirmed := assessment.find_open(OpenReason.UNCONFIRMED):
         reason = f"the copy made up what the files do not show: {unconfirmed.detail}."
         return [reason, "The plan (--rmq-plan) says what to do."]
-    if changed := result.find_open(OpenReason.SERVERS_CHANGED):
+    if changed := assessment.find_open(OpenReason.SERVERS_CHANGED):
         return [f"the servers are not as they were: {changed.detail}."]
-    if blind := result.find_open(OpenReason.BLIND_DEMONSTRATION):
+    if blind := assessment.find_open(OpenReason.BLIND_DEMONSTRATION):
         return [f"a demonstration did not show its effect ({_format_ids(blind.ids)}), so a loss could go unseen."]
     return ["the servers are not known to be clean."]
 
@@ -294,35 +289,16 @@ def _quote_first_reason(manifest: Manifest) -> list[str]:
     return []
 
 
-def _suggest_resume(manifest: Manifest, result: OverallResult) -> list[str]:
-    has_tests_to_repeat = result.find_open(OpenReason.UNDECIDED) or result.find_open(OpenReason.NOT_REACHED)
-    if has_tests_to_repeat and _can_resume_help(manifest):
-        return [f"Continue with --rmq-resume={manifest.run}."]
+def _suggest_resume(assessment: Assessment) -> list[str]:
+    has_tests_to_repeat = assessment.find_open(OpenReason.UNDECIDED) or assessment.find_open(OpenReason.NOT_REACHED)
+    if has_tests_to_repeat and can_resume_help(assessment.manifest):
+        return [f"Continue with --rmq-resume={assessment.manifest.run}."]
     return []
 
 
-def _can_resume_help(manifest: Manifest) -> bool:
-    """Return whether the same input can still become SAFE. A run cannot be resumed with corrected files or tests."""
-    needs_edit = manifest.untestable or manifest.uncollected or manifest.refused or manifest.exit_status == WRONG_USE
-    if needs_edit:
-        return False
-    if manifest.missing_parts or manifest.unconfirmed:
-        return False
-    if any(record.outcome == SKIPPED for record in manifest.scenarios):
-        return False
-    if manifest.merged or manifest.cluster or manifest.setting("upgrade_first"):
-        return False
-    if any(test.has_failed for test in manifest.left_out):
-        return False
-    if manifest.gaps or manifest.altered or describe_unexplained_exit(manifest):
-        return False
-    if any(record.outcome not in VERDICTS and lacks_messages(record) for record in manifest.scenarios):
-        return False
-    return not any(record.kind == DEMONSTRATION and record.outcome == FAILED for record in manifest.scenarios)
-
-
-def _describe_gaps(manifest: Manifest, result: OverallResult) -> str:
-    clauses = [_describe_gap(item) for item in result.open]
+def _describe_gaps(assessment: Assessment) -> str:
+    manifest = assessment.manifest
+    clauses = [_describe_gap(item) for item in assessment.open]
     if manifest.gaps and manifest.merged:
         clauses.append("the merged runs leave gaps")
     else:
@@ -371,9 +347,9 @@ def _format_ids(ids: Sequence[str]) -> str:
     return format_list(ids, MAX_IDS, " ")
 
 
-def _name_conditions(manifest: Manifest) -> tuple[str, str]:
+def _name_conditions(assessment: Assessment) -> tuple[str, str]:
     """Return the sentence about what was accepted and what the result depends on, and the words that excuse a loss."""
-    accepted = [record for record in manifest.scenarios if record.outcome == ACCEPTED]
+    accepted = [record for record in assessment.manifest.scenarios if record.outcome == ACCEPTED]
     losing_ids = list_ids(record for record in accepted if _uses_recovery_point(record))
     deviating_ids = list_ids(record for record in accepted if _uses_deviation(record))
 
@@ -385,7 +361,7 @@ def _name_conditions(manifest: Manifest) -> tuple[str, str]:
     if deviating_ids:
         failures = format_count(len(deviating_ids), "failure")
         clauses.append(f"{failures} accepted as a deviation ({_format_ids(deviating_ids)})")
-    summaries = [summarise_risk(ENGLISH, Note(note.kind, note.text)) for note in list_conditions(manifest)]
+    summaries = [summarise_risk(ENGLISH, Note(note.kind, note.text)) for note in assessment.conditions]
     if summaries:
         clauses.append(format_list([_to_clause(summary) for summary in summaries], MAX_CONDITIONS, "; "))
     return f"{'; '.join(clauses)}.", "as agreed" if losing_ids else NOT_FORBIDDEN
@@ -472,7 +448,7 @@ def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:
 
 
 def _describe_failure(
-    manifest: Manifest, failed: Sequence[ScenarioRecord], *, names_worst_cause: bool = True
+    assessment: Assessment, failed: Sequence[ScenarioRecord], *, names_worst_cause: bool = True
 ) -> list[str]:
     """Describe the most serious failure and its first suspect line.
 
@@ -484,34 +460,34 @@ def _describe_failure(
     if not blamed:
         reason = _format_reason("; ".join(_get_known_defects(failed[0])))
         sentences = [f"{summary} because of a bug in this RabbitMQ version, not the configuration{reason}."]
-        if lossy_experiments := _list_lossy_experiments(manifest, failed):  # the bug may not explain a loss
+        if lossy_experiments := _list_lossy_experiments(assessment.manifest, failed):  # the bug may not explain a loss
             sentences.append(f"In addition, {_describe_loss(failed, lossy_experiments)}.")
         return sentences
 
-    lossy_experiments = _list_lossy_experiments(manifest, blamed)
-    problem = _find_worst_problem(manifest, blamed, lossy_experiments)
-    causes = [cause for cause in collect_causes(manifest) if cause.breaks_promise]
+    lossy_experiments = _list_lossy_experiments(assessment.manifest, blamed)
+    problem = _find_worst_problem(assessment, blamed, lossy_experiments)
+    causes = [cause for cause in assessment.causes if cause.breaks_promise]
     if problem.severity is Severity.NO_START and not lossy_experiments:
         return ["the stack did not start with this configuration.", *_refer_to(problem.locations)]
     if len(causes) > 1 and len(ids) > 1:
         loss = f", and {_describe_loss(blamed, lossy_experiments)}" if lossy_experiments else ""
-        worst_cause = describe_worst_cause(manifest) if names_worst_cause else []
+        worst_cause = describe_worst_cause(assessment) if names_worst_cause else []
         return [f"{len(ids)} promises failed{loss}.", *worst_cause]
 
     reason = _describe_loss(blamed, lossy_experiments) if lossy_experiments else problem.message
-    same_test = [other for other in collect_problems(manifest) if other.nodeid == problem.nodeid]
+    same_test = [other for other in assessment.problems if other.nodeid == problem.nodeid]
     suspects = problem.locations if problem.locations or problem.fix else list_suspects(same_test)
     return [f"{summary}{_format_reason(reason)}.", *_refer_to(suspects)]
 
 
-def describe_worst_cause(manifest: Manifest) -> list[str]:
+def describe_worst_cause(assessment: Assessment) -> list[str]:
     """Return the sentences that name the worst cause and its first suspect line, if there are several causes."""
-    causes = [cause for cause in collect_causes(manifest) if cause.breaks_promise]
+    causes = [cause for cause in assessment.causes if cause.breaks_promise]
     if len(causes) <= 1:
         return []
-    title = describe_cause(ENGLISH, manifest, causes[0]).title
+    title = describe_cause(ENGLISH, assessment.manifest, causes[0]).title
     # A comparison has counted the causes already, and also those that only the files show.
-    subject = "The worst cause" if manifest.baseline else f"The worst of {len(causes)} causes"
+    subject = "The worst cause" if assessment.manifest.baseline else f"The worst of {len(causes)} causes"
     return [f'{subject} is "{title}".', *_refer_to(causes[0].locations)]
 
 
@@ -532,14 +508,14 @@ def _select_tests(records: Sequence[ScenarioRecord], experiment: Experiment) -> 
 
 
 def _find_worst_problem(
-    manifest: Manifest, failed: Sequence[ScenarioRecord], lossy_experiments: Sequence[Experiment]
+    assessment: Assessment, failed: Sequence[ScenarioRecord], lossy_experiments: Sequence[Experiment]
 ) -> RunProblem:
     """Return the most serious problem. If messages were lost, it is one of the experiment that lost most."""
     if lossy_experiments:
         worst = max(lossy_experiments, key=lambda experiment: experiment.lost or 0)
         failed = _select_tests(failed, worst)
     nodeids = {record.nodeid for record in failed}
-    return next(problem for problem in collect_problems(manifest) if problem.nodeid in nodeids)
+    return next(problem for problem in assessment.problems if problem.nodeid in nodeids)
 
 
 def _describe_loss(failed: Sequence[ScenarioRecord], lossy_experiments: Sequence[Experiment]) -> str:

@@ -8,8 +8,8 @@ from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text.text_layout import format_outage, format_table, wrap, wrap_all
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView, name_step, view_upgrade
-from pytest_rmqha.results.model import Manifest, RunbookStep, ScenarioRecord
-from pytest_rmqha.results.verdict.overall import overall_result
+from pytest_rmqha.results.model import RunbookStep, ScenarioRecord
+from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact, UpgradeStepReport
 
 MAX_FINDINGS = {
@@ -26,9 +26,9 @@ def format_rollout(record: ScenarioRecord) -> list[str]:
     return _format_runbook_table(f"steps of {ids}", record.runbook)
 
 
-def format_upgrade(manifest: Manifest, width: int, *, verbose: bool) -> Iterator[list[str]]:
+def format_upgrade(assessment: Assessment, width: int, *, verbose: bool) -> Iterator[list[str]]:
     """Yield the runbook, the table of steps, the hosts' needs and each kind of finding, if the run has an upgrade."""
-    upgrade = view_upgrade(ENGLISH, manifest, overall_result(manifest).verdict)
+    upgrade = view_upgrade(ENGLISH, assessment.manifest, assessment.verdict)
     if upgrade is None:
         return
     if upgrade.result.has_runbook:

@@ -47,7 +47,6 @@ from pytest_rmqha.report.wording.overview import NO_FIGURE, advise, list_fault_r
 from pytest_rmqha.report.wording.queue_changes import describe_queue_changes
 from pytest_rmqha.report.wording.repeated_suspects import DividedSuspects, ExplainedSuspects
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
@@ -62,9 +61,7 @@ from pytest_rmqha.results.model import (
     name_outcome,
     worst,
 )
-from pytest_rmqha.results.verdict.causes import collect_causes
-from pytest_rmqha.results.verdict.overall import overall_result
-from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.scenarios.catalogue import CHAPTERS, DEMONSTRATION, place
 
 DESELECTED = {
@@ -96,29 +93,32 @@ class _SharedProblem(NamedTuple):
     diagnosis: Diagnosis
 
 
-def format_summary(manifest: Manifest, document: Path | None, width: int = 100, *, verbose: bool = False) -> list[str]:
+def format_summary(
+    assessment: Assessment, document: Path | None, width: int = 100, *, verbose: bool = False
+) -> list[str]:
     """Return the lines of the summary. Commands and the final line are never wrapped, so that they can be copied."""
+    manifest = assessment.manifest
     if is_answer_wanted(manifest) and not verbose:
-        return _format_short_summary(manifest, document, width)
+        return _format_short_summary(assessment, document, width)
     records = manifest.scenarios
     experiments = group_experiments(records)
 
-    blocks = _format_causes(manifest, width)
+    blocks = _format_causes(assessment, width)
     blocks.append(_format_faults(manifest, experiments, width))
     blocks += [format_rollout(record) for record in records if record.runbook and not record.upgrade]
     blocks.append(_format_campaign(manifest, width))
     if verbose and records:
-        blocks += _format_checks(manifest, width)
+        blocks += _format_checks(assessment, width)
         blocks.append(_format_measurements(experiments, width))
         blocks.append(_format_chapters(records))
 
-    notes = [*_list_notes(manifest, experiments, verbose), *_list_counts(manifest, verbose)]
+    notes = [*_list_notes(assessment, experiments, verbose), *_list_counts(manifest, verbose)]
     blocks.append(wrap_all(notes, width) + _format_commands(manifest))
-    blocks += format_upgrade(manifest, width, verbose=verbose)
+    blocks += format_upgrade(assessment, width, verbose=verbose)
     blocks.append(_format_servers(manifest, width))
-    blocks.append(_format_known_failures(manifest, document, width))
-    blocks.append(_format_overview(manifest))
-    blocks.append(_format_ending(manifest, document, width, has_advice=True))
+    blocks.append(_format_known_failures(assessment, document, width))
+    blocks.append(_format_overview(assessment))
+    blocks.append(_format_ending(assessment, document, width, has_advice=True))
     return [clean(line) for line in join_blocks(blocks)]
 
 
@@ -127,8 +127,9 @@ def is_answer_wanted(manifest: Manifest) -> bool:
     return bool(manifest.baseline and manifest.setting("fail_on_new") and manifest.setting("agreement"))
 
 
-def _format_short_summary(manifest: Manifest, document: Path | None, width: int) -> list[str]:
-    answer = answer_run(ENGLISH, manifest)
+def _format_short_summary(assessment: Assessment, document: Path | None, width: int) -> list[str]:
+    manifest = assessment.manifest
+    answer = answer_run(ENGLISH, assessment)
     blocks = format_answer(answer, width)
     if answer.causes:
         failed = [record for record in manifest.scenarios if record.outcome not in SUCCESSFUL]
@@ -136,9 +137,9 @@ def _format_short_summary(manifest: Manifest, document: Path | None, width: int)
     if answer.causes or manifest.kept:
         blocks.append(_format_commands(manifest))
     blocks.append(wrap_all(_list_missing(manifest), width))
-    blocks.append(_format_draft(manifest, document, width))
+    blocks.append(_format_draft(assessment, document, width))
     blocks.append(wrap(f"{answer.result} {SEE_MORE}", width))
-    blocks.append(_format_ending(manifest, document, width, has_advice=False))
+    blocks.append(_format_ending(assessment, document, width, has_advice=False))
     return [clean(line) for line in join_blocks(blocks)]
 
 
@@ -162,25 +163,26 @@ def _format_commands(manifest: Manifest) -> list[str]:
     return lines
 
 
-def _format_known_failures(manifest: Manifest, document: Path | None, width: int) -> list[str]:
+def _format_known_failures(assessment: Assessment, document: Path | None, width: int) -> list[str]:
+    manifest = assessment.manifest
     if manifest.baseline is None:
         return []
-    lines = format_items(manifest.baseline, compare_run(manifest), width)
+    lines = format_items(manifest.baseline, assessment.known_failures, width)
     lines += format_assumptions(describe_assumptions(ENGLISH, manifest.baseline.new_assumptions), width)
     lines += format_queue_changes(describe_queue_changes(ENGLISH, manifest.baseline.queue_changes), width)
-    return lines + _format_draft(manifest, document, width) + wrap(answer_run(ENGLISH, manifest).result, width)
+    return lines + _format_draft(assessment, document, width) + wrap(answer_run(ENGLISH, assessment).result, width)
 
 
-def _format_draft(manifest: Manifest, document: Path | None, width: int) -> list[str]:
-    if not document or not draft_run(manifest):
+def _format_draft(assessment: Assessment, document: Path | None, width: int) -> list[str]:
+    if not document or not draft_run(assessment):
         return []
     lines = [*wrap(ENGLISH("known_draft"), width), f"  {document.with_name(DRAFT)}"]
-    return lines + wrap(ENGLISH("known_partial_draft"), width) if is_partial(manifest) else lines
+    return lines + wrap(ENGLISH("known_partial_draft"), width) if is_partial(assessment.manifest) else lines
 
 
-def _format_overview(manifest: Manifest) -> list[str]:
+def _format_overview(assessment: Assessment) -> list[str]:
     """Return the table of the four main faults, unless the run has measured nothing."""
-    fault_rows = list_fault_rows(ENGLISH, manifest, overall_result(manifest))
+    fault_rows = list_fault_rows(ENGLISH, assessment)
     if not any(row.has_figures for row in fault_rows):
         return []
 
@@ -197,18 +199,17 @@ def _format_overview(manifest: Manifest) -> list[str]:
     return format_table([list(columns), *rows], right=range(1, len(columns) - 1))
 
 
-def _format_ending(manifest: Manifest, document: Path | None, width: int, *, has_advice: bool) -> list[str]:
-    if not format_final_lines(manifest):
+def _format_ending(assessment: Assessment, document: Path | None, width: int, *, has_advice: bool) -> list[str]:
+    if not format_final_lines(assessment):
         return []
-    result = overall_result(manifest)
-    texts = list_context(manifest)
-    if worst_cause := describe_worst_cause(manifest):
+    texts = list_context(assessment.manifest)
+    if worst_cause := describe_worst_cause(assessment):
         texts.append(" ".join(worst_cause))
     if has_advice:
-        texts.append(f"{ENGLISH('next')} {advise(ENGLISH, manifest, result)}")
-    texts += list_remarks(manifest, result)
+        texts.append(f"{ENGLISH('next')} {advise(ENGLISH, assessment)}")
+    texts += list_remarks(assessment)
 
-    last_line = format_last_line(manifest, result)
+    last_line = format_last_line(assessment)
     if document:
         last_line += f" Report: {document}"
     return [*wrap_all(texts, width), sanitise(last_line)]
@@ -324,28 +325,28 @@ def _format_campaign(manifest: Manifest, width: int) -> list[str]:
     return lines
 
 
-def _format_causes(manifest: Manifest, width: int) -> list[list[str]]:
+def _format_causes(assessment: Assessment, width: int) -> list[list[str]]:
     blocks = []
-    for number, cause in enumerate(collect_causes(manifest), 1):
-        blocks.append(format_cause(number, describe_cause_briefly(ENGLISH, manifest, cause), width))
+    for number, cause in enumerate(assessment.causes, 1):
+        blocks.append(format_cause(number, describe_cause_briefly(ENGLISH, assessment.manifest, cause), width))
     if blocks:
         blocks[0].insert(0, "causes, worst first:")
 
-    defects = describe_other_defects(ENGLISH, manifest)
+    defects = describe_other_defects(ENGLISH, assessment)
     further_blocks = [format_cause(number, text, width) for number, text in enumerate(defects, len(blocks) + 1)]
     if further_blocks:
         further_blocks[0].insert(0, ENGLISH("other_defects"))
     return blocks + further_blocks
 
 
-def _format_checks(manifest: Manifest, width: int) -> Iterator[list[str]]:
+def _format_checks(assessment: Assessment, width: int) -> Iterator[list[str]]:
     """Yield a block for each problem, with all the tests that have it. Each suspect line is explained once."""
     explained = ExplainedSuspects()
-    for problem, tests in _group_by_problem(collect_problems(manifest)).items():
-        lines = wrap_all(_list_headings(tests, problem.result, manifest), width, rest="    ")
+    for problem, tests in _group_by_problem(assessment.problems).items():
+        lines = wrap_all(_list_headings(tests, problem.result, assessment.manifest), width, rest="    ")
         lines += wrap_all([problem.message, *problem.diagnosis.findings], width, first="  ")
         lines += _format_suspects(explained.add(list_ids(tests), problem.diagnosis.locations), width)
-        lines += [f"  test: {_name_test(test.nodeid, manifest)}" for test in tests]
+        lines += [f"  test: {_name_test(test.nodeid, assessment.manifest)}" for test in tests]
         yield lines
 
 
@@ -439,15 +440,16 @@ def _format_chapters(records: Sequence[ScenarioRecord]) -> list[str]:
     return format_table(rows, right=range(1, len(results) + 1))
 
 
-def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: bool) -> list[str]:
+def _list_notes(assessment: Assessment, experiments: Sequence[Experiment], verbose: bool) -> list[str]:
+    manifest = assessment.manifest
     rows = [*list_client_rows(ENGLISH, manifest), *list_load_rows(ENGLISH, manifest)]
     notes = [f"{head.lower()}: {text}" for head, text in rows]
     reasons = [experiment.why_undecided for experiment in experiments if experiment.undecided]
     notes += [f"unverified messages: {reason}" for reason in dict.fromkeys(reasons)]
     notes += _list_preflight(manifest.preflight, verbose)
     is_refused = bool(manifest.refused) and not manifest.scenarios
-    if format_final_lines(manifest) and (verbose or not is_refused):  # otherwise there is no result to qualify
-        notes += list_note_lines(manifest, is_short=not verbose)
+    if format_final_lines(assessment) and (verbose or not is_refused):  # otherwise there is no result to qualify
+        notes += list_note_lines(assessment, is_short=not verbose)
     folder = manifest.deployment.folder if manifest.deployment else manifest.setting("config")
     if folder:
         notes = [shorten_paths(note, Path(folder)) for note in notes]

@@ -25,13 +25,8 @@ from pytest_rmqha.report.wording.known_failures import (
     state_result,
 )
 from pytest_rmqha.report.wording.queue_changes import describe_queue_changes
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing
-from pytest_rmqha.results.known.problems import is_covered
-from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.results.verdict.causes import collect_causes
-from pytest_rmqha.results.verdict.exit_code import get_exit_code
-from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 
 MAX_LINES = 10
@@ -72,15 +67,12 @@ def answer_plan(
     )
 
 
-def answer_run(words: Words, manifest: Manifest) -> Answer:
+def answer_run(words: Words, assessment: Assessment) -> Answer:
     """Word what a test has seen as the run's own causes do, and what only the files show as a plan does."""
-    items = compare_run(manifest)
+    manifest = assessment.manifest
+    items = assessment.known_failures
     worse = group_items(items).get(Standing.NEW, {})
-    known_only = group_items(items).get(Standing.KNOWN, {}).keys() - worse.keys()
-    problems = [problem for problem in collect_problems(manifest) if not is_covered(problem, items)]
-    causes = collect_causes(manifest, problems)
-    # A check that has failed for a known queue and for a new one names the causes of both.
-    causes = [cause for cause in causes if cause.rule not in known_only] or causes
+    causes = assessment.new_causes
 
     texts = []
     undecided = 0
@@ -99,10 +91,10 @@ def answer_run(words: Words, manifest: Manifest) -> Answer:
         if remaining := [item for item in its_items if item.entry or item.key.scenario not in explained_ids]:
             texts.append(_describe_items(words, cause_id, remaining))
 
-    exit_code = get_exit_code(manifest) if manifest.setting("fail_on_new") else None
+    exit_code = assessment.exit_code if manifest.setting("fail_on_new") else None
     listed = {Standing.NEW: len(texts) - undecided, Standing.UNDECIDED: undecided}
     return Answer(
-        headline=state_answer(words, manifest),
+        headline=state_answer(words, assessment),
         causes=texts,
         assumptions=describe_assumptions(words, list_new_assumptions(manifest)),
         queue_changes=describe_queue_changes(words, manifest.baseline.queue_changes if manifest.baseline else ()),
@@ -111,11 +103,11 @@ def answer_run(words: Words, manifest: Manifest) -> Answer:
     )
 
 
-def describe_other_defects(words: Words, manifest: Manifest) -> list[CauseText]:
+def describe_other_defects(words: Words, assessment: Assessment) -> list[CauseText]:
     """Return the new defects of the files that are the cause of no failure. They fail ``--fail-on-new`` too."""
-    blamed_rules = {cause.rule for cause in collect_causes(manifest)}
+    blamed_rules = {cause.rule for cause in assessment.causes}
     texts = []
-    for cause, items in group_items(compare_run(manifest)).get(Standing.NEW, {}).items():
+    for cause, items in group_items(assessment.known_failures).get(Standing.NEW, {}).items():
         defects = [item for item in items if item.key.rule]
         if defects and cause not in blamed_rules:
             texts.append(_describe_items(words, cause, defects))

@@ -20,7 +20,7 @@ from pytest_rmqha.model.findings.notes import (
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.report.wording.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.results.verdict.overall import overall_result
+from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.results.verdict.untested import collect_notes, collect_untested
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 
@@ -45,20 +45,20 @@ def count_caveats(manifest: Manifest) -> dict[str, int]:
     return {kind: counts[kind] for kind in COUNTED if counts[kind]}
 
 
-def list_note_lines(manifest: Manifest, *, is_short: bool = False) -> list[str]:
+def list_note_lines(assessment: Assessment, *, is_short: bool = False) -> list[str]:
     """Return a line for each note that qualifies the result, and then those for what was not tested."""
-    notes = [note for note in merge_notes(collect_notes(manifest)) if note.kind != NOT_TESTED]
+    notes = [note for note in merge_notes(collect_notes(assessment.manifest)) if note.kind != NOT_TESTED]
     risks = [note for note in notes if note.kind == KNOWN_RISK]
-    if is_short and len(risks) > 1 and overall_result(manifest).failed:  # the failures need the reader first
+    if is_short and len(risks) > 1 and assessment.failed:  # the failures need the reader first
         others = [note for note in notes if note.kind != KNOWN_RISK]
         lines = [f"{len(risks)} known risks (see -v, or the report)", *summarise_notes(others)]
     else:
         lines = summarise_notes(notes)
-    items = collect_untested(manifest)
+    items = collect_untested(assessment.manifest)
     if is_short:  # the final lines count the tests that were not reached
         items = [item for item in items if item.code != "not_reached"]
     untested = list_untested_lines(ENGLISH, items, NAMES_IN_SUMMARY if is_short else MOST_NAMES)
-    if is_short and len(untested) > 1 and overall_result(manifest).failed:
+    if is_short and len(untested) > 1 and assessment.failed:
         return [*lines, "not tested: see -v, or the report"]  # the final lines have the count
     return lines + [f"not tested: {line}" for line in untested]
 

@@ -26,11 +26,11 @@ from pytest_rmqha.model.findings.known_failures import (
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.assumptions import name_hosts
 from pytest_rmqha.report.wording.known_failures import find_title
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.draft import DraftedCause, draft_causes
 from pytest_rmqha.results.known.entries import ComparedFailure
 from pytest_rmqha.results.known.timers import imply_ceiling
 from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.verdict.assessment import Assessment
 
 DRAFT = "known-failures.yaml"
 
@@ -136,8 +136,9 @@ def _format_entry(comment: str, fields: Mapping[str, object]) -> str:
     return textwrap.indent(f"# {comment}\n{text}", "  ")
 
 
-def draft_run(manifest: Manifest) -> str:
-    draft = format_draft(manifest.baseline, compare_run(manifest)) if manifest.baseline else ""
+def draft_run(assessment: Assessment) -> str:
+    manifest = assessment.manifest
+    draft = format_draft(manifest.baseline, assessment.known_failures) if manifest.baseline else ""
     return f"# {ENGLISH('known_partial_draft')}\n{draft}" if draft and is_partial(manifest) else draft
 
 
@@ -146,8 +147,8 @@ def is_partial(manifest: Manifest) -> bool:
     return bool(manifest.not_reached) or any(gap.code == "not_reached" for gap in manifest.gaps)
 
 
-def write_draft(manifest: Manifest, folder: Path) -> None:
+def write_draft(assessment: Assessment, folder: Path) -> None:
     """Write the run's draft, if it has one. The empty first line lets it be appended to any file."""
-    if draft := draft_run(manifest):
+    if draft := draft_run(assessment):
         folder.mkdir(parents=True, exist_ok=True)
         (folder / DRAFT).write_text(f"\n{draft}", encoding="utf-8")

@@ -11,8 +11,9 @@ from pytest_rmqha.model.findings.assumptions import Assumption
 from pytest_rmqha.model.findings.known_failures import MADE_FOR, NO_EXTENT, Baseline, Extent, KnownFailure
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.results.known.entries import FAILING, NO_START, ComparedFailure, Standing
-from pytest_rmqha.results.model import Manifest, Setting
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
+from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.verdict.assessment import Assessment
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 
 GROUPS = {
@@ -192,12 +193,11 @@ def list_new_assumptions(manifest: Manifest) -> tuple[Assumption, ...]:
     return manifest.baseline.new_assumptions if manifest.baseline else ()
 
 
-def state_answer(words: Words, manifest: Manifest) -> str:
+def state_answer(words: Words, assessment: Assessment) -> str:
     """Return the answer to a pull request, whether or not the run was asked to exit with it."""
-    if manifest.refused:
+    if assessment.manifest.refused:
         return words("answer_refused")
-    asked = manifest.model_copy(update={"settings": {**manifest.settings, "fail_on_new": Setting(True)}})
-    return words(name_answer(get_exit_code(asked), list_new_assumptions(manifest)))
+    return words(name_answer(assessment.exit_code_on_new, list_new_assumptions(assessment.manifest)))
 
 
 def name_answer(exit_code: int, assumptions: Sequence[Assumption] = ()) -> str:

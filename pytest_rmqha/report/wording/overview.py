@@ -10,9 +10,8 @@ from pytest_rmqha.model.findings.notes import KNOWN_RISK, Note
 from pytest_rmqha.model.releases import known_hangs
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.experiments import Impact
-from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.verdict.assessment import Assessment, RunVerdict
 from pytest_rmqha.results.verdict.fault_groups import GroupResult, GroupSummary, is_zero_doubtful, summarise_groups
-from pytest_rmqha.results.verdict.overall import OverallResult, RunVerdict
 from pytest_rmqha.results.verdict.untested import collect_notes
 
 MAX_NAMES = 2
@@ -54,8 +53,8 @@ class FaultRow:
         return any(cell != NO_FIGURE for cell in (self.at_risk, self.lost, self.outage))
 
 
-def list_fault_rows(words: Words, manifest: Manifest, overall: OverallResult) -> list[FaultRow]:
-    return [_build_row(words, summary) for summary in summarise_groups(manifest, overall)]
+def list_fault_rows(words: Words, assessment: Assessment) -> list[FaultRow]:
+    return [_build_row(words, summary) for summary in summarise_groups(assessment)]
 
 
 def _build_row(words: Words, summary: GroupSummary) -> FaultRow:
@@ -100,21 +99,21 @@ def describe_row(words: Words, row: FaultRow) -> str:
     return words(key, fault=row.fault, result=row.result_text, lost=row.lost, at_risk=row.at_risk, outage=row.outage)
 
 
-def warn_of_mirrors(words: Words, manifest: Manifest, overall: OverallResult) -> list[str]:
+def warn_of_mirrors(words: Words, assessment: Assessment) -> list[str]:
     """Return the sentence that qualifies a stored run which was SAFE although nobody had accepted its mirrors."""
-    if overall.verdict not in (RunVerdict.SAFE, RunVerdict.CONDITIONS):
+    if assessment.verdict not in (RunVerdict.SAFE, RunVerdict.CONDITIONS):
         return []
-    risks = {note.text for note in collect_notes(manifest) if note.kind == KNOWN_RISK}
+    risks = {note.text for note in collect_notes(assessment.manifest) if note.kind == KNOWN_RISK}
     return [words("mirrors_can_lose")] if risks.intersection(known_risks.RACES_OF_MIRRORS) else []
 
 
-def advise(words: Words, manifest: Manifest, overall: OverallResult) -> str:
+def advise(words: Words, assessment: Assessment) -> str:
     """Return what the reader should do next."""
-    if manifest.refused:
+    if assessment.manifest.refused:
         return words("next_refused")
-    if warn_of_mirrors(words, manifest, overall) and overall.verdict is RunVerdict.SAFE:
+    if warn_of_mirrors(words, assessment) and assessment.verdict is RunVerdict.SAFE:
         return words("next_safe_with_mirrors")
-    return words(f"next_{overall.verdict}")
+    return words(f"next_{assessment.verdict}")
 
 
 def summarise_risk(words: Words, note: Note) -> str:

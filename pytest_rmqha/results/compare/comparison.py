@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 
 from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN
@@ -14,8 +15,9 @@ from pytest_rmqha.results.compare.times import PhaseChange, Time
 from pytest_rmqha.results.model import FAILED, SAFETY_CHECKS, SUCCESSFUL, Check, FileChange, Manifest, ScenarioRecord
 from pytest_rmqha.results.runs import identity
 from pytest_rmqha.results.runs.identity import SAME_SETTINGS, Aspect, compare_stacks
-from pytest_rmqha.results.verdict.exit_code import IN_ANOTHER_RUN, NO_VERDICT, SAFE, UNSAFE
-from pytest_rmqha.results.verdict.overall import OpenReason, OverallResult, overall_result
+from pytest_rmqha.results.verdict.assessment import IN_ANOTHER_RUN, Assessment, assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE
 
 SETTINGS = (*(name for name in SAME_SETTINGS if name != "seed"), "deployment", "config", "app", "agreement")
@@ -34,9 +36,9 @@ class RunFolder:
     def name(self) -> str:
         return self.manifest.run
 
-    @property
-    def overall(self) -> OverallResult:
-        return overall_result(self.manifest)
+    @cached_property
+    def assessment(self) -> Assessment:
+        return assess(self.manifest)
 
 
 @dataclass(frozen=True)
@@ -94,8 +96,8 @@ class Comparison:
         """Whether something could be worse unseen. Two runs may leave out the same scenarios, however."""
         if self.before.manifest.altered or any(loss.is_worse for loss in self.losses):
             return True
-        open_before = self.before.overall.open
-        open_now = [item for item in self.now.overall.open if item.why not in IN_ANOTHER_RUN]
+        open_before = self.before.assessment.open
+        open_now = [item for item in self.now.assessment.open if item.why not in IN_ANOTHER_RUN]
         return any(item.why not in SELECTIONS or item not in open_before for item in open_now)
 
     @property

@@ -13,10 +13,10 @@ from dataclasses import dataclass, field, replace
 from pytest_rmqha.model.releases.series import SERIES, Series, parse_version
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Ids, Result, collect_ids, collect_results
-from pytest_rmqha.results.model import UNDECIDED, Manifest, Setting
+from pytest_rmqha.results.model import UNDECIDED, Manifest
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
-from pytest_rmqha.results.verdict.overall import OverallResult, RunVerdict, overall_result
+from pytest_rmqha.results.verdict.assessment import Assessment, RunVerdict, assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from pytest_rmqha.scenarios import catalogue
 
 
@@ -30,12 +30,17 @@ class Column:
     """One run, or its shards."""
     results: Mapping[str, Result] = field(default_factory=dict)
     results_per_run: tuple[Mapping[str, Result], ...] = ()
-    overall: OverallResult | None = None
+    assessment: Assessment | None = None
+    """That of the merge of its runs, if it has any."""
     version: str = ""
     """The version as RabbitMQ reported it."""
-    exit_code: int = NO_VERDICT
     missing: str = ""
     """Why there is no run, if ``runs`` is empty."""
+
+    @property
+    def exit_code(self) -> int:
+        """A matrix shows verdicts, which known failures do not change."""
+        return self.assessment.exit_code_of_verdict if self.assessment else NO_VERDICT
 
     def result(self, name: str) -> Result:
         if not self.runs:
@@ -67,7 +72,8 @@ class Matrix:
     def failed(self) -> tuple[str, ...]:
         """The columns that are NOT SAFE or UNDECIDED, or have no run."""
         failing = (RunVerdict.NOT_SAFE, RunVerdict.UNDECIDED)
-        return tuple(column.name for column in self.columns if not column.overall or column.overall.verdict in failing)
+        failed = [column for column in self.columns if not column.assessment or column.assessment.verdict in failing]
+        return tuple(column.name for column in failed)
 
     @property
     def exit_code(self) -> int:
@@ -160,18 +166,13 @@ def _identify_whole_run(run: RunFolder) -> object:
 def _build_column(runs: Sequence[RunFolder], known_ids: Ids) -> Column:
     manifests = [run.manifest for run in runs]
     merged = merge(manifests, name=" ".join(run.name for run in runs))
-    # A matrix shows verdicts, which known failures do not change.
-    merged = merged.model_copy(update={"settings": {**merged.settings, "fail_on_new": Setting(False)}})
-
-    overall = overall_result(merged)
     return Column(
         name=format_column_name(manifests[0]),
         runs=tuple(runs),
         results=collect_results(merged, known_ids),
         results_per_run=tuple(collect_results(manifest, known_ids) for manifest in manifests),
-        overall=overall,
+        assessment=assess(merged),
         version=str(merged.stack.get("rabbitmq", "")),
-        exit_code=get_exit_code(merged),
     )
 
 

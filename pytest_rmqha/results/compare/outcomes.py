@@ -17,7 +17,7 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     name_outcome,
 )
-from pytest_rmqha.results.verdict.overall import OPEN_BY_REASON
+from pytest_rmqha.results.verdict.open_items import OPEN_BY_REASON
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.scenarios.catalogue import PROMISE
 

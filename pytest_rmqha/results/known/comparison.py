@@ -10,12 +10,23 @@ from dataclasses import replace
 
 from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN, Baseline
 from pytest_rmqha.results.known.defects import Defects, compare_size
-from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Entries, Standing, name_cause, normalise_key
+from pytest_rmqha.results.known.entries import (
+    FAILING,
+    ComparedFailure,
+    Entries,
+    Standing,
+    find_cause,
+    name_cause,
+    normalise_key,
+)
 from pytest_rmqha.results.known.failures import Failures
+from pytest_rmqha.results.known.observations import name_check, name_test
+from pytest_rmqha.results.known.subjects import normalise_subject
 from pytest_rmqha.results.known.timers import KnownTimers
-from pytest_rmqha.results.model import FAILED, PASSED, Check, Deselected, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, PASSED, Check, Deselected, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.results.verdict.repairs import mark_starved_checks
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
+from pytest_rmqha.scenarios.catalogue import PROMISE
 
 RANKS = {standing: rank for rank, standing in enumerate(Standing)}
 
@@ -90,6 +101,23 @@ def _omit_defects(record: ScenarioRecord) -> ScenarioRecord:
 
 def has_new(items: Sequence[ComparedFailure]) -> bool:
     return any(item.standing in FAILING for item in items)
+
+
+def find_standings(problem: RunProblem, compared: Sequence[ComparedFailure]) -> set[Standing]:
+    """Return how the subjects of a problem compare. An exception takes the standings of its whole test."""
+    if problem.name == NO_DEFECT_IS_PROVEN:
+        causes = {find_cause(location.rule) for location in problem.locations}
+        return {item.standing for item in compared if item.key.rule and find_cause(item.key.rule) in causes}
+
+    subjects = {normalise_subject(subject) for subject in problem.subjects}
+    standings = set()
+    for item in compared:
+        is_of_test = item.key.scenario in problem.ids and item.key.test in ("", name_test(problem.nodeid))
+        is_of_check = problem.source != "check" or item.key.check in ("", name_check(problem.name))
+        is_of_subject = not subjects or item.key.subject in subjects
+        if problem.kind == PROMISE and is_of_test and is_of_check and is_of_subject:
+            standings.add(item.standing)
+    return standings
 
 
 def _is_broken_file(item: ComparedFailure) -> bool:

@@ -22,7 +22,7 @@ from pytest_rmqha.results.known.observations import (
 from pytest_rmqha.results.known.subjects import SubjectNames, normalise_subject
 from pytest_rmqha.results.known.timers import KnownTimers
 from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, UNDECIDED, Deselected, ScenarioRecord
-from pytest_rmqha.results.verdict.overall import OPEN_BY_REASON
+from pytest_rmqha.results.verdict.open_items import OPEN_BY_REASON
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids
 

@@ -21,14 +21,13 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from pytest_rmqha.base import outputs
 from pytest_rmqha.base.masking.known import mask_file, masked_data
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.known.entries import ComparedFailure
 from pytest_rmqha.results.migrations import former_names, late_waits, legacy
 from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, RunProblem, ScenarioRecord, Untested
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.records import Run
 from pytest_rmqha.results.verdict import repairs
-from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.untested import collect_untested
 from pytest_rmqha.scenarios.catalogue import list_promises
 from pytest_rmqha.settings.parsers import EXPECTED_RUN
@@ -139,8 +138,9 @@ class DerivedLists(BaseModel):
 
 def serialise(manifest: Manifest) -> dict[str, Any]:
     """Return the manifest as it is stored, with the lists that every report shows."""
+    assessment = assess(manifest)
     lists = DerivedLists(
-        problems=collect_problems(manifest), untested=collect_untested(manifest), known_failures=compare_run(manifest)
+        problems=assessment.problems, untested=collect_untested(manifest), known_failures=assessment.known_failures
     )
     return manifest.as_dict() | lists.model_dump(exclude=None if manifest.baseline else {"known_failures"})
 

@@ -24,7 +24,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.results.model import FAILED, Deselected, Gap, Manifest, ScenarioRecord
 from pytest_rmqha.results.runs import shards
-from pytest_rmqha.results.verdict.overall import describe_unexplained_exit
+from pytest_rmqha.results.verdict.open_items import describe_unexplained_exit
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 
 

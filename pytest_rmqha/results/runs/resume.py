@@ -16,6 +16,7 @@ from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import (
     FAILED,
     PASSED,
+    SKIPPED,
     SUCCESSFUL,
     Deselected,
     Gap,
@@ -30,7 +31,9 @@ from pytest_rmqha.results.runs.folder import find_run_folder
 from pytest_rmqha.results.runs.identity import Aspect, our_version
 from pytest_rmqha.results.runs.manifest import read_unaltered
 from pytest_rmqha.results.runs.merge import list_altered, merge_outages
-from pytest_rmqha.results.verdict.overall import describe_unexplained_exit
+from pytest_rmqha.results.verdict.exit_code import WRONG_USE
+from pytest_rmqha.results.verdict.open_items import describe_unexplained_exit
+from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from pytest_rmqha.settings.settings import DEFAULT, Settings
 
 OPTION = "--rmq-resume"
@@ -251,3 +254,23 @@ def check_same_stack(manifest: Manifest, current: StackIdentity) -> None:
 
 def _describe_differences(aspects: Iterable[Aspect]) -> list[str]:
     return [f"{aspect.what} was {aspect.first}, here {aspect.other}" for aspect in aspects if aspect.differs]
+
+
+def can_resume_help(manifest: Manifest) -> bool:
+    """Return whether the same input can still become SAFE. A run cannot be resumed with corrected files or tests."""
+    needs_edit = manifest.untestable or manifest.uncollected or manifest.refused or manifest.exit_status == WRONG_USE
+    if needs_edit:
+        return False
+    if manifest.missing_parts or manifest.unconfirmed:
+        return False
+    if any(record.outcome == SKIPPED for record in manifest.scenarios):
+        return False
+    if manifest.merged or manifest.cluster or manifest.setting("upgrade_first"):
+        return False
+    if any(test.has_failed for test in manifest.left_out):
+        return False
+    if manifest.gaps or manifest.altered or describe_unexplained_exit(manifest):
+        return False
+    if any(record.outcome not in VERDICTS and lacks_messages(record) for record in manifest.scenarios):
+        return False
+    return not any(record.kind == DEMONSTRATION and record.outcome == FAILED for record in manifest.scenarios)

@@ -24,7 +24,6 @@ from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.known.entries import find_cause
 from pytest_rmqha.results.model import FAILED, WAIT_CHECKS, Manifest, RunProblem, ScenarioRecord
-from pytest_rmqha.results.verdict.problems import collect_problems
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.rules.engine.steps import find_step, keep_steps_together
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
@@ -125,10 +124,8 @@ _Attribution = dict[_Identity, list[Location]]
 """The causes of a problem, each with its lines."""
 
 
-def collect_causes(manifest: Manifest, problems: Sequence[RunProblem] | None = None) -> list[Cause]:
-    """Return the causes of these problems, worst first. By default, only an upgrade's findings are left out."""
-    if problems is None:
-        problems = [problem for problem in collect_problems(manifest) if problem.source != "upgrade"]
+def collect_causes(manifest: Manifest, problems: Sequence[RunProblem]) -> list[Cause]:
+    """Return the causes of these problems, worst first."""
     records = {record.nodeid: record for record in manifest.scenarios}
 
     problems_by_cause: dict[_Identity, list[RunProblem]] = {}

@@ -12,8 +12,9 @@ from enum import StrEnum
 
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.results.experiments import NOT_STARTED, Experiment, Impact, group_experiments, list_ids
-from pytest_rmqha.results.model import ACCEPTED, FAILED, SUCCESSFUL, Manifest, ScenarioRecord
-from pytest_rmqha.results.verdict.overall import OpenReason, OverallResult
+from pytest_rmqha.results.model import ACCEPTED, FAILED, SUCCESSFUL, ScenarioRecord
+from pytest_rmqha.results.verdict.assessment import Assessment
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from pytest_rmqha.results.verdict.problems import collect_test_problems
 from pytest_rmqha.results.verdict.worst_outages import is_cluster_restart
 from pytest_rmqha.scenarios.catalogue import PROMISE, Trait, find_ids
@@ -80,11 +81,11 @@ class GroupSummary:
         return any(experiment.is_lower_limit for experiment in self.impact.experiments)
 
 
-def summarise_groups(manifest: Manifest, overall: OverallResult) -> list[GroupSummary]:
+def summarise_groups(assessment: Assessment) -> list[GroupSummary]:
     """Return a summary of each of the four faults, and one of the rest unless the run has nothing else."""
     records_by_group: dict[OverviewGroup, list[ScenarioRecord]] = {group: [] for group in OverviewGroup}
     judged_by_group: dict[OverviewGroup, list[ScenarioRecord]] = {group: [] for group in OverviewGroup}
-    for experiment in group_experiments(manifest.scenarios):
+    for experiment in group_experiments(assessment.manifest.scenarios):
         groups = _find_groups_of_experiment(experiment)
         records_by_group[groups[0]].extend(experiment.records)
         for group in groups:
@@ -92,7 +93,7 @@ def summarise_groups(manifest: Manifest, overall: OverallResult) -> list[GroupSu
 
     summaries = []
     for group, records in records_by_group.items():
-        result = _judge_group(group, judged_by_group[group], manifest, overall)
+        result = _judge_group(group, judged_by_group[group], assessment)
         if group is OverviewGroup.OTHER and result is GroupResult.NOT_TESTED:
             continue
         summaries.append(GroupSummary(group=group, result=result, impact=Impact.of(records)))
@@ -140,12 +141,10 @@ def _find_groups_of_experiment(experiment: Experiment) -> list[OverviewGroup]:
     return groups
 
 
-def _judge_group(
-    group: OverviewGroup, records: Sequence[ScenarioRecord], manifest: Manifest, overall: OverallResult
-) -> GroupResult:
+def _judge_group(group: OverviewGroup, records: Sequence[ScenarioRecord], assessment: Assessment) -> GroupResult:
     """Return the worst result in a group. As in a whole run, a failed demonstration leaves it undecided."""
     promises = [record for record in records if record.kind == PROMISE]
-    failed_earlier = [test for test in manifest.left_out if test.has_failed and test.kind == PROMISE]
+    failed_earlier = [test for test in assessment.manifest.left_out if test.has_failed and test.kind == PROMISE]
     if any(record.outcome == FAILED for record in promises):
         return GroupResult.FAILED
     if any(group in _find_groups(test.ids) for test in failed_earlier):
@@ -154,24 +153,24 @@ def _judge_group(
         return GroupResult.UNDECIDED
     if not promises:
         return GroupResult.NOT_TESTED
-    if _lacks_tests(group, manifest, overall):
+    if _lacks_tests(group, assessment):
         return GroupResult.INCOMPLETE
     if any(record.outcome == ACCEPTED for record in promises):
         return GroupResult.ACCEPTED
     return GroupResult.PASSED
 
 
-def _lacks_tests(group: OverviewGroup, manifest: Manifest, overall: OverallResult) -> bool:
+def _lacks_tests(group: OverviewGroup, assessment: Assessment) -> bool:
     """Return whether a test of the group may have no result of its own."""
     missing_ids: list[str] = []
-    for item in overall.open:
+    for item in assessment.open:
         if item.why in CONCERNS_EVERY_GROUP:
             return True
         if item.why is OpenReason.UNEXPLAINED_ADDRESS and group is OverviewGroup.DROPPED_VIP:
             return True
         if item.why is not OpenReason.UNDECIDED:  # an undecided test counts in the group of its experiment
             missing_ids += item.ids
-    for record in manifest.scenarios:
+    for record in assessment.manifest.scenarios:
         if record.exception and record.exception.stack_not_up:
             missing_ids += record.ids
     return any(group in _find_groups([name]) for name in missing_ids)

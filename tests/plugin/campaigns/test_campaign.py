@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.deployment import shipped
-from pytest_rmqha.results.verdict.exit_code import get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.support.manifests import parse
 from tests.support.session_results import read_single_manifest
@@ -84,7 +84,7 @@ def test_a_clean_campaign_succeeds_but_does_not_sign_off_the_stack(run, pytester
 
     (record,) = manifest.scenarios
     assert (record.ids, record.outcome, record.campaign.episodes, saved) == (("L8",), "passed", 3, {})
-    assert get_exit_code(manifest) == result.ret == 0
+    assert assess(manifest).exit_code == result.ret == 0
     result.stdout.fnmatch_lines(["Episodes: 3. * Pairs of faults covered: * of 91.", "INCOMPLETE: nothing failed, *"])
     assert 'class="covered"' in next(pytester.path.glob("reports/*/verdict.html")).read_text()
 
@@ -123,7 +123,7 @@ def test_one_bad_episode_decides_the_campaign_and_is_saved(run, behaviour, optio
 def test_loss_is_reported_regardless_of_how_the_campaign_ends(run, behaviour):
     _, manifest, saved = run(behaviour, "--rmq-campaign=9")
 
-    assert (get_exit_code(manifest), list(saved)) == (1, ["episode-1.yaml"])
+    assert (assess(manifest).exit_code, list(saved)) == (1, ["episode-1.yaml"])
 
 
 def test_a_replay_without_the_check_that_it_names_is_undecided(run, pytester):
@@ -131,7 +131,7 @@ def test_a_replay_without_the_check_that_it_names_is_undecided(run, pytester):
 
     result, manifest, _ = run("pass", "--rmq-replay=s.yaml")
 
-    assert get_exit_code(manifest) == 3
+    assert assess(manifest).exit_code == 3
     result.stdout.fnmatch_lines(
         ["*names the check application_loses_nothing, but only these were made: order_is_kept*"]
     )
@@ -162,7 +162,7 @@ def test_a_loss_counts_although_the_worker_is_killed_in_a_later_episode(run, wor
 
     result, manifest, saved = run(behaviour, "--rmq-campaign=9", f"--tx={worker}")
 
-    assert (get_exit_code(manifest), list(saved)) == (1, ["episode-1.1.yaml"])
+    assert (assess(manifest).exit_code, list(saved)) == (1, ["episode-1.1.yaml"])
     result.stdout.fnmatch_lines(["*3 confirmed messages were lost*", "NOT SAFE: *"])
 
 
@@ -174,13 +174,13 @@ def test_shrinking_keeps_the_check_that_failed_and_reports_the_rate(run):
 
     assert saved["shrunk.yaml"].endswith("steps:\n  - {at: 0, fault: isolate, target: leader, for: 5}\n")
     result.stdout.fnmatch_lines(["Steps before shrinking: 3; after: 1. * nothing_confirmed_is_lost in 4 of 5 replays*"])
-    assert (get_exit_code(manifest), sorted(saved)) == (1, ["replay-1.yaml", "shrunk.yaml"])
+    assert (assess(manifest).exit_code, sorted(saved)) == (1, ["replay-1.yaml", "shrunk.yaml"])
 
 
 def test_a_failure_that_does_not_reproduce_is_not_a_pass(run):
     result, manifest, saved = run("pass", "--rmq-replay=s.yaml", "--rmq-shrink=30")
 
-    assert (get_exit_code(manifest), saved) == (3, {})
+    assert (assess(manifest).exit_code, saved) == (3, {})
     result.stdout.fnmatch_lines(["*there is nothing to shrink: * 3 replays*"])
 
 

@@ -8,6 +8,7 @@ from pytest_rmqha.cli.output.json_document import describe_result
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html.document import build_document
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.client_limits import write_agreement, write_limited_folder
 from tests.support.inputs.small_deployments import run_in_checkout
 
@@ -30,7 +31,7 @@ def test_every_report_states_the_limit_without_an_agreement(tmp_path):
     assert result.code == 0
     assert [record.ids for record in manifest.scenarios] == [("G14",), ("G25",)]
     assert f"client limit: {statement}" in " ".join(result.out.split())
-    assert describe_result(manifest, folder, "verify")["client_limit"] == statement
+    assert describe_result(assess(manifest), folder, "verify")["client_limit"] == statement
     assert statement in (folder / "verdict.html").read_text()
     assert f"client limit: {statement}" in format_markdown(build_document(manifest, folder, "en")).replace("\\", "")
 

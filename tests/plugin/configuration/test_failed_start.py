@@ -7,7 +7,8 @@ import pytest
 
 from pytest_rmqha.cli.commands.fix.runs import read_trial
 from pytest_rmqha.results.runs.manifest import read_manifest
-from pytest_rmqha.results.verdict.exit_code import UNSAFE, get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import UNSAFE
 from tests.plugin import without_engine
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import HEAD, installed
@@ -38,5 +39,5 @@ def test_run_ends_with_the_first_test_that_needs_the_stack(tmp_path):
     manifest = read_manifest(run, asked_by="the test")
     assert len(manifest.scenarios) == 1, output
     assert "1. The stack does not start" in output
-    assert get_exit_code(manifest) == UNSAFE
+    assert assess(manifest).exit_code == UNSAFE
     assert read_trial(manifest, run).is_finished

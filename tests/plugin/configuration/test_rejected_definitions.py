@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.results.runs.manifest import read_manifest
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, UNSAFE, get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, UNSAFE
 from tests.plugin import without_engine
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import HEAD, installed
@@ -70,7 +71,7 @@ def test_all_reports_name_the_rejected_line(tmp_path, answer, result, exit_code,
     assert fix in ending
     assert fix in page
     assert "<<" not in output
-    assert get_exit_code(read_manifest(run, asked_by="the test")) == exit_code
+    assert assess(read_manifest(run, asked_by="the test")).exit_code == exit_code
 
 
 @pytest.mark.slow

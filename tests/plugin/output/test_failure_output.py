@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_rmqha.results.runs.manifest import read_manifest
-from pytest_rmqha.results.verdict.causes import collect_causes
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.mutation.edits import OwnCopy, Replaced
 from tests.mutation.mutant import write_reference
 from tests.plugin.conftest import HEAD, in_session
@@ -87,7 +87,7 @@ def advise(session, pytester):
             edit.apply(folder)
         in_session("--rmq-config=config", "--rmq-version=4.3", "-p", "tests.plugin.without_engine")
         [reports] = (pytester.path / "reports").glob("*/")
-        causes = collect_causes(read_manifest(reports, asked_by="a test"))
+        causes = assess(read_manifest(reports, asked_by="a test")).causes
         return {cause.fix: tuple(cause.positions) for cause in causes}
 
     return run

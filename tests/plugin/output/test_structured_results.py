@@ -8,6 +8,7 @@ import pytest
 
 from pytest_rmqha.report.ci.annotations import Checkout, build_annotations
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.manifests import validate
 
 SCENARIO = """
@@ -35,7 +36,7 @@ def test_two_lines_in_a_folder_with_a_space_are_kept_apart(session, pytester, bo
 
     (folder,) = (pytester.path / "reports").iterdir()
     *annotations, _untested = build_annotations(
-        read_manifest(folder, asked_by="a test"), Checkout(str(config), pytester.path)
+        assess(read_manifest(folder, asked_by="a test")), Checkout(str(config), pytester.path)
     )
     assert [(annotation.file, annotation.line) for annotation in annotations] == [
         ("my stack/rabbitmq.conf", 2),

@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.results.verdict.overall import overall_result
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
 from tests.support.session_scenarios import VERIFY, WITHOUT_ENGINE
 
@@ -58,7 +58,7 @@ def test_inapplicable_scenario_is_neither_passed_nor_open(run, options):
     assert [(deselection.ids, deselection.code, deselection.reason) for deselection in manifest.left_out] == [
         (("N2",), "not_applicable", "requires a publisher")
     ]
-    assert (result.ret, overall_result(manifest).verdict, manifest.not_reached) == (0, "safe", [])
+    assert (result.ret, assess(manifest).verdict, manifest.not_reached) == (0, "safe", [])
     assert "requires a publisher" in Path("reports", manifest.run, "verdict.html").read_text()
 
 
@@ -67,7 +67,7 @@ def test_inapplicable_scenario_is_neither_passed_nor_open(run, options):
 def test_inapplicable_scenario_hides_no_failure(run, case):
     result, manifest = run(case)
 
-    assert (result.ret, overall_result(manifest).failed, manifest.left_out) == (1, ("N2",), [])
+    assert (result.ret, assess(manifest).failed, manifest.left_out) == (1, ("N2",), [])
     assert "requires a publisher" not in result.stdout.str()
 
 
@@ -76,4 +76,4 @@ def test_inapplicable_scenario_completes_a_run_that_did_not_reach_it(run):
     _, first = run("interrupt")
     _, second = run("", f"--rmq-resume={first.run}")
 
-    assert overall_result(merge([first, second], "both")).verdict == "safe"
+    assert assess(merge([first, second], "both")).verdict == "safe"

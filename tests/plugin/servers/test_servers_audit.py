@@ -7,7 +7,7 @@ import pytest
 
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.results.verdict.overall import overall_result
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.support.allure_results import read_environment
 
@@ -85,4 +85,4 @@ def test_only_expected_differences_allow_safe_also_after_a_merge(session, audit,
     result.stdout.fnmatch_lines([final_line])
     assert "exit status" not in result.stdout.str()
     assert in_document in (folder / "verdict.html").read_text()
-    assert overall_result(merge([manifest], "merged")).verdict == overall_result(manifest).verdict
+    assert assess(merge([manifest], "merged")).verdict == assess(manifest).verdict

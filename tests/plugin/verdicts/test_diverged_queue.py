@@ -8,7 +8,7 @@ from pytest_rmqha.cli.commands.fix.runs import read_trial
 from pytest_rmqha.execution.experiments.divergence import FIX
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.runs.manifest import read_manifest
-from pytest_rmqha.results.verdict.causes import collect_causes
+from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.workload import load
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
 
@@ -85,7 +85,7 @@ def run(request, session, pytester):
 
 @pytest.mark.parametrize(("series", "queue"), [("3.10", "quorum.load"), ("4.0", "ha.load")])
 def test_loss_in_a_diverged_quorum_queue_is_blamed_on_the_release(run, series, queue):
-    [cause] = collect_causes(run(series, queue))
+    [cause] = assess(run(series, queue)).causes
 
     assert (cause.rule, cause.locations, cause.fix) == ("", (), FIX)
     assert "rmq3: the members of a quorum queue diverged" in "".join(cause.observed)
@@ -94,29 +94,29 @@ def test_loss_in_a_diverged_quorum_queue_is_blamed_on_the_release(run, series, q
 def test_setting_that_fails_another_check_is_not_blamed_for_that_loss(run):
     manifest = run("4.0", "quorum.load", has_paused=False)
 
-    loss, no_pause = collect_causes(manifest)
+    loss, no_pause = assess(manifest).causes
     assert (loss.fix, no_pause.rule) == (FIX, STRATEGY)
-    assert "rabbitmq.conf" not in format_final_lines(manifest)[-1]
+    assert "rabbitmq.conf" not in format_final_lines(assess(manifest))[-1]
     rules = {failure.check: failure.rules for failure in read_trial(manifest, Path("run")).failures}
     assert rules == {"an_isolated_broker_pauses": (STRATEGY,), "nothing_confirmed_is_lost": ()}
 
 
 @pytest.mark.parametrize("queue", ["quorum.load", f"{load.PREFIX}.live.rmq1"])
 def test_partition_strategy_is_not_blamed_for_a_loss_in_a_quorum_queue(run, queue):
-    [cause] = collect_causes(run("3.10", queue, has_diverged=False))
+    [cause] = assess(run("3.10", queue, has_diverged=False)).causes
 
     assert (cause.rule, cause.locations) == ("", ())
 
 
 @pytest.mark.parametrize(("series", "is_partition", "fix"), [("4.0", True, FIX), ("4.0", False, ""), ("4.1", True, "")])
 def test_without_a_proof_the_bug_is_only_likely_after_a_partition_of_an_affected_series(run, series, is_partition, fix):
-    [cause] = collect_causes(run(series, "quorum.load", has_diverged=False, is_partition=is_partition))
+    [cause] = assess(run(series, "quorum.load", has_diverged=False, is_partition=is_partition)).causes
 
     assert cause.fix == fix
     assert ("is likely, although no log proves it" in "".join(cause.observed)) == bool(fix)
 
 
 def test_diverged_quorum_queue_does_not_explain_a_loss_in_a_mirrored_one(run):
-    [cause] = collect_causes(run("3.10", "ha.load"))
+    [cause] = assess(run("3.10", "ha.load")).causes
 
     assert cause.rule == STRATEGY

@@ -11,6 +11,7 @@ from pytest_rmqha.report.allure.verdict import RESULT_FILE, write_verdict
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import WAIT_CHECKS
 from pytest_rmqha.results.runs.manifest import read_manifest
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
 
 BODY = """
@@ -133,7 +134,7 @@ def test_summary_document_and_allure_give_both_waits_and_call_them_bounds(run, t
     assert record.measured.outage in (None, 0)
     assert record.measured.ordinary_outage == WaitLength(14, Precision.AT_MOST)
 
-    summary = "\n".join(format_summary(manifest, None, width=200))
+    summary = "\n".join(format_summary(assess(manifest), None, width=200))
     document = (folder / "verdict.html").read_text()
     first_page, _, _ = document.partition("</section>")
     environment = (tmp_path / "allure" / "environment.properties").read_text()

@@ -7,7 +7,8 @@ import pytest
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.plugin.verdicts.test_power_cuts import WITH_STACK
 from tests.support.inputs.balancer_pair import HAPROXY, write_pair
@@ -37,8 +38,8 @@ def test_run_is_undecided_until_the_draft_of_the_plan_is_in_the_agreement(sessio
     plan = session(BODY, "--rmq-deployment=stack", "--rmq-plan").stdout.str()
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    assert get_exit_code(manifest) == get_exit_code(merge([manifest], "merged")) == NO_VERDICT
-    assert format_final_lines(manifest)[-1].startswith("UNDECIDED: no promise failed, but the copy made up")
+    assert assess(manifest).exit_code == assess(merge([manifest], "merged")).exit_code == NO_VERDICT
+    assert format_final_lines(assess(manifest))[-1].startswith("UNDECIDED: no promise failed, but the copy made up")
     assert "user balancer-check on mq1, variable BROKER_CHECK on east" in (folder / DOCUMENT).read_text()
     assert "Expected verdict: UNDECIDED." in plan
 
@@ -46,7 +47,7 @@ def test_run_is_undecided_until_the_draft_of_the_plan_is_in_the_agreement(sessio
     Path("agreement.yaml").write_text(draft.replace("TODO", "Network team"))
     result, manifest, folder = run("--rmq-agreement=agreement.yaml")
 
-    assert (result.ret, get_exit_code(manifest)) == (pytest.ExitCode.OK, SAFE)
+    assert (result.ret, assess(manifest).exit_code) == (pytest.ExitCode.OK, SAFE)
     assert "Confirmed by Network team" in (folder / DOCUMENT).read_text()
 
 
@@ -55,6 +56,6 @@ def test_only_deployed_files_vouch_for_it_in_a_pull_request(run):
     _, alone, _ = run("--rmq-fail-on-new")
     result, with_base, _ = run("--rmq-fail-on-new", f"--rmq-config-base={write_pair(Path('deployed'), CHANGES)}")
 
-    assert (get_exit_code(alone), get_exit_code(with_base)) == (NO_VERDICT, SAFE)
+    assert (assess(alone).exit_code, assess(with_base).exit_code) == (NO_VERDICT, SAFE)
     assert result.ret == pytest.ExitCode.OK
-    assert format_final_lines(with_base)[-1].startswith("UNDECIDED")
+    assert format_final_lines(assess(with_base))[-1].startswith("UNDECIDED")

@@ -15,8 +15,9 @@ from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.runs.manifest import DOCUMENT, parse_manifest, read_manifest
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, get_exit_code
-from pytest_rmqha.results.verdict.overall import OpenReason, overall_result
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 
 AGREED = """
@@ -135,8 +136,8 @@ def test_waived_power_cuts_leave_the_run_safe_and_are_named(run):
 
     assert result.ret == pytest.ExitCode.OK
     assert [entry.ids for entry in stored.manifest.scenarios] == [("G3",)]
-    assert format_final_lines(stored.manifest)[-1].startswith("SAFE: ")
-    assert "Power cuts are waived by --rmq-disks=off" in format_final_lines(stored.manifest)[-1]
+    assert format_final_lines(assess(stored.manifest))[-1].startswith("SAFE: ")
+    assert "Power cuts are waived by --rmq-disks=off" in format_final_lines(assess(stored.manifest))[-1]
     assert "Power cuts are waived" in read_document(stored)
     assert list_limits(stored) == ["limit_no_power"] * 2
 
@@ -151,8 +152,8 @@ def test_machine_without_disks_leaves_the_run_incomplete_also_when_merged_or_sto
     result.stdout.fnmatch_lines(["not tested: power cuts, because no loop devices*", "INCOMPLETE: *"])
     assert "waive them with --disks=off" in read_document(stored)
     for manifest in (stored.manifest, merge([stored.manifest], "merged"), parse_manifest(as_stored_earlier)):
-        assert get_exit_code(manifest) == NO_VERDICT
-        assert "want of disks (G20), which --rmq-disks=off waives" in format_final_lines(manifest)[-1]
+        assert assess(manifest).exit_code == NO_VERDICT
+        assert "want of disks (G20), which --rmq-disks=off waives" in format_final_lines(assess(manifest))[-1]
 
 
 @pytest.mark.slow
@@ -162,4 +163,4 @@ def test_merge_of_shards_is_incomplete_if_one_lacked_disks(run):
 
     merged = merge(shards, "merged")
 
-    assert [(item.why, item.ids) for item in overall_result(merged).open] == [(OpenReason.NO_DISKS, ("G20",))]
+    assert [(item.why, item.ids) for item in assess(merged).open] == [(OpenReason.NO_DISKS, ("G20",))]

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from pytest_rmqha.results.runs.manifest import read_manifest
-from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
+from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
 from tests.plugin.bad_input import machine
 from tests.support.inputs.small_deployments import MINORITY, write_deployment, write_files
 
@@ -46,7 +46,7 @@ def judge_as_whole_gate(folder):
     """Return the verdict of the newest run, as if it had selected every promise."""
     newest = max((folder / "reports").glob("2*/"), key=lambda run: run.stat().st_mtime_ns)
     manifest = read_manifest(newest, asked_by="test")
-    return overall_result(manifest.model_copy(update={"left_out": [], "promises": []})).verdict
+    return assess(manifest.model_copy(update={"left_out": [], "promises": []})).verdict
 
 
 @pytest.mark.slow

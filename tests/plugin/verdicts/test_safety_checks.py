@@ -9,8 +9,8 @@ from pytest_rmqha.deployment.shipped import suites_folder
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.results.verdict.exit_code import get_exit_code
-from pytest_rmqha.results.verdict.overall import OpenItem, overall_result
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.open_items import OpenItem
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES, in_session
 
 BODY = """
@@ -86,7 +86,7 @@ def test_loss_fails_the_test_regardless_of_its_outcome(run, case):
     manifest = run(case)
 
     [record] = manifest.scenarios
-    assert (record.outcome, overall_result(manifest).verdict) == ("failed", "not_safe")
+    assert (record.outcome, assess(manifest).verdict) == ("failed", "not_safe")
     assert [check.message[: len(LOSS)] for check in record.checks if check.outcome == "failed"] == [LOSS]
 
 
@@ -113,11 +113,11 @@ def test_withheld_fault_leaves_its_promise_open_also_after_a_merge(run):
     manifest = run("sound withheld")
 
     [left_out] = manifest.left_out
-    assert get_exit_code(manifest) == 3 and not manifest.outages
-    assert format_final_lines(manifest)[-1].startswith("INCOMPLETE: nothing failed, but 1 promise was left out")
-    assert manifest.exit_status == 1 and "ended" not in [item.why for item in overall_result(manifest).open]
+    assert assess(manifest).exit_code == 3 and not manifest.outages
+    assert format_final_lines(assess(manifest))[-1].startswith("INCOMPLETE: nothing failed, but 1 promise was left out")
+    assert manifest.exit_status == 1 and "ended" not in [item.why for item in assess(manifest).open]
     assert (manifest.scenarios, left_out.code, left_out.reason) == ([], "withheld", "it would also reach vrrp:database")
-    for result in map(overall_result, (manifest, merge([manifest], "merged"))):
+    for result in map(assess, (manifest, merge([manifest], "merged"))):
         assert result.verdict == "incomplete" and OpenItem("withheld", ("N13",)) in result.open
 
 
@@ -138,7 +138,7 @@ def test_loss_before_a_failed_precondition_survives_resume_and_merge(run, monkey
     resumed = in_session("--rmq-seed=1", f"--rmq-resume={first.run}")
 
     assert resumed.ret != 0 and " passed" not in resumed.outlines[-1]
-    assert overall_result(merge([first, run("sound")], "both")).verdict == "not_safe"
+    assert assess(merge([first, run("sound")], "both")).verdict == "not_safe"
 
 
 @pytest.mark.slow

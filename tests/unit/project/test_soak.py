@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.results.verdict.overall import RunVerdict
+from pytest_rmqha.results.verdict.assessment import RunVerdict
 from scripts import soak
 from scripts.soak_record import SoakRun, append, find_last_error, next_number, read_outcomes, summarise
 from tests.support.manifests import NOT_CHOSEN, manifest, scenario

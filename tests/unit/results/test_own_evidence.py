@@ -19,7 +19,7 @@ from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.findings import format_problems
 from pytest_rmqha.report.wording.causes import describe_cause
 from pytest_rmqha.results.model import Check, Manifest
-from pytest_rmqha.results.verdict.causes import collect_causes
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.mutation.scenarios import SUITES
 from tests.support import stored_gates
 from tests.support.stored_gates import FOLDER, GATES, StoredTest, read_baseline, read_gate, replay
@@ -47,7 +47,7 @@ def read_mixed_queues():
 
 def list_seen(manifest):
     """Return what each rule's cause says that it has seen."""
-    causes = [cause for cause in collect_causes(manifest) if cause.rule]
+    causes = [cause for cause in assess(manifest).causes if cause.rule]
     return {cause.rule: " ".join(describe_cause(ENGLISH, manifest, cause).seen) for cause in causes}
 
 
@@ -90,7 +90,7 @@ def test_loss_of_two_causes_is_not_counted_for_either():
 def test_causes_of_one_promise_are_one_step():
     manifest = read_mixed_queues()
 
-    causes = collect_causes(manifest)
+    causes = assess(manifest).causes
 
     for cause in causes:
         is_in_step = cause.rule in V12_CAUSES
@@ -99,7 +99,7 @@ def test_causes_of_one_promise_are_one_step():
 
 
 def test_no_other_cause_stands_within_a_step():
-    rules = [cause.rule for cause in collect_causes(build_manifest(map(replay, read_gate(GATES[0]))))]
+    rules = [cause.rule for cause in assess(build_manifest(map(replay, read_gate(GATES[0])))).causes]
 
     places = [place for place, rule in enumerate(rules) if rule in {*V12_CAUSES, "haproxy.no-shutdown-sessions"}]
 

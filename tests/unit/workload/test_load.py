@@ -12,6 +12,7 @@ from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.summary import format_summary
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.manifests import parse, validate
 from tests.support.run_folders import old_manifest, write_run
 
@@ -81,7 +82,7 @@ def build_manifest(read, *rates):
     ("rates", "achieved"), [((1990, 1234), "load achieved: 1,234 messages/s"), ((), "load achieved: none")]
 )
 def test_the_summary_shows_the_lowest_achieved_load(read, rates, achieved):
-    summary = "\n".join(format_summary(parse(build_manifest(read, *rates)), None))
+    summary = "\n".join(format_summary(assess(parse(build_manifest(read, *rates))), None))
 
     assert "load asked: 2,000 messages/s of 64 bytes, a backlog of 10, 0 connections" in summary
     assert achieved in summary

@@ -27,17 +27,17 @@ from pytest_rmqha.fix.patch.workspace import Workspace, write_back
 from pytest_rmqha.fix.search import SearchResult
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.report.terminal.final_line import name_result
+from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
 from pytest_rmqha.results.verdict.exit_code import UNSAFE, WRONG_USE
-from pytest_rmqha.results.verdict.overall import OverallResult, RunState, overall_result
 
 SUMMARY_FILE = "fix.txt"
 
 
 def deliver(request: Request, workspace: Workspace, outcome: SearchResult, runner: Runner) -> Ending:
     """Save the patches, apply the first if that was asked for, and print the summary."""
-    gate = runner.manifests[outcome.gate.folder]
+    gate = assess(runner.manifests[outcome.gate.folder])
     has_failed = bool(outcome.contradicted) or outcome.gate.has_failed_to_start
-    result = name_result(OverallResult(RunState.FAILED) if has_failed else overall_result(gate))
+    result = name_result(RunVerdict.NOT_SAFE if has_failed else gate.verdict)
     exit_code = UNSAFE if has_failed else runner.exit_codes[outcome.gate.folder]
     _save_patches(request, workspace, outcome, result)
 

@@ -24,7 +24,6 @@ from pytest_rmqha.plugin.runtest.recorder import to_check, to_error
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.known_draft import draft_run
 from pytest_rmqha.report.wording.known_failures import state_answer
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.model import (
     Deselected,
     Error,
@@ -33,8 +32,8 @@ from pytest_rmqha.results.model import (
 )
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.runs.merge_workers import merge_workers
-from pytest_rmqha.results.verdict.exit_code import INTERRUPTED, NO_VERDICT, SAFE, UNSAFE, get_exit_code
-from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
+from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
+from pytest_rmqha.results.verdict.exit_code import INTERRUPTED, NO_VERDICT, SAFE, UNSAFE
 from tests.support.known_failures import append_draft
 from tests.support.known_runs import check, entry, record, run, standings, undecided, wait
 
@@ -46,7 +45,7 @@ def adopt(tmp_path):
     """Return a function that appends the draft of a run to an agreement, and returns all entries."""
 
     def read_draft(manifest):
-        return append_draft(tmp_path / "agreement.yaml", draft_run(manifest)).known_failures
+        return append_draft(tmp_path / "agreement.yaml", draft_run(assess(manifest))).known_failures
 
     return read_draft
 
@@ -59,9 +58,9 @@ IN_OTHER_SHARD = Deselected("G7.py::test_b", ("G7",), "in shard 2/2", code="shar
 def test_known_failure_changes_the_exit_code_only_with_the_option_and_never_the_verdict():
     manifest = run(G7_FAILS, entries=[G7_ENTRY])
 
-    assert get_exit_code(manifest) == SAFE
-    assert overall_result(manifest).verdict == RunVerdict.NOT_SAFE
-    assert get_exit_code(run(G7_FAILS, entries=[G7_ENTRY], settings={})) == UNSAFE
+    assert assess(manifest).exit_code == SAFE
+    assert assess(manifest).verdict == RunVerdict.NOT_SAFE
+    assert assess(run(G7_FAILS, entries=[G7_ENTRY], settings={})).exit_code == UNSAFE
 
 
 @pytest.mark.parametrize(
@@ -70,14 +69,14 @@ def test_known_failure_changes_the_exit_code_only_with_the_option_and_never_the_
 def test_entry_covers_nothing_else(change):
     other = replace(G7_ENTRY, key=replace(G7_ENTRY.key, **change))
 
-    assert get_exit_code(run(G7_FAILS, entries=[other])) == UNSAFE
+    assert assess(run(G7_FAILS, entries=[other])).exit_code == UNSAFE
 
 
 def test_entry_expires_after_its_last_day():
     manifest = run(G7_FAILS, entries=[replace(G7_ENTRY, expires="2030-01-09")])
 
     assert standings(manifest) == {"G7 takeover (gw1)": "expired"}
-    assert get_exit_code(manifest) == UNSAFE
+    assert assess(manifest).exit_code == UNSAFE
 
 
 @pytest.mark.parametrize(
@@ -93,7 +92,7 @@ def test_entry_expires_after_its_last_day():
     ],
 )
 def test_incomplete_run_passes_only_as_a_shard(fields, code):
-    assert get_exit_code(run(G7_FAILS, entries=[G7_ENTRY], **fields)) == code
+    assert assess(run(G7_FAILS, entries=[G7_ENTRY], **fields)).exit_code == code
 
 
 def test_stack_that_does_not_start_cannot_be_listed():
@@ -102,7 +101,7 @@ def test_stack_that_does_not_start_cannot_be_listed():
     entries = [entry(scenario="G10", check="the_test_finishes"), entry(rule=DEFECT.rule, subject="gw1")]
 
     assert list(standings(run(no_start, defects=defects, entries=entries)).values()) == ["new", "new"]
-    assert draft_run(run(no_start, defects=defects)) == ""
+    assert draft_run(assess(run(no_start, defects=defects))) == ""
 
 
 @pytest.mark.parametrize(
@@ -133,9 +132,9 @@ def test_undecided_promise_passes_only_while_it_is_listed_and_its_blocker_fails(
     entries = [G7_ENTRY, entry(scenario="G8", blocked_by="G7")]
     adopted = run(G7_FAILS, undecided("G8"), entries=entries)
 
-    assert (get_exit_code(adopted), standings(adopted)["G8"]) == (SAFE, "guards_nothing")
-    assert get_exit_code(run(G7_FAILS, undecided("G8"), entries=[G7_ENTRY])) == NO_VERDICT
-    assert get_exit_code(run(record("G7"), undecided("G8"), entries=entries)) == NO_VERDICT
+    assert (assess(adopted).exit_code, standings(adopted)["G8"]) == (SAFE, "guards_nothing")
+    assert assess(run(G7_FAILS, undecided("G8"), entries=[G7_ENTRY])).exit_code == NO_VERDICT
+    assert assess(run(record("G7"), undecided("G8"), entries=entries)).exit_code == NO_VERDICT
 
 
 @pytest.mark.parametrize(
@@ -149,13 +148,13 @@ def test_undecided_promise_passes_only_while_it_is_listed_and_its_blocker_fails(
 def test_no_entry_covers_the_machine_a_setting_or_the_harness(other):
     entries = [G7_ENTRY, entry(scenario="G8", blocked_by="G7")]
 
-    assert get_exit_code(run(G7_FAILS, other, entries=entries)) == NO_VERDICT
+    assert assess(run(G7_FAILS, other, entries=entries)).exit_code == NO_VERDICT
 
 
 def test_undecided_check_is_not_hidden_by_a_known_failure_of_its_test():
     both = record("G7", *G7_FAILS.checks, check("nothing_confirmed_is_lost", "undecided"))
 
-    assert get_exit_code(run(both, entries=[G7_ENTRY])) == NO_VERDICT
+    assert assess(run(both, entries=[G7_ENTRY])).exit_code == NO_VERDICT
 
 
 @pytest.mark.parametrize(
@@ -177,7 +176,7 @@ def test_pass_of_a_check_that_chance_decides_is_no_repair(adopt):
 def test_wait_that_has_passed_keeps_its_limit(adopt):
     entries = adopt(run(record("G7", *G7_FAILS.checks, wait(9))))
 
-    assert get_exit_code(run(record("G7", *G7_FAILS.checks, wait(11)), entries=entries)) == UNSAFE
+    assert assess(run(record("G7", *G7_FAILS.checks, wait(11)), entries=entries)).exit_code == UNSAFE
 
 
 def starve(seconds):
@@ -210,7 +209,7 @@ UNTIL_REPAIR = replace(wait(20), needed_repair=True)
 def test_effect_accepts_what_was_seen_and_no_more(adopt, seen, later, code):
     entries = adopt(run(record("N5", seen)))
 
-    assert get_exit_code(run(record("N5", later), entries=entries)) == code
+    assert assess(run(record("N5", later), entries=entries)).exit_code == code
 
 
 def test_starved_check_does_not_hide_the_later_ones():
@@ -229,8 +228,8 @@ def test_effect_never_overrides_a_deviation(adopt, beyond_deviation):
     deviation = replace(entry(scenario="N5", check="publishing"), extent=Extent(at_most=15))
     failed = record("N5", beyond_deviation)
 
-    assert draft_run(run(failed, deviations=[deviation])) == ""
-    assert get_exit_code(run(failed, deviations=[deviation], entries=adopt(run(failed)))) == UNSAFE
+    assert draft_run(assess(run(failed, deviations=[deviation]))) == ""
+    assert assess(run(failed, deviations=[deviation], entries=adopt(run(failed)))).exit_code == UNSAFE
 
 
 def blame(failed_check, *rules):
@@ -242,8 +241,8 @@ def test_only_listed_effects_count_and_any_one_of_their_causes_is_enough(adopt):
 
     assert len(entries) == 2
     for remaining in entries:
-        assert get_exit_code(run(record("N5", wait(20)), entries=[remaining])) == SAFE
-    assert get_exit_code(run(record("N2", blame(wait(20), "haproxy.slow-check")), entries=entries)) == UNSAFE
+        assert assess(run(record("N5", wait(20)), entries=[remaining])).exit_code == SAFE
+    assert assess(run(record("N2", blame(wait(20), "haproxy.slow-check")), entries=entries)).exit_code == UNSAFE
 
 
 def test_later_draft_continues_a_cause_without_renewing_it(adopt, tmp_path):
@@ -256,7 +255,7 @@ def test_later_draft_continues_a_cause_without_renewing_it(adopt, tmp_path):
 
     expired = run(failed, defects=[DEFECT], entries=entries)
     assert set(standings(expired).values()) == {"expired"}
-    assert draft_run(expired) == ""
+    assert draft_run(assess(expired)) == ""
 
 
 @pytest.mark.parametrize(
@@ -278,7 +277,7 @@ def test_effect_names_neither_a_host_nor_a_queue_of_the_test(adopt, seen, later,
     entries = adopt(run(record("G7", check("a", failed=tuple(seen)))))
 
     renamed = run(record("G7", check("a", failed=tuple(later))), entries=entries, balancers=("haproxy", "lb2"))
-    assert get_exit_code(renamed) == code
+    assert assess(renamed).exit_code == code
 
 
 def test_many_queues_are_one_entry_that_names_each_once(adopt):
@@ -287,22 +286,22 @@ def test_many_queues_are_one_entry_that_names_each_once(adopt):
     failed = record("G3", check("replicas", failed=queues))
     first = run(failed, defects=defects)
 
-    assert (draft_run(first).count("owner:"), draft_run(first).count(queues[0])) == (1, 1)
-    assert get_exit_code(run(failed, defects=defects, entries=adopt(first))) == SAFE
+    assert (draft_run(assess(first)).count("owner:"), draft_run(assess(first)).count(queues[0])) == (1, 1)
+    assert assess(run(failed, defects=defects, entries=adopt(first))).exit_code == SAFE
 
 
 def test_refused_files_repair_nothing():
     manifest = run(entries=[entry(rule=DEFECT.rule, subject="gw1")], refused=["unknown keyword"])
 
     assert list(standings(manifest).values()) == ["not_checked"]
-    assert state_answer(ENGLISH, manifest) == "✕ The files were refused, so nothing was tested"
+    assert state_answer(ENGLISH, assess(manifest)) == "✕ The files were refused, so nothing was tested"
 
 
 @pytest.mark.parametrize("subject", ["a: b # c", "订单", "null", "two  spaces\nand a line", "'\"\x1b", "x " * 200])
 def test_draft_covers_a_subject_of_any_spelling(adopt, subject):
     failed = record("G3", replace(check("replicas", failed=(subject,)), message=subject))
 
-    assert get_exit_code(run(failed, entries=adopt(run(failed)))) == SAFE
+    assert assess(run(failed, entries=adopt(run(failed)))).exit_code == SAFE
 
 
 @pytest.mark.parametrize(("second", "code"), [(record("G11", check("new")), UNSAFE), (undecided("G11"), NO_VERDICT)])
@@ -314,8 +313,8 @@ def test_known_failure_on_one_stack_does_not_hide_the_result_on_another(second, 
     ]
     workers = merge_workers(shards)
 
-    assert get_exit_code(merge(shards, "merged")) == code
-    assert get_exit_code(run(*workers.records, entries=entries, **workers.facts)) == code
+    assert assess(merge(shards, "merged")).exit_code == code
+    assert assess(run(*workers.records, entries=entries, **workers.facts)).exit_code == code
 
 
 @pytest.mark.parametrize(("seconds", "code"), [(11, SAFE), (36, NO_VERDICT), (None, NO_VERDICT)])
@@ -324,13 +323,13 @@ def test_listed_wait_may_be_undecided_within_its_ceiling(adopt, seconds, code):
     result = replace(wait(11), outcome="undecided", value=seconds)
     test = record("N5", result, exception=Error("NoVerdict", "a wait", repeats_check=True))
 
-    assert get_exit_code(run(test, entries=entries)) == code
+    assert assess(run(test, entries=entries)).exit_code == code
 
 
 def test_blocked_promise_may_be_undecided_by_its_waits():
     blocked = record("G8", replace(wait(11), outcome="undecided"))
 
-    assert get_exit_code(run(G7_FAILS, blocked, entries=[G7_ENTRY, entry(scenario="G8", blocked_by="G7")])) == SAFE
+    assert assess(run(G7_FAILS, blocked, entries=[G7_ENTRY, entry(scenario="G8", blocked_by="G7")])).exit_code == SAFE
 
 
 def test_experiment_that_ends_at_an_undecided_check_is_recorded_as_unfinished():
@@ -349,9 +348,9 @@ def test_known_loss_does_not_hide_an_undecided_queue(adopt):
     test = record("G4", check("loss", failed=("queue a",), undecided=("queue b",)))
     adopted = run(test, entries=[*entries, entry(scenario="G4", check="loss", subject="queue b")])
 
-    assert get_exit_code(run(test, entries=entries)) == NO_VERDICT
-    assert get_exit_code(run(test, entries=adopt(run(test)))) == NO_VERDICT
-    assert get_exit_code(adopted) == SAFE
+    assert assess(run(test, entries=entries)).exit_code == NO_VERDICT
+    assert assess(run(test, entries=adopt(run(test)))).exit_code == NO_VERDICT
+    assert assess(adopted).exit_code == SAFE
     assert standings(adopted)["G4 loss (queue b)"] == "guards_nothing"
 
 
@@ -379,7 +378,7 @@ def ended_with(further_error):
 def test_entry_for_a_further_error_covers_only_its_own_audit(adopt, further_error, code):
     entries = adopt(run(ended_with(failed_audit("the_stack_recovers"))))
 
-    assert get_exit_code(run(ended_with(further_error), entries=entries)) == code
+    assert assess(run(ended_with(further_error), entries=entries)).exit_code == code
 
 
 def test_second_attempt_does_not_cancel_a_failed_audit_within_another(adopt):
@@ -389,7 +388,7 @@ def test_second_attempt_does_not_cancel_a_failed_audit_within_another(adopt):
     add_further_error(both_audits, "Also", failed_audit("the_logs_are_clean"))
     attempts = [run(ended_with(both_audits), entries=entries), run(known, entries=entries, run="two")]
 
-    assert get_exit_code(merge(attempts, "merged")) == UNSAFE
+    assert assess(merge(attempts, "merged")).exit_code == UNSAFE
 
 
 def ended_by(message, *, is_failed_recovery):
@@ -414,7 +413,7 @@ UNHEALTHY_AFTERWARDS = record("P2", outcome="failed", exception=to_error(failed_
     ],
 )
 def test_failed_recovery_is_one_failure_whether_the_heal_or_the_audit_finds_it(adopt, adopted, later, code):
-    assert get_exit_code(run(later, entries=adopt(run(adopted)))) == code
+    assert assess(run(later, entries=adopt(run(adopted)))).exit_code == code
 
 
 def test_known_failed_recovery_says_that_the_remaining_checks_are_not_guarded(adopt):
@@ -426,7 +425,7 @@ def test_known_failed_recovery_says_that_the_remaining_checks_are_not_guarded(ad
 def test_further_error_of_the_harness_is_not_drafted(adopt):
     test = ended_with(NotHealed("the engine does not answer"))
 
-    assert get_exit_code(run(test, entries=adopt(run(test)))) == NO_VERDICT
+    assert assess(run(test, entries=adopt(run(test)))).exit_code == NO_VERDICT
 
 
 STARVED_WAIT = replace(wait(11), outcome="undecided", blames_machine=True)
@@ -441,7 +440,7 @@ def test_second_attempt_replaces_a_starved_check_beside_a_known_failure(scenario
     first = run(record(scenario, check("old"), STARVED_WAIT), entries=entries)
     second = run(record(scenario, check("old"), second_wait), entries=entries, run="two")
 
-    assert get_exit_code(merge([first, second], "merged")) == code
+    assert assess(merge([first, second], "merged")).exit_code == code
 
 
 def test_attempt_that_ends_before_a_starved_check_does_not_replace_it():
@@ -450,14 +449,14 @@ def test_attempt_that_ends_before_a_starved_check_does_not_replace_it():
     ended_early = record("G7", outcome="failed", exception=Error("InvariantNotUpheld", "no broker answers"))
     attempts = [run(starved, entries=entries), run(ended_early, entries=entries, run="two")]
 
-    assert get_exit_code(merge(attempts, "merged")) == NO_VERDICT
+    assert assess(merge(attempts, "merged")).exit_code == NO_VERDICT
 
 
 def test_connections_that_never_succeed_again_exceed_any_ceiling(adopt):
     finite = replace(wait(20, "new_connections_are_served_within"), metric="connecting")
     entries = adopt(run(record("N5", finite)))
 
-    assert get_exit_code(run(record("N5", replace(finite, metric="")), entries=entries)) == UNSAFE
+    assert assess(run(record("N5", replace(finite, metric="")), entries=entries)).exit_code == UNSAFE
 
 
 @pytest.mark.parametrize(("seen", "code"), [(wait(20), NO_VERDICT), (UNTIL_REPAIR, SAFE)])
@@ -465,7 +464,7 @@ def test_starved_stall_that_only_the_repair_ended_needs_such_an_effect(adopt, se
     entries = adopt(run(record("G7", seen)))
     outages = {"test_a": [FaultOutage("haproxy frozen on gw1", 12, waited_until_repair=11.6)]}
 
-    assert get_exit_code(run(record("G7", to_check(starve(12))), entries=entries, outages=outages)) == code
+    assert assess(run(record("G7", to_check(starve(12))), entries=entries, outages=outages)).exit_code == code
 
 
 def test_starved_check_of_many_queues_is_compared_in_linear_time():
@@ -474,7 +473,7 @@ def test_starved_check_of_many_queues_is_compared_in_linear_time():
         starved = replace(to_check(starve(12)), subjects=Subjects(failed=queues))
         manifest = run(record("G4", check("replicas", "passed", passed=queues), starved))
         with cProfile.Profile() as profile:
-            compare_run(manifest)
+            assess(manifest)
         return pstats.Stats(profile).total_calls
 
     assert count_calls(400) < 5 * count_calls(100)

@@ -4,9 +4,9 @@ import pytest
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.missing_part import MissingPart, format_parts
-from pytest_rmqha.results.known.comparison import compare_run, has_new
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
-from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
+from pytest_rmqha.results.known.comparison import has_new
+from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.known_runs import check, entry, record, run, undecided
 from tests.support.manifests import manifest, parse, scenario
 
@@ -39,22 +39,22 @@ def test_gap_makes_a_run_without_failures_incomplete():
     gap = {"kind": "check", "name": "probe", "version": "", "location": {"file": "keepalived.conf", "line": 2}}
     stored = parse(manifest("a", scenario("test_a"), format=3, missing_parts=[gap], exit_status=1))
 
-    assert overall_result(stored).verdict == RunVerdict.INCOMPLETE
-    assert get_exit_code(stored) == NO_VERDICT
+    assert assess(stored).verdict == RunVerdict.INCOMPLETE
+    assert assess(stored).exit_code == NO_VERDICT
 
 
 def test_gap_and_the_scenario_that_it_leaves_undecided_are_no_new_failure():
     compared_run = run(PASSED, undecided("V4", "GapInCopy"), missing_parts=[GAP])
 
-    assert not has_new(compare_run(compared_run))
-    assert get_exit_code(compared_run) == NO_VERDICT
+    assert not has_new(assess(compared_run).known_failures)
+    assert assess(compared_run).exit_code == NO_VERDICT
 
 
 def test_gap_does_not_excuse_the_failure_of_another_scenario():
     compared_run = run(record("G6", check("delivery")), missing_parts=[GAP])
 
-    assert overall_result(compared_run).verdict == RunVerdict.NOT_SAFE
-    assert get_exit_code(compared_run) == UNSAFE
+    assert assess(compared_run).verdict == RunVerdict.NOT_SAFE
+    assert assess(compared_run).exit_code == UNSAFE
 
 
 @pytest.mark.parametrize(
@@ -65,13 +65,13 @@ def test_gap_does_not_excuse_the_failure_of_another_scenario():
 def test_gap_is_neither_new_nor_a_success_with_fail_on_new(records, missing_parts):
     compared_run = run(*records, missing_parts=missing_parts)
 
-    assert not has_new(compare_run(compared_run))
-    assert get_exit_code(compared_run) == NO_VERDICT
+    assert not has_new(assess(compared_run).known_failures)
+    assert assess(compared_run).exit_code == NO_VERDICT
 
 
 def test_known_failure_does_not_turn_a_gap_into_a_success():
     failed = record("G6", check("delivery"))
     entries = [entry(scenario="G6", check="delivery")]
 
-    assert get_exit_code(run(failed, entries=entries)) == SAFE
-    assert get_exit_code(run(failed, entries=entries, missing_parts=[GAP])) == NO_VERDICT
+    assert assess(run(failed, entries=entries)).exit_code == SAFE
+    assert assess(run(failed, entries=entries, missing_parts=[GAP])).exit_code == NO_VERDICT

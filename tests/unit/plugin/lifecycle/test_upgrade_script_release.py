@@ -9,6 +9,7 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.plugin.lifecycle.upgrade_script import IS_MASKED, WITHOUT_GATE, complete_script
 from pytest_rmqha.results.model import Deselected, Manifest, Setting
 from pytest_rmqha.results.runs.records import NOT_CHOSEN
+from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact, UpgradeStepReport
 from tests.support.summaries import make_record
 
@@ -30,7 +31,7 @@ def complete(folder, records, deselected=()):
     file.write_text("REFUSAL=unfinished\nWARNING=''\nQUEUE=orders-2f9c41d7\n")
     left_out = [Deselected.because(NOT_CHOSEN, record.nodeid, record.ids) for record in deselected]
     settings = {"upgrade_first": Setting(True)}
-    complete_script(folder, Manifest(run="r", settings=settings, scenarios=list(records), left_out=left_out))
+    complete_script(folder, assess(Manifest(run="r", settings=settings, scenarios=list(records), left_out=left_out)))
     return file.read_text()
 
 

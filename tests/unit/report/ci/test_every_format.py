@@ -21,7 +21,7 @@ from pytest_rmqha.report.html.document import build_document
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, Reason, requires_profile
 from pytest_rmqha.results.runs import manifest as manifests
-from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.untested import collect_untested
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.manifests import validate
@@ -104,23 +104,23 @@ def render_html(manifest, folder):
 
 
 def render_json(manifest, folder):
-    document = describe_result(manifest, folder, "verify")
+    document = describe_result(assess(manifest), folder, "verify")
     return json.dumps([document["problems"], document["untested"]], ensure_ascii=False).replace('\\"', '"')
 
 
 def render_github(manifest, folder):
     checkout = Checkout("", folder)
-    return format_github(build_annotations(manifest, checkout), checkout).replace("%25", "%")
+    return format_github(build_annotations(assess(manifest), checkout), checkout).replace("%25", "%")
 
 
 def render_gitlab(manifest, folder):
     checkout = Checkout("", folder)
-    issues = json.loads(format_gitlab(build_annotations(manifest, checkout), checkout))
+    issues = json.loads(format_gitlab(build_annotations(assess(manifest), checkout), checkout))
     return " ".join(issue["description"] for issue in issues)
 
 
 FORMATS = {
-    "terminal": lambda manifest, folder: " ".join(format_summary(manifest, None, width=1000, verbose=True)),
+    "terminal": lambda manifest, folder: " ".join(format_summary(assess(manifest), None, width=1000, verbose=True)),
     "json": render_json,
     "html": render_html,
     "markdown": lambda manifest, folder: format_markdown(build_document(manifest, folder, "en")).replace("\\", ""),
@@ -130,7 +130,7 @@ FORMATS = {
 
 
 def list_wanted_texts(manifest):
-    texts = [problem.message for problem in collect_problems(manifest)]
+    texts = [problem.message for problem in assess(manifest).problems]
     for item in collect_untested(manifest):
         texts += [item.text, *item.names]
         if not item.is_general:
@@ -151,7 +151,7 @@ def test_format_shows_every_item(tmp_path, render, sample):
 
 @pytest.mark.parametrize("sample", SAMPLES)
 def test_problems_are_listed_once_and_by_severity(sample):
-    assert [problem.message for problem in collect_problems(SAMPLES[sample])] == EXPECTED_PROBLEMS[sample]
+    assert [problem.message for problem in assess(SAMPLES[sample]).problems] == EXPECTED_PROBLEMS[sample]
 
 
 def test_what_is_untested_about_the_stack_comes_before_the_general_limits():
@@ -177,7 +177,7 @@ def test_stored_lists_cannot_hide_a_problem_of_the_records():
 
     manifest = manifests.parse_manifest(stored)
 
-    assert len(collect_problems(manifest)) == len(EXPECTED_PROBLEMS["exceptions"])
+    assert len(assess(manifest).problems) == len(EXPECTED_PROBLEMS["exceptions"])
     assert manifests.serialise(manifest)["untested"][0]["code"] == "servers"
 
 

@@ -17,7 +17,8 @@ from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, RunbookStep, Setting
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT
 from pytest_rmqha.upgrade.findings import (
     CHECK_NAMES,
     STEP_RAN,
@@ -63,7 +64,7 @@ def make_manifest(*records, upgrade_first=True, left_out=()):
 def render(request, tmp_path):
     def render(manifest):
         if request.param == "terminal":
-            return "\n".join(format_summary(manifest, None, 300))
+            return "\n".join(format_summary(assess(manifest), None, 300))
         doc = page.write(manifest, tmp_path)
         return format_markdown(doc) if request.param == "markdown" else (tmp_path / "verdict.html").read_text()
 
@@ -149,7 +150,7 @@ def test_loss_is_not_blamed_on_the_first_step(render):
 
 
 def test_missing_step_leaves_the_run_without_a_verdict():
-    assert get_exit_code(make_manifest(FIRST, GATE)) == NO_VERDICT
+    assert assess(make_manifest(FIRST, GATE)).exit_code == NO_VERDICT
 
 
 def test_each_finding_is_listed_once(render):
@@ -195,8 +196,8 @@ def test_terminal_is_bounded_and_the_page_is_not(tmp_path):
     assert html.count("Set a limit.") == 40
     assert "可以安全地从 3.13 升级到 4.3" in html
     assert format_markdown(doc).count("Set a limit.") == 25
-    assert "  and 35 more (-v, or the report)" in format_summary(manifest, None)
-    assert format_summary(manifest, None, verbose=True).count("    Fix: Set a limit.") == 40
+    assert "  and 35 more (-v, or the report)" in format_summary(assess(manifest), None)
+    assert format_summary(assess(manifest), None, verbose=True).count("    Fix: Set a limit.") == 40
 
 
 def test_passwords_and_control_characters_are_masked(render):
@@ -215,7 +216,7 @@ def test_each_finding_annotates_its_own_line(tmp_path):
     (tmp_path / LINE.file).touch()
     manifest = make_manifest(FIRST, BLOCKED, make_failed_record("R9", STOPPED))
 
-    error, notice, _untested = build_annotations(manifest, Checkout(str(tmp_path), tmp_path))
+    error, notice, _untested = build_annotations(assess(manifest), Checkout(str(tmp_path), tmp_path))
 
     assert (error.level, error.line, notice.level, notice.line) == ("error", 7, "notice", 9)
     assert error.text.startswith("Stops the upgrade at step 2 (title 2): it does not start.")
@@ -247,6 +248,6 @@ def test_page_shows_the_script_as_text(tmp_path):
 def test_step_that_did_not_run_has_an_annotation_although_it_has_no_finding(tmp_path):
     unreached = replace(UNREACHED, checks=(Check(STEP_RAN, "undecided", "the step was not reached"),))
 
-    warning, _untested = build_annotations(make_manifest(FIRST, unreached), Checkout("", tmp_path))
+    warning, _untested = build_annotations(assess(make_manifest(FIRST, unreached)), Checkout("", tmp_path))
 
     assert (warning.level, warning.text) == ("warning", "the step was not reached")

@@ -21,6 +21,7 @@ from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.migrations.legacy import parse_check
 from pytest_rmqha.results.model import Check, ScenarioRecord
 from pytest_rmqha.results.runs.manifest import DOCUMENT, parse_manifest
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
 from tests.support.manifests import left_out, scenario
 from tests.support.run_folders import ANY_STACK, EXPERIMENT, LEDGER, measured, old_manifest, write_run
@@ -133,7 +134,7 @@ def test_altered_evidence_does_not_pass(tmp_path: Path, alteration: str) -> None
     folder = write_run(tmp_path, old_manifest())
     (folder / alteration).write_text("better numbers")
     doc = page.write(parse_manifest(old_manifest(), folder), folder)
-    assert doc.overall.state == "incomplete"
+    assert doc.verdict == "incomplete"
     assert (
         f"Files were changed or removed after the run: {alteration}" in ParsedPage((folder / DOCUMENT).read_text()).text
     )
@@ -158,7 +159,7 @@ def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
     folder.mkdir()
     doc = page.write(parse_manifest(manifest, folder), folder)
     text = ParsedPage((folder / DOCUMENT).read_text()).text
-    assert doc.overall.state == "incomplete"
+    assert doc.verdict == "incomplete"
     assert "the stack did not start" in text and "The run ended before it wrote its checksums" in text
 
 
@@ -337,7 +338,7 @@ def test_without_a_workload_nothing_is_shown_as_measured(tmp_path: Path) -> None
 @pytest.mark.parametrize("fields", [{}, {"not_reached": ["t::x"]}])
 def test_result_matches_the_final_line(tmp_path: Path, record: dict[str, Any], fields: dict[str, Any]) -> None:
     manifest = old_manifest("old", record, **fields)
-    word = format_final_lines(parse_manifest(manifest, tmp_path))[-1].partition(":")[0]
+    word = format_final_lines(assess(parse_manifest(manifest, tmp_path)))[-1].partition(":")[0]
 
     assert render_document(tmp_path, manifest).text.strip().startswith(f"{word} – ")
 

@@ -16,7 +16,7 @@ from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import RESULTS, Deselected, Manifest, Reason, requires_profile
 from pytest_rmqha.results.runs import records, shards
 from pytest_rmqha.results.verdict import untested
-from pytest_rmqha.results.verdict.overall import OpenReason
+from pytest_rmqha.results.verdict.open_items import OpenReason
 from pytest_rmqha.results.verdict.untested import collect_untested
 from pytest_rmqha.results.verdict.worst_outages import Disruption
 from pytest_rmqha.scenarios import catalogue

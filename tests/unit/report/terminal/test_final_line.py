@@ -9,6 +9,7 @@ import pytest
 
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.model import FAILED, HARNESS, PASSED, Deselected, Manifest, Measured, ScenarioRecord
+from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION, PROMISE, list_promises
 from tests.support.manifests import NOT_CHOSEN, manifest, parse
 
@@ -47,7 +48,7 @@ def run_of(*records: ScenarioRecord, left_out: tuple[Deselected, ...] = (), **fi
 
 
 def render_final_lines(*records: ScenarioRecord, **fields: Any) -> str:
-    return "\n".join(format_final_lines(run_of(*records, **fields))).replace(
+    return "\n".join(format_final_lines(assess(run_of(*records, **fields)))).replace(
         " Tested: the reference stack (3node).", ""
     )
 

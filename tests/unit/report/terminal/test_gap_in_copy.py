@@ -4,6 +4,7 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.missing_part import MissingPart
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.model import Error
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.known_runs import check, record, run, undecided
 from tests.support.summaries import summarise
 
@@ -27,7 +28,7 @@ def leave_undecided(scenario, *gaps):
 def test_final_line_names_each_scenario_that_a_gap_leaves_undecided():
     records = [PASSED, leave_undecided("G7", EAST), leave_undecided("V4", EAST, WEST)]
 
-    incomplete, final = format_final_lines(run(*records, missing_parts=[EAST, WEST]))
+    incomplete, final = format_final_lines(assess(run(*records, missing_parts=[EAST, WEST])))
 
     assert incomplete == "The run is also incomplete: the copy lacks nmap (east/probe.sh:2, west/probe.sh:2)."
     assert final.startswith(
@@ -40,11 +41,11 @@ def test_final_line_names_each_scenario_that_a_gap_leaves_undecided():
 def test_final_line_does_not_blame_a_gap_for_an_unsupported_setting():
     records = [PASSED, leave_undecided("G7", EAST), undecided("G8", "UnsupportedSetting")]
 
-    assert "a gap in the copy prevents a verdict on G7: " in format_final_lines(run(*records))[-1]
+    assert "a gap in the copy prevents a verdict on G7: " in format_final_lines(assess(run(*records)))[-1]
 
 
 def test_final_line_names_no_scenario_if_a_gap_prevents_the_start():
-    final = format_final_lines(run(leave_undecided("G6", EAST)))[-1]
+    final = format_final_lines(assess(run(leave_undecided("G6", EAST))))[-1]
 
     assert "a gap in the copy prevents a verdict: HAProxy cannot be judged." in final
 

@@ -21,8 +21,7 @@ from pytest_rmqha.report.locales.translator import CHINESE
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import Check, Deselected, Error, FaultOutage, Manifest, Setting
 from pytest_rmqha.results.runs.manifest import read_manifest
-from pytest_rmqha.results.verdict.causes import collect_causes
-from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.rules.definitions.replication import CLASSIC_QUEUE
 from tests.support.summaries import make_failed_record, make_record, summarise
@@ -67,15 +66,15 @@ def read_first_page(folder, lang="en"):
 
 
 SUMMARIES = {
-    "terminal": lambda folder: "\n".join(format_summary(RUN, None, width=400)),
+    "terminal": lambda folder: "\n".join(format_summary(assess(RUN), None, width=400)),
     "markdown": lambda folder: format_markdown(build_document(RUN, folder, "en")).replace("\\", ""),
     "html": read_first_page,
-    "json": lambda folder: json.dumps(describe_result(RUN, folder, "verify")["causes"]),
+    "json": lambda folder: json.dumps(describe_result(assess(RUN), folder, "verify")["causes"]),
 }
 
 
 def test_terminal_begins_with_the_worst_cause_and_names_it_again_at_the_end():
-    lines = format_summary(RUN, None)
+    lines = format_summary(assess(RUN), None)
 
     assert lines[:9] == [
         "causes, worst first:",
@@ -118,8 +117,8 @@ def test_cause_is_shown_with_an_effect_of_its_own_rather_than_a_shared_one():
 
 
 def test_checks_behind_a_cause_need_the_verbose_summary():
-    assert "  no broker paused" not in format_summary(RUN, None)
-    assert "  no broker paused" in format_summary(RUN, None, verbose=True)
+    assert "  no broker paused" not in format_summary(assess(RUN), None)
+    assert "  no broker paused" in format_summary(assess(RUN), None, verbose=True)
 
 
 def test_many_queues_are_one_short_cause():
@@ -144,9 +143,9 @@ def test_every_problem_has_a_cause(stored):
     manifest = read_manifest(OLD_RUNS / stored, asked_by="the test")
     manifest = manifest.model_copy(update={"scenarios": [*manifest.scenarios, *RUN.scenarios]})
 
-    attributed = {problem for cause in collect_causes(manifest) for problem in cause.problems}
+    attributed = {problem for cause in assess(manifest).causes for problem in cause.problems}
 
-    assert attributed == set(collect_problems(manifest))
+    assert attributed == set(assess(manifest).problems)
 
 
 def test_category_of_a_test_in_allure_names_all_its_causes(tmp_path):
@@ -208,8 +207,8 @@ def test_summary_has_one_count_of_causes_and_one_of_untested_items():
         update={"scenarios": [*records, RUN.scenarios[1]], "baseline": Baseline(day="2027-01-08")}
     )
 
-    text = " ".join(format_summary(manifest, None, 200))
+    text = " ".join(format_summary(assess(manifest), None, 200))
 
-    assert len(collect_causes(manifest)) == 2
+    assert len(assess(manifest).causes) == 2
     assert re.findall(r"(\d+) (?:causes|new or worse)", text) == ["2"]
     assert re.findall(r"(\d+) (?:untested )?items", text) == ["3"]

@@ -16,7 +16,7 @@ from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.compare.comparison import compare_setups
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.results.verdict.exit_code import get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.manifests import manifest, parse, validate
 
 MARKUP = "<img src=x>"
@@ -61,16 +61,16 @@ def on_servers(traces, name="run-1", outcome="passed", **fields):
     ],
 )
 def test_audit_decides_the_final_line_and_the_exit_code(run, start, code, audit):
-    [line] = format_final_lines(run)
+    [line] = format_final_lines(assess(run))
     assert line.startswith(start)
     assert audit in line
     assert "Tested: the servers of the cluster orders, not a copy." in line
-    assert (CLEAN in line, get_exit_code(run)) == (code != 0, code)
+    assert (CLEAN in line, assess(run).exit_code) == (code != 0, code)
 
 
 def test_servers_are_not_resumed():
-    assert "--rmq-resume" in format_final_lines(parse(make_run(outcome="undecided")))[-1]
-    assert "--rmq-resume" not in format_final_lines(on_servers([], outcome="undecided"))[-1]
+    assert "--rmq-resume" in format_final_lines(assess(parse(make_run(outcome="undecided"))))[-1]
+    assert "--rmq-resume" not in format_final_lines(assess(on_servers([], outcome="undecided")))[-1]
 
 
 @pytest.mark.parametrize("lang", LANGUAGES)

@@ -19,7 +19,7 @@ from pytest_rmqha.report.wording.overview import list_fault_rows
 from pytest_rmqha.results.model import FAILED, Check, FaultOutage, Manifest, ScenarioRecord
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict import repairs
-from pytest_rmqha.results.verdict.overall import overall_result
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.summaries import make_failed_record, make_record
 
 OLD_RUNS = Path(__file__).parents[2] / "results" / "runs" / "old_runs"
@@ -47,14 +47,14 @@ def test_no_summary_figure_is_lower_than_a_scenarios() -> None:
         measured = [record.measured for record in run.scenarios if record.kind == "promise"]
         outage = max((figures.outage or 0.0 for figures in measured), default=0.0)
         ordinary = max((figures.ordinary_outage.seconds for figures in measured if figures.ordinary_outage), default=0)
-        last_line = format_last_line(run, overall_result(run))
-        rows = " ".join(row.outage for row in list_fault_rows(ENGLISH, run, overall_result(run)))
+        last_line = format_last_line(assess(run))
+        rows = " ".join(row.outage for row in list_fault_rows(ENGLISH, assess(run)))
         clients = dict(list_client_rows(ENGLISH, run)).get("Ordinary clients", "")
 
         for text, longest in ((last_line, outage), (rows, outage), (clients, ordinary)):
             figures = [float(figure) for figure in SECONDS.findall(text)]
             assert not figures or "no recovery" in text or max(figures) >= round(longest, 1), text
-        for text in (last_line, *format_final_lines(run)):
+        for text in (last_line, *format_final_lines(assess(run))):
             assert all(int(bound) >= ordinary for bound in re.findall(r"at most (\d+) s", text)), text
 
 
@@ -96,7 +96,7 @@ def test_outage_is_no_recovery_only_after_the_timers(
 
     run = repairs.mark_run(make_manifest(record, outages={"kill": faults}))
 
-    *table, last_line = format_summary(run, None)
+    *table, last_line = format_summary(assess(run), None)
     assert f"Longest outage: {figure}" in last_line
     assert figure in next(line for line in table if line.startswith("Virtual IP"))
     assert any("> 91.0 s" in line for line in table) is is_cut_short
@@ -110,7 +110,7 @@ def test_no_sentence_ends_inside_a_name() -> None:
         message = f"{first}; this also counts for {name}. See {name}"
         run = make_manifest(make_failed_record("G4", Check("led", FAILED, message)))
 
-        reason = format_last_line(run, overall_result(run)).partition("(G4): ")[2]
+        reason = format_last_line(assess(run)).partition("(G4): ")[2]
 
         assert reason in (f"{first}.", f"{first}; this also counts for {name}.", f"{message}.")
 

@@ -5,6 +5,7 @@ import re
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.report.wording.at_risk import list_risk_rows
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.manifests import manifest, parse, scenario
 
 
@@ -18,7 +19,7 @@ def make_run(at_risk):
 def test_tests_that_share_a_fault_count_its_messages_once():
     run = make_run(5460)
 
-    summary = "\n".join(format_summary(run, None))
+    summary = "\n".join(format_summary(assess(run), None))
 
     assert re.search(r"\(N1 N5\) +5460 +0 ", summary)
     assert re.search(r"\(V1\) +- +0 ", summary)
@@ -29,5 +30,5 @@ def test_tests_that_share_a_fault_count_its_messages_once():
 def test_stored_run_without_the_figure_claims_none():
     run = make_run(None)
 
-    assert "at risk" not in "\n".join(format_summary(run, None))
+    assert "at risk" not in "\n".join(format_summary(assess(run), None))
     assert list_risk_rows(ENGLISH, run) == []

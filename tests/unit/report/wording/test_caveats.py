@@ -14,7 +14,8 @@ from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.document import build_document
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.model import Deselected, Error, Setting
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE
 from tests.support.manifests import manifest, parse, scenario
 
 NOTES = (
@@ -41,7 +42,7 @@ def test_each_caveat_is_counted_once_and_listed(tmp_path, outcome, start):
     run = run_of(outcome, changes={"notes": NOTES}).model_copy(update={"deployment": deployment})
     page.write(run, tmp_path)
 
-    [line] = format_final_lines(run)
+    [line] = format_final_lines(assess(run))
 
     assert line.startswith(start)
     assert line.endswith(f" The report lists what was assumed or not tested: {COUNTS}.")
@@ -55,9 +56,9 @@ def test_a_safe_single_broker_says_that_high_availability_was_not_tested(tmp_pat
     run = run_of(**fields)
     page.write(run, tmp_path)
 
-    [line] = format_final_lines(run)
+    [line] = format_final_lines(assess(run))
 
-    assert (get_exit_code(run), line[:5]) == (SAFE, "SAFE:")
+    assert (assess(run).exit_code, line[:5]) == (SAFE, "SAFE:")
     assert line.endswith(SINGLE)
     assert SINGLE in (tmp_path / "verdict.html").read_text()
 
@@ -67,8 +68,8 @@ def test_an_unsupported_setting_is_undecided_and_named_once(status):
     error = Error("UnsupportedSetting", "no virtual host can be added.", (Location("shop/rabbitmq.conf", 7),))
     run = run_of("undecided", changes={"exception": error}, not_reached=["t.py::c"], exit_status=status)
 
-    assert get_exit_code(run) == NO_VERDICT
-    assert format_final_lines(run)[-1] == (
+    assert assess(run).exit_code == NO_VERDICT
+    assert format_final_lines(assess(run))[-1] == (
         "UNDECIDED: no promise failed, but this configuration prevents a verdict: no virtual host can be added. "
         "See shop/rabbitmq.conf:7. Tested: the reference stack (3node)."
     )
@@ -92,7 +93,7 @@ def test_resume_is_advised_only_where_the_same_input_can_become_safe(fields, is_
     run = run_of("undecided", not_reached=["t.py::c"], **fields)
     run.scenarios.append(replace(run.scenarios[0], nodeid="t.py::d", kind="promise", outcome="undecided"))
 
-    assert ("--rmq-resume=run-1" in format_final_lines(run)[-1]) == is_advised
+    assert ("--rmq-resume=run-1" in format_final_lines(assess(run))[-1]) == is_advised
 
 
 @pytest.mark.parametrize(("code", "is_said"), [("not_applicable", True), ("shard", False)])
@@ -100,7 +101,7 @@ def test_verdict_says_that_power_cuts_do_not_apply(code, is_said):
     power_cut = Deselected(nodeid="t.py::c", ids=("G20",), reason="requires disc nodes only", code=code)
     settings = {"disks": Setting(value="auto", source="default")}
 
-    line = format_final_lines(run_of().model_copy(update={"left_out": [power_cut], "settings": settings}))[-1]
+    line = format_final_lines(assess(run_of().model_copy(update={"left_out": [power_cut], "settings": settings})))[-1]
 
     assert ("Power cuts were not tested." in line) is is_said
     assert line.startswith("SAFE") is is_said

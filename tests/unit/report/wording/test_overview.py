@@ -15,8 +15,8 @@ from pytest_rmqha.report.html import content, page
 from pytest_rmqha.report.locales.translator import ENGLISH, LANGUAGES, Words
 from pytest_rmqha.report.wording.overview import RISK_KEYS, list_fault_rows, summarise_risk
 from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, ScenarioRecord, ServersReport
+from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
 from pytest_rmqha.results.verdict.fault_groups import GroupResult, OverviewGroup
-from pytest_rmqha.results.verdict.overall import RunVerdict, overall_result
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
 from tests.support.summaries import LOSS, make_failed_record, make_record, summarise
@@ -40,7 +40,7 @@ def make_manifest(*records: ScenarioRecord, **fields: Any) -> Manifest:
 
 def read_table(*records: ScenarioRecord, **fields: Any) -> dict[str, tuple[str, str, str, str]]:
     manifest = make_manifest(*records, **fields)
-    rows = list_fault_rows(ENGLISH, manifest, overall_result(manifest))
+    rows = list_fault_rows(ENGLISH, assess(manifest))
     return {row.fault: (row.at_risk, row.lost, row.outage, row.result_text) for row in rows}
 
 

@@ -17,7 +17,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.migrations.legacy import parse_check
 from pytest_rmqha.results.model import Check, Manifest, Measured, ScenarioRecord
 from pytest_rmqha.results.runs import manifest as manifests
-from pytest_rmqha.results.verdict.exit_code import get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.manifests import merge, parse, scenario, validate
 from tests.support.run_folders import old_manifest, write_run
 
@@ -53,7 +53,7 @@ def test_an_old_run_opens_in_every_command_and_is_not_rewritten(tmp_path: Path, 
     for command in (["verdict"], ["summary"], ["annotations"], ["compare", other]):
         assert cli.main(["report", *map(str, command), str(run)]) == 0
     for command in (["matrix", "--reports", tmp_path], ["merge", "--into", tmp_path / "merged"]):
-        assert cli.main(["report", *map(str, command), str(run)]) == get_exit_code(read(run))
+        assert cli.main(["report", *map(str, command), str(run)]) == assess(read(run)).exit_code
 
     old, merged = read(run), read(tmp_path / "merged")
     assert (run / "manifest.json").read_bytes() == (OLD_RUNS / name / "manifest.json").read_bytes()

@@ -13,8 +13,8 @@ from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.model import SAFETY_CHECKS, Check
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.runs.merge_workers import merge_workers
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, UNSAFE, get_exit_code
-from pytest_rmqha.results.verdict.overall import overall_result
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, UNSAFE
 from tests.support.manifests import manifest, parse, scenario
 
 
@@ -36,7 +36,7 @@ def test_no_order_of_merges_hides_a_failure(checker):
 
     for runs in permutations([failing(checker), *others]):
         nested = merge([merge(runs[:2], "first"), merge(runs[2:], "second")], "nested")
-        assert get_exit_code(merge(runs, "flat")) == get_exit_code(nested) == UNSAFE
+        assert assess(merge(runs, "flat")).exit_code == assess(nested).exit_code == UNSAFE
         assert merge_workers(runs)[0][0].safety_failures
 
 
@@ -61,8 +61,8 @@ UNCERTAIN = [{"ids": ("S2",)}, {"ids": ("OWN1",)}, {"kind": "demonstration"}, {"
 def test_a_loss_that_may_be_intended_is_not_blamed(fields):
     first, second = parse(stored("first", "undecided", 500, **fields)), parse(stored("again", "passed", 500, **fields))
 
-    assert overall_result(first).verdict == "undecided"
-    assert overall_result(merge([first, second], "all")).verdict == "safe"
+    assert assess(first).verdict == "undecided"
+    assert assess(merge([first, second], "all")).verdict == "safe"
 
 
 @pytest.mark.parametrize("fields", UNCERTAIN)
@@ -71,7 +71,7 @@ def test_a_pass_without_loss_does_not_replace_an_undecided_loss(fields):
 
     for runs in permutations(parse(stored(*attempt, **fields)) for attempt in attempts):
         for merged in (merge(runs, "flat"), merge([merge(runs[:2], "part"), runs[2]], "nested")):
-            assert (get_exit_code(merged), merged.scenarios[0].measured.lost) == (NO_VERDICT, 10)
+            assert (assess(merged).exit_code, merged.scenarios[0].measured.lost) == (NO_VERDICT, 10)
 
 
 def test_failed_safety_check_of_a_demonstration_prevents_any_later_verdict(tmp_path):
@@ -79,8 +79,8 @@ def test_failed_safety_check_of_a_demonstration_prevents_any_later_verdict(tmp_p
     merged = merge([run, parse(stored("again", "passed", kind="demonstration"))], "all")
 
     for candidate in (run, merged):
-        assert get_exit_code(candidate) == NO_VERDICT
-        assert format_final_lines(candidate) == [
+        assert assess(candidate).exit_code == NO_VERDICT
+        assert format_final_lines(assess(candidate)) == [
             (
                 "UNDECIDED: no promise failed, but a demonstration failed a safety check (N13): it was observed. "
                 "Tested: the reference stack (3node)."

@@ -12,8 +12,8 @@ from pytest_rmqha.plugin.runtest.recorder import to_error
 from pytest_rmqha.report.html.document import build_document
 from pytest_rmqha.results.model import Check, Error, FaultOutage, Manifest, Setting
 from pytest_rmqha.results.runs.manifest import parse_manifest
-from pytest_rmqha.results.verdict.causes import CauseKind, collect_causes
-from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.causes import CauseKind
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 from tests.support.summaries import make_failed_record, make_record, summarise
 
@@ -42,11 +42,11 @@ def build_manifest(*records):
 
 
 def list_causes(*records):
-    return collect_causes(build_manifest(*records))
+    return assess(build_manifest(*records)).causes
 
 
 def rank_scenarios(*records):
-    return [problem.ids[0] for problem in collect_problems(build_manifest(*records))]
+    return [problem.ids[0] for problem in assess(build_manifest(*records)).problems]
 
 
 def test_loss_comes_before_outages_risks_and_exposure():
@@ -80,8 +80,8 @@ def test_run_that_stored_no_severities_is_ranked_as_before():
 
     manifest = parse_manifest(stored)
 
-    assert [problem.severity for problem in collect_problems(manifest)] == ["outage", "risk", "exposure"]
-    assert collect_causes(manifest)[0].fix == "Replicate."
+    assert [problem.severity for problem in assess(manifest).problems] == ["outage", "risk", "exposure"]
+    assert assess(manifest).causes[0].fix == "Replicate."
 
 
 def test_each_remedy_is_one_cause_with_all_its_lines():
@@ -149,7 +149,7 @@ def test_nothing_is_advised_for_demonstrations_or_harness_errors():
 def test_accepted_failure_is_no_cause(tmp_path):
     document = build_document(build_manifest(OPEN, replace(SLOW, outcome="accepted")), tmp_path, "en")
 
-    assert [cause.ids for cause in document.causes] == [["G9"]]
+    assert [cause.ids for cause in document.assessment.causes] == [["G9"]]
 
 
 @pytest.mark.parametrize(
@@ -217,4 +217,4 @@ def test_unexplained_outage_joins_the_cause_of_its_fault_but_a_loss_does_not(oth
     record = replace(record, measured=replace(record.measured, play="kill"))
     outages = {"kill": [FaultOutage("HAProxy killed", 12)]} if has_fault else {}
 
-    assert len(collect_causes(build_manifest(record).model_copy(update={"outages": outages}))) == count
+    assert len(assess(build_manifest(record).model_copy(update={"outages": outages})).causes) == count

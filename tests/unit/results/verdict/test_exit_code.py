@@ -6,15 +6,8 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.results.verdict.exit_code import (
-    INTERRUPTED,
-    NO_VERDICT,
-    NOTHING_RAN,
-    SAFE,
-    UNSAFE,
-    WRONG_USE,
-    get_exit_code,
-)
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
 from tests.support.manifests import NOT_CHOSEN, left_out, merge, parse
 from tests.support.run_folders import measured, old_manifest
 
@@ -50,14 +43,14 @@ FAILED_RECORD = measured(outcome="failed")
     ],
 )
 def test_exit_code_of_a_run_follows_its_verdict(manifest: dict[str, Any], code: int) -> None:
-    assert get_exit_code(parse(manifest)) == code
+    assert assess(parse(manifest)).exit_code == code
 
 
 @pytest.mark.parametrize(("outcome", "code"), [("passed", SAFE), ("failed", UNSAFE), ("harness", NO_VERDICT)])
 def test_exit_code_of_a_merge_follows_the_combined_verdict(outcome: str, code: int) -> None:
     assert (
-        get_exit_code(
+        assess(
             parse(merge([old_manifest("one"), old_manifest("two", measured(("N2",), outcome=outcome))], "whole"))
-        )
+        ).exit_code
         == code
     )

@@ -9,7 +9,8 @@ from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.known_failures import WAITS, Extent, FailureKey, FileDefect, KnownFailure, MemberNames
 from pytest_rmqha.report.wording.known_draft import draft_run
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.known_failures import append_draft, read_baseline
 from tests.support.known_runs import TODAY, check, record, run, standings, wait
 
@@ -63,7 +64,7 @@ def change_baseline(manifest, **fields):
     ],
 )
 def test_slow_checks_explain_only_a_wait_for_a_dead_broker_within_their_ceiling(scenario, result, exit_code):
-    assert get_exit_code(run_with_slow_checks(record(scenario, result))) == exit_code
+    assert assess(run_with_slow_checks(record(scenario, result))).exit_code == exit_code
 
 
 @pytest.mark.parametrize(
@@ -79,7 +80,7 @@ def test_slow_checks_explain_only_a_wait_for_a_dead_broker_within_their_ceiling(
 def test_ceiling_comes_from_the_list_or_the_deployed_files_and_not_from_the_tested_ones(entry, deployed_timer, ceiling):
     def judge(seconds):
         manifest = run_with_slow_checks(record("N2", blame(wait(seconds))), entries=[entry])
-        return get_exit_code(change_baseline(manifest, longest_timer=15, deployed_timer=deployed_timer))
+        return assess(change_baseline(manifest, longest_timer=15, deployed_timer=deployed_timer)).exit_code
 
     assert (judge(ceiling), judge(ceiling + 0.1)) == (SAFE, UNSAFE)
 
@@ -94,7 +95,7 @@ def test_single_entry_takes_its_value_from_the_deployed_files(request, tmp_path)
     def judge(seconds):
         manifest = run_with_slow_checks(record("N2", blame(wait(seconds))), entries=[single])
         fields = {"deployed_timer": deployed.deployed_timer, "deployed_defects": deployed.deployed_defects}
-        return get_exit_code(change_baseline(manifest, **fields))
+        return assess(change_baseline(manifest, **fields)).exit_code
 
     assert (judge(83), judge(83.1)) == (SAFE, UNSAFE)  # 1.5 times 45 s, plus 15 s
 
@@ -102,7 +103,7 @@ def test_single_entry_takes_its_value_from_the_deployed_files(request, tmp_path)
 def test_written_ceiling_wins():
     effect = replace(ENTRY, key=FailureKey(scenario="N2", check=WAITS), extent=Extent(at_most=16))
 
-    assert get_exit_code(run_with_slow_checks(record("N2", blame(wait(17))), entries=[ENTRY, effect])) == UNSAFE
+    assert assess(run_with_slow_checks(record("N2", blame(wait(17))), entries=[ENTRY, effect])).exit_code == UNSAFE
 
 
 SLOW_PORT = """
@@ -118,11 +119,11 @@ def test_slow_check_of_another_port_widens_no_ceiling(request, tmp_path):
     folder = shutil.copytree(request.config.rootpath / "examples/typical-pair", tmp_path / "config")
     haproxy = folder / "haproxy.cfg"
     haproxy.write_text(haproxy.read_text() + SLOW_PORT)
-    draft = draft_run(run().model_copy(update={"baseline": read_baseline(folder)}))
+    draft = draft_run(assess(run().model_copy(update={"baseline": read_baseline(folder)})))
     baseline = read_baseline(folder, append_draft(tmp_path / "agreement.yaml", draft))
 
     def judge(seconds):
-        return get_exit_code(run(record("N2", blame(wait(seconds)))).model_copy(update={"baseline": baseline}))
+        return assess(run(record("N2", blame(wait(seconds)))).model_copy(update={"baseline": baseline})).exit_code
 
     assert "at_most: 180\n" in draft
     assert f"at_most: 15\n        ceiling: {CEILING}\n" in draft
@@ -133,7 +134,7 @@ def test_broker_on_a_balancers_host_dies_with_it():
     manifest = run_with_slow_checks(record("V2", wait(13.6)))
     members = (MemberNames("BROKER", ("mq1", "198.18.0.1")), MemberNames("BALANCER", ("gw1", "198.18.0.1")))
 
-    assert get_exit_code(change_baseline(manifest, members=members)) == SAFE
+    assert assess(change_baseline(manifest, members=members)).exit_code == SAFE
 
 
 @pytest.mark.parametrize("entry", [replace(ENTRY, expires="2029-01-01"), replace(ENTRY, extent=Extent(value="other"))])
@@ -144,7 +145,7 @@ def test_timers_explain_nothing_unless_their_defect_is_accepted(entry):
 def test_deviation_still_limits_the_time():
     deviation = replace(ENTRY, key=FailureKey(scenario="N2", check="publishing"), cause="", extent=Extent(at_most=12))
 
-    assert get_exit_code(run_with_slow_checks(record("N2", wait(16)), deviations=[deviation])) == UNSAFE
+    assert assess(run_with_slow_checks(record("N2", wait(16)), deviations=[deviation])).exit_code == UNSAFE
 
 
 @pytest.mark.parametrize(("defects", "standing"), [([DEFECT], "intermittent"), ([], "repaired")])

@@ -13,7 +13,7 @@ from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.causes import describe_cause
 from pytest_rmqha.results.model import Check, Manifest
 from pytest_rmqha.results.runs.manifest import read_manifest, serialise, write
-from pytest_rmqha.results.verdict.causes import collect_causes
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.summaries import make_failed_record, summarise
 
 PERSIST = Lead(file="haproxy.cfg", line=23, text="option persist", basis="extra")
@@ -33,7 +33,7 @@ def build_manifest(*records):
 def test_failures_with_the_same_first_lead_are_one_cause():
     manifest = build_manifest(fail("V12", PERSIST), fail("P16", PERSIST, STICK), fail("V6", REFRESH, PERSIST))
 
-    causes = {frozenset(cause.ids): cause for cause in collect_causes(manifest)}
+    causes = {frozenset(cause.ids): cause for cause in assess(manifest).causes}
 
     assert set(causes) == {frozenset({"V12", "P16"}), frozenset({"V6"})}
     joined = causes[frozenset({"V12", "P16"})]
@@ -43,7 +43,7 @@ def test_failures_with_the_same_first_lead_are_one_cause():
 
 
 def test_one_experiment_stays_one_cause_whatever_its_leads():
-    (cause,) = collect_causes(build_manifest(fail("P3", STICK, play="cut"), fail("P16", PERSIST, play="cut")))
+    (cause,) = assess(build_manifest(fail("P3", STICK, play="cut"), fail("P16", PERSIST, play="cut"))).causes
 
     assert set(cause.leads) == {PERSIST, STICK}
 
@@ -51,19 +51,19 @@ def test_one_experiment_stays_one_cause_whatever_its_leads():
 def test_summary_of_a_fix_quotes_the_leads_that_it_advises_to_try():
     outcome = Mock(findings=(), decisions=(), dropped=(), settled_by_decisions=(), not_editable={}, without_edit=())
 
-    (suggestion,) = fix._list_suggestions(outcome, build_manifest(fail("V12", PERSIST)))
+    (suggestion,) = fix._list_suggestions(outcome, assess(build_manifest(fail("V12", PERSIST))))
 
     assert "Leads: haproxy.cfg:23: option persist" in suggestion
 
 
 def test_failures_without_leads_stay_apart():
-    assert len(collect_causes(build_manifest(fail("V12"), fail("P16")))) == 2
+    assert len(assess(build_manifest(fail("V12"), fail("P16"))).causes) == 2
 
 
 def test_cause_that_a_rule_explains_has_no_leads_and_takes_no_other_failure():
     blamed = Location("haproxy.cfg", 3, "text", "why", "Fix it.", rule="haproxy.read-only-check")
 
-    causes = collect_causes(build_manifest(fail("P16", PERSIST, locations=(blamed,)), fail("V12", PERSIST)))
+    causes = assess(build_manifest(fail("P16", PERSIST, locations=(blamed,)), fail("V12", PERSIST))).causes
 
     assert {cause.rule: cause.leads for cause in causes} == {"haproxy.read-only-check": (), "": (PERSIST,)}
 

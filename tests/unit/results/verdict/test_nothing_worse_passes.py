@@ -16,7 +16,8 @@ from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.report.wording.known_draft import draft_run
 from pytest_rmqha.results.model import Deselected, Manifest, Setting, Shard
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.results.verdict.exit_code import SAFE, get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import SAFE
 from pytest_rmqha.workload.history import History
 from tests.support.known_failures import append_draft
 from tests.support.stored_gates import GATES, GONE, LOAD, Ending, Wait, read_baseline, read_gate, replay
@@ -87,9 +88,9 @@ def split(records, baseline, chance):
 
 def passes_in_any_way(records, baseline, chance):
     shards = split(records, baseline, chance)
-    passes_in_shards = all(get_exit_code(shard) == SAFE for shard in shards)
+    passes_in_shards = all(assess(shard).exit_code == SAFE for shard in shards)
     whole_runs = [make_manifest(records, baseline), merge(shards, "merged")]
-    return passes_in_shards or any(get_exit_code(run) == SAFE for run in whole_runs)
+    return passes_in_shards or any(assess(run).exit_code == SAFE for run in whole_runs)
 
 
 @pytest.fixture(params=list(zip(GATES, VARIANTS, strict=True)), ids=" ".join, scope="module")
@@ -97,7 +98,7 @@ def adopted(request, tmp_path_factory):
     """Return the names of a gate and of a variant, and the baseline with their draft."""
     gate, variant = request.param
     records = [replay(test) for test in read_variant(gate, variant)]
-    draft = draft_run(make_manifest(records, read_baseline()))
+    draft = draft_run(assess(make_manifest(records, read_baseline())))
     terms = append_draft(tmp_path_factory.mktemp("adopted") / "agreement.yaml", draft)
     return gate, variant, replace(read_baseline(), entries=terms.known_failures, made_for=terms.made_for)
 
@@ -112,9 +113,9 @@ def test_unchanged_stack_passes_either_draft_as_a_whole_and_in_shards(adopted, g
     records = [replay(test) for test in tests]
     shards = split(records, baseline, chance)
 
-    assert get_exit_code(make_manifest(records, baseline)) == SAFE
-    assert [get_exit_code(shard) for shard in shards] == [SAFE, SAFE]
-    assert get_exit_code(merge(shards, "merged")) == SAFE
+    assert assess(make_manifest(records, baseline)).exit_code == SAFE
+    assert [assess(shard).exit_code for shard in shards] == [SAFE, SAFE]
+    assert assess(merge(shards, "merged")).exit_code == SAFE
 
 
 @pytest.mark.parametrize("addition", [*IN_THE_TEST, *IN_THE_LEASE, *IN_THE_QUEUE])
@@ -124,7 +125,7 @@ def test_nothing_that_no_entry_covers_exits_with_0(adopted, addition):
     tests = read_variant(gate, variant)
     move_waits(tests, chance)
     records = [replay(test) for test in tests]
-    assert get_exit_code(make_manifest(records, baseline)) == SAFE
+    assert assess(make_manifest(records, baseline)).exit_code == SAFE
 
     passing = []
     for index, test in enumerate(tests):

@@ -3,6 +3,7 @@
 Each example is a few attempts at the same tests, with results that a seeded generator has drawn.
 """
 
+import ast
 import random
 from dataclasses import replace
 from functools import partial
@@ -10,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+import pytest_rmqha
 from pytest_rmqha import cli
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS
@@ -26,8 +28,8 @@ from pytest_rmqha.results.model import Deselected, Error, Gap, Measured, Setting
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.runs.resume import take_over
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
-from pytest_rmqha.results.verdict.overall import overall_result
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.known_runs import check, entry, loss, record, run
 from tests.support.run_folders import old_manifest, write_run
 
@@ -107,8 +109,9 @@ def draw_runs(chance, count, **fields):
     return [make_run([draw_result(chance, test) for test in TESTS], number, **fields) for number in range(count)]
 
 
-def assess(manifest):
-    return overall_result(manifest).verdict, get_exit_code(manifest)
+def conclude(manifest):
+    assessment = assess(manifest)
+    return assessment.verdict, assessment.exit_code
 
 
 def in_folder(manifest):
@@ -121,11 +124,11 @@ def test_merge_matrix_and_comparison_give_the_answer_of_the_run(limit):
     drawn = [draw_runs(random.Random(seed), 1, **limit)[0] for seed in SEEDS[:20]]
 
     for manifest in (make_run(sound.scenarios, **limit), *drawn):
-        verdict, code = assess(make_run(manifest.scenarios, **limit))
+        verdict, code = conclude(make_run(manifest.scenarios, **limit))
         table = matrix([in_folder(manifest)])
 
-        assert assess(merge([manifest], "merged")) == assess(manifest)
-        assert (table.columns[0].overall.verdict, table.exit_code) == (verdict, code)
+        assert conclude(merge([manifest], "merged")) == conclude(manifest)
+        assert (table.columns[0].assessment.verdict, table.exit_code) == (verdict, code)
         assert compare(in_folder(sound), in_folder(manifest)).exit_code == code
         assert code != SAFE or not limit
 
@@ -137,7 +140,7 @@ def test_limit_of_either_shard_reaches_the_merge(limit, order):
     first = make_run([passes("G4")], 1, shard=Shard(1, 2), **common)
     second = make_run([passes("G7")], 2, shard=Shard(2, 2), **limit)
 
-    assert get_exit_code(merge([first, second][::order], "merged")) == NO_VERDICT
+    assert assess(merge([first, second][::order], "merged")).exit_code == NO_VERDICT
 
 
 @pytest.mark.slow
@@ -150,12 +153,12 @@ def test_neither_shards_nor_the_order_of_merges_change_the_answer():
             make_run([result], index, shard=Shard(index, 2), fail_on_new=fail_on_new)
             for index, result in enumerate(runs[0].scenarios, start=1)
         ]
-        expected = assess(merge(runs, "flat"))
+        expected = conclude(merge(runs, "flat"))
         chance.shuffle(runs)
 
-        assert assess(merge(shards, "whole")) == assess(min(runs, key=lambda manifest: manifest.started)), seed
-        assert assess(merge(runs, "shuffled")) == expected, seed
-        assert assess(merge([merge(runs[:2], "inner"), runs[2]], "nested")) == expected, seed
+        assert conclude(merge(shards, "whole")) == conclude(min(runs, key=lambda manifest: manifest.started)), seed
+        assert conclude(merge(runs, "shuffled")) == expected, seed
+        assert conclude(merge([merge(runs[:2], "inner"), runs[2]], "nested")) == expected, seed
 
 
 @pytest.mark.slow
@@ -170,12 +173,12 @@ def test_further_attempt_hides_no_failure_no_loss_and_no_unverified_message():
             own = Impact.of(manifest.scenarios)
             assert (impact.lost or 0) >= (own.lost or 0), seed
             assert impact.unverified >= own.unverified, seed
-            if get_exit_code(manifest) == UNSAFE:
-                assert get_exit_code(merged) == UNSAFE, seed
+            if assess(manifest).exit_code == UNSAFE:
+                assert assess(merged).exit_code == UNSAFE, seed
             if own.lost or own.unverified:
-                assert NONE_LOST not in format_last_line(merged, overall_result(merged)), seed
+                assert NONE_LOST not in format_last_line(assess(merged)), seed
             if own.unverified:
-                assert get_exit_code(merged) != SAFE, seed
+                assert assess(merged).exit_code != SAFE, seed
 
 
 def resume(earlier, chance):
@@ -200,8 +203,8 @@ def test_resumed_run_exits_as_its_merge_with_the_earlier_run_does():
         [earlier] = draw_runs(chance, 1, **limit)
         resumed = resume(earlier, chance)
         if resumed.scenarios:
-            codes.add(get_exit_code(resumed))
-            assert get_exit_code(resumed) == get_exit_code(merge([earlier, resumed], "merged")), seed
+            codes.add(assess(resumed).exit_code)
+            assert assess(resumed).exit_code == assess(merge([earlier, resumed], "merged")).exit_code, seed
 
     assert codes == {SAFE, UNSAFE, NO_VERDICT}
 
@@ -211,8 +214,8 @@ def test_retry_decides_an_attempt_unless_it_lacks_messages(retry):
     def merge_with_retry(first):
         return merge([make_run([first], 1, fail_on_new=True), make_run([retry("G4")], 2, fail_on_new=True)], "merged")
 
-    assert get_exit_code(merge_with_retry(make_result("G4", outcome="harness", exception=STOPPED))) == SAFE
-    assert get_exit_code(merge_with_retry(lacks_messages("G4"))) == NO_VERDICT
+    assert assess(merge_with_retry(make_result("G4", outcome="harness", exception=STOPPED))).exit_code == SAFE
+    assert assess(merge_with_retry(lacks_messages("G4"))).exit_code == NO_VERDICT
 
 
 def test_record_of_a_merge_has_the_failed_checks_and_the_notes_of_every_attempt():
@@ -256,4 +259,29 @@ def test_no_command_passes_a_narrowed_or_an_altered_run(tmp_path, capsys, flaw):
     assert report("merge", flawed, "--into", tmp_path / "merged") == (NO_VERDICT, True)
     assert report("matrix", flawed) == (NO_VERDICT, True)
     assert report("compare", sound, flawed) == (NO_VERDICT, True)
-    assert get_exit_code(read_manifest(tmp_path / "merged", asked_by="the test")) == NO_VERDICT
+    assert assess(read_manifest(tmp_path / "merged", asked_by="the test")).exit_code == NO_VERDICT
+
+
+@pytest.mark.slow
+def test_only_the_assessment_derives_conclusions():
+    steps = {"list_open_items", "compare_run", "collect_causes", "collect_problems"}
+    importers = set()
+    for file in Path(pytest_rmqha.__file__).parent.rglob("*.py"):
+        for node in ast.parse(file.read_text(encoding="utf-8")).body:
+            is_from_results = isinstance(node, ast.ImportFrom) and ".results." in str(node.module)
+            if is_from_results and steps.intersection(alias.name for alias in node.names):
+                importers.add(file.name)
+
+    assert importers == {"assessment.py"}
+
+
+def test_error_in_the_causes_does_not_cost_the_exit_code(monkeypatch):
+    def crash(*_):
+        raise ValueError("a defect of the grouping")
+
+    monkeypatch.setattr("pytest_rmqha.results.verdict.assessment.collect_causes", crash)
+    assessment = assess(make_run([make_result("G4", check("new"))]))
+
+    assert assessment.exit_code == UNSAFE
+    with pytest.raises(ValueError, match="grouping"):
+        len(assessment.causes)

@@ -8,10 +8,8 @@ from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS
 from pytest_rmqha.execution.overload import CLOCKS
 from pytest_rmqha.model.findings.known_failures import Extent
 from pytest_rmqha.model.findings.verdict import FINISHES, RECOVERS, SAFETY_IS_CHECKED, Outcome, Verdict
-from pytest_rmqha.results.known.comparison import compare_run
-from pytest_rmqha.results.known.problems import is_covered
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
-from pytest_rmqha.results.verdict.problems import collect_problems
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.known_runs import check, entry, record, run, standings
 from tests.support.stored_gates import GONE, Ending, Missing, StoredTest, replay
 
@@ -32,12 +30,12 @@ BLOCKED = [entry(scenario="G7", check="takeover"), entry(scenario="P7", blocked_
 def test_messages_that_are_missing_from_a_readable_queue_leave_the_run_undecided(test, missing):
     manifest = run(replay(replace(test, missing=missing)), entries=KNOWN)
 
-    assert get_exit_code(manifest) == NO_VERDICT
-    compared = compare_run(manifest)
-    first = compared[0]
+    assert assess(manifest).exit_code == NO_VERDICT
+    assessment = assess(manifest)
+    first = assessment.known_failures[0]
     assert (str(first.key), first.standing) == (f"P7 {LOSS} (queue q)", "undecided")
     assert first.message.startswith("1 confirmed message did not arrive, although q could be read to the end")
-    uncovered = [problem.name for problem in collect_problems(manifest) if not is_covered(problem, compared)]
+    uncovered = [problem.name for problem in assessment.problems if not assessment.is_known(problem)]
     assert ACCOUNTED_FOR in uncovered
     assert SAFETY_IS_CHECKED not in uncovered
 
@@ -47,8 +45,8 @@ def test_queue_that_could_not_be_read_needs_an_entry_of_its_own(ending):
     result = replay(replace(STALLS, ending=ending, missing=Missing.IN_UNREADABLE_QUEUE))
     manifest = run(result, entries=KNOWN)
 
-    assert get_exit_code(run(result, entries=ENDS)) == UNSAFE
-    assert get_exit_code(manifest) == SAFE
+    assert assess(run(result, entries=ENDS)).exit_code == UNSAFE
+    assert assess(manifest).exit_code == SAFE
     assert standings(manifest)[f"P7 {SAFETY_IS_CHECKED}"] == "guards_nothing"
 
 
@@ -56,7 +54,7 @@ def test_queue_that_could_not_be_read_needs_an_entry_of_its_own(ending):
 def test_checks_that_were_never_made_are_not_guarded_either(test):
     manifest = run(replay(replace(test, missing=Missing.IN_UNREADABLE_QUEUE)), entries=KNOWN)
 
-    unguarded = [item.message for item in compare_run(manifest) if item.standing == "guards_nothing"]
+    unguarded = [item.message for item in assess(manifest).known_failures if item.standing == "guards_nothing"]
     assert "its failure has ended it before the remaining checks" in unguarded
 
 
@@ -64,7 +62,7 @@ def test_checks_that_were_never_made_are_not_guarded_either(test):
 def test_known_loss_covers_the_missing_messages_of_its_own_queue(queue, code):
     result = replay(replace(STALLS, missing=Missing.FROM_SWEPT_QUEUE))
 
-    assert get_exit_code(run(result, entries=[*KNOWN, entry(scenario="P7", check=LOSS, subject=queue)])) == code
+    assert assess(run(result, entries=[*KNOWN, entry(scenario="P7", check=LOSS, subject=queue)])).exit_code == code
 
 
 @pytest.mark.parametrize(
@@ -74,7 +72,7 @@ def test_blocked_test_is_covered_unless_a_readable_queue_lacks_messages(missing,
     blocked = replay(replace(STALLS, recovers=True, missing=missing))
 
     assert blocked.outcome == "undecided"
-    assert get_exit_code(run(BLOCKER, blocked, entries=BLOCKED)) == code
+    assert assess(run(BLOCKER, blocked, entries=BLOCKED)).exit_code == code
 
 
 @pytest.mark.parametrize(
@@ -85,12 +83,12 @@ def test_blocked_check_is_covered_unless_a_readable_queue_lacks_messages(missing
     result = replay(StoredTest("G20", "test_a", [fails], missing=missing))
     entries = [entry(scenario="G20", check="whole_again"), entry(scenario="G20", check=LOSS, blocked_by="G20")]
 
-    assert get_exit_code(run(result, entries=entries)) == code
+    assert assess(run(result, entries=entries)).exit_code == code
 
 
 @ENDINGS
 def test_failure_does_not_excuse_a_clock_that_has_stepped(test):
     stepped = Verdict(Outcome.UNDECIDED, CLOCKS, "the clock has stepped", blames_machine=True)
 
-    assert get_exit_code(run(replay(test), entries=KNOWN)) == SAFE
-    assert get_exit_code(run(replay(replace(test, safety=[stepped])), entries=KNOWN)) == NO_VERDICT
+    assert assess(run(replay(test), entries=KNOWN)).exit_code == SAFE
+    assert assess(run(replay(replace(test, safety=[stepped])), entries=KNOWN)).exit_code == NO_VERDICT

@@ -14,9 +14,9 @@ from pytest_rmqha.plugin.runtest.recorder import to_error
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.known_draft import draft_run
 from pytest_rmqha.report.wording.known_failures import describe_item
-from pytest_rmqha.results.known.comparison import compare_run
 from pytest_rmqha.results.model import Check, Measured
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE, get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.known_failures import append_draft
 from tests.support.known_runs import check, entry, loss, record, run, undecided, wait
 
@@ -74,7 +74,7 @@ PAIRS = pytest.mark.parametrize(("milder", "worse"), MILDER_AND_WORSE.values(), 
 @pytest.fixture
 def adopt(tmp_path):
     def read_draft(manifest):
-        return append_draft(tmp_path / "agreement.yaml", draft_run(manifest)).known_failures
+        return append_draft(tmp_path / "agreement.yaml", draft_run(assess(manifest))).known_failures
 
     return read_draft
 
@@ -83,34 +83,34 @@ def adopt(tmp_path):
 def test_worse_failure_is_new_until_its_own_draft_is_appended(adopt, milder, worse):
     entries = adopt(run(milder))
 
-    assert get_exit_code(run(milder, entries=entries)) == SAFE
-    assert get_exit_code(run(worse, entries=entries)) == UNSAFE
-    assert get_exit_code(run(worse, entries=adopt(run(worse, entries=entries)))) == SAFE
+    assert assess(run(milder, entries=entries)).exit_code == SAFE
+    assert assess(run(worse, entries=entries)).exit_code == UNSAFE
+    assert assess(run(worse, entries=adopt(run(worse, entries=entries)))).exit_code == SAFE
 
 
 @PAIRS
 def test_entry_for_the_worse_failure_covers_the_milder_one(adopt, milder, worse):
-    assert get_exit_code(run(milder, entries=adopt(run(worse)))) == SAFE
+    assert assess(run(milder, entries=adopt(run(worse)))).exit_code == SAFE
 
 
 def test_entry_for_log_messages_does_not_cover_a_crash(adopt):
     entries = adopt(run(ended(raised(LOGS))))
 
-    assert get_exit_code(run(ended(raised(LOGS, "a broker that has crashed")), entries=entries)) == UNSAFE
+    assert assess(run(ended(raised(LOGS, "a broker that has crashed")), entries=entries)).exit_code == UNSAFE
 
 
 @pytest.mark.parametrize(("seen", "later"), [(3, 200), (200, 3), (200, 0), (60, 250), (8000, 25_000)])
 def test_count_may_vary_by_chance(adopt, seen, later):
     entries = adopt(run(record("V6", loss(seen))))
 
-    assert get_exit_code(run(record("V6", loss(later)), entries=entries)) == SAFE
+    assert assess(run(record("V6", loss(later)), entries=entries)).exit_code == SAFE
 
 
 @pytest.mark.parametrize("cause", ["", "V6"])
 def test_entry_without_a_count_keeps_passing(cause):
     stored = replace(entry(scenario="V6", check=LOSS, subject="queue q"), cause=cause)
 
-    assert get_exit_code(run(record("V6", loss(25_000)), entries=[stored])) == SAFE
+    assert assess(run(record("V6", loss(25_000)), entries=[stored])).exit_code == SAFE
 
 
 @pytest.mark.parametrize(
@@ -130,10 +130,10 @@ def test_draft_replaces_a_stored_entry_that_accepts_less_now(tmp_path, stored, w
     listed = f"  - {{cause: V6, {terms}, effects: [{{scenario: V6, check: other}}]}}\n" if stored.cause else ""
     agreement.write_text(f"known_failures:\n{listed}")
 
-    drafted = append_draft(agreement, draft_run(manifest)).known_failures
+    drafted = append_draft(agreement, draft_run(assess(manifest))).known_failures
 
-    assert get_exit_code(manifest) == UNSAFE
-    assert get_exit_code(run(worse, entries=[stored, *drafted])) == SAFE
+    assert assess(manifest).exit_code == UNSAFE
+    assert assess(run(worse, entries=[stored, *drafted])).exit_code == SAFE
 
 
 @pytest.mark.parametrize(("missing", "code"), [(200, SAFE), (25_000, NO_VERDICT)])
@@ -142,7 +142,7 @@ def test_known_loss_covers_only_as_many_missing_messages(adopt, missing, code):
     failed = record("V6", check("other"), loss(100))
     later = measuring(record("V6", check("other"), unaccounted), undecided=missing)
 
-    assert get_exit_code(run(later, entries=adopt(run(failed)))) == code
+    assert assess(run(later, entries=adopt(run(failed)))).exit_code == code
 
 
 def test_blocker_does_not_excuse_unverified_messages():
@@ -150,10 +150,10 @@ def test_blocker_does_not_excuse_unverified_messages():
     entries = [entry(scenario="G7", check="takeover"), entry(scenario="G8", blocked_by="G7")]
     blocked = measuring(undecided("G8"), undecided=500)
 
-    assert get_exit_code(run(blocker, blocked, entries=entries)) == UNSAFE
-    assert "messages: 2500" in draft_run(run(blocker, blocked, entries=entries))
-    assert get_exit_code(run(blocked)) == NO_VERDICT
-    assert draft_run(run(blocked)) == ""
+    assert assess(run(blocker, blocked, entries=entries)).exit_code == UNSAFE
+    assert "messages: 2500" in draft_run(assess(run(blocker, blocked, entries=entries)))
+    assert assess(run(blocked)).exit_code == NO_VERDICT
+    assert draft_run(assess(run(blocked))) == ""
 
 
 @pytest.mark.parametrize(
@@ -167,6 +167,6 @@ def test_blocker_does_not_excuse_unverified_messages():
 def test_answer_says_how_the_failure_exceeds_its_entry(adopt, pair, explanation):
     milder, worse = MILDER_AND_WORSE[pair]
 
-    most_serious = compare_run(run(worse, entries=adopt(run(milder))))[0]
+    most_serious = assess(run(worse, entries=adopt(run(milder)))).known_failures[0]
 
     assert describe_item(ENGLISH, most_serious).endswith(explanation)

@@ -15,7 +15,7 @@ from pytest_rmqha.report.locales.translator import CHINESE
 from pytest_rmqha.report.terminal.findings import format_problems
 from pytest_rmqha.report.wording.causes import describe_cause
 from pytest_rmqha.results.model import Check, Manifest
-from pytest_rmqha.results.verdict.causes import collect_causes
+from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.rules.catalogue import ALL_RULES, RULES_BY_ID
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
@@ -97,7 +97,7 @@ def test_plan_and_run_give_the_same_remedy_for_the_syntax_and_release(tmp_path, 
     matches = match_early_queue(tmp_path, files, series)
 
     manifest = fail_at(matches)
-    (cause,) = collect_causes(manifest)
+    (cause,) = assess(manifest).causes
     fix = cause.fix
     plan = format_problems([make_warning(match) for match in matches], verbose=False)
 

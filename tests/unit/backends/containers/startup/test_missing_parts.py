@@ -12,7 +12,8 @@ from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.runs.manifest import DOCUMENT
 from pytest_rmqha.results.runs.merge_workers import merge_workers
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE
 from tests.support.manifests import manifest, merge, parse, scenario
 from tests.support.member_files import make_config_file
 
@@ -62,14 +63,14 @@ def test_unreadable_answer_is_not_taken_for_a_complete_copy():
 
 
 def test_missing_part_makes_a_safe_run_incomplete_and_every_report_names_it(tmp_path):
-    assert get_exit_code(parse(manifest("a", scenario("test_a"), format=3))) == SAFE
+    assert assess(parse(manifest("a", scenario("test_a"), format=3))).exit_code == SAFE
     run = parse(manifest("a", scenario("test_a"), format=3, missing_parts=[PLUGIN], exit_status=1))
 
-    *summary, final_line = format_summary(run, None, 200)
+    *summary, final_line = format_summary(assess(run), None, 200)
     page.write(run, tmp_path)
 
     description = "my_plugin (enabled_plugins:1; RabbitMQ 4.2.5)"
-    assert get_exit_code(run) == NO_VERDICT
+    assert assess(run).exit_code == NO_VERDICT
     assert final_line.startswith(f"INCOMPLETE: nothing failed, but the copy lacks {description}.")
     assert "my_plugin does not run in the copy. Add it." in "\n".join(summary)
     assert description in (tmp_path / DOCUMENT).read_text()

@@ -13,7 +13,7 @@ from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.cli.commands.fix import runs
 from pytest_rmqha.results.model import Check, Manifest, ScenarioRecord
 from pytest_rmqha.results.runs.manifest import write
-from pytest_rmqha.results.verdict.exit_code import get_exit_code
+from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.inputs.fix_folders import (
     EXAMPLES,
     PRINTED,
@@ -47,7 +47,7 @@ def write_run(folder, ids, rules_by_failure, settings=None, **facts):
         **facts,
     )
     write(folder, manifest.model_dump())
-    return get_exit_code(manifest)
+    return assess(manifest).exit_code
 
 
 @pytest.fixture

@@ -1,9 +1,4 @@
-"""Derives the overall result of a run, on which the sign-off document, the final line and the exit code are based.
-
-Only promises count against the stack. A demonstration causes a loss on purpose; if it does not detect that loss, the
-run is undecided, because a loss could have gone undetected elsewhere too. So is a run in which one fails a safety
-check: it ran with an unsafe setting, so the damage cannot be blamed on the configuration.
-"""
+"""Lists what a run leaves open: everything but a failure that keeps it from being SAFE."""
 
 from __future__ import annotations
 
@@ -12,9 +7,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from pytest_rmqha.model.findings.missing_part import format_parts
-from pytest_rmqha.model.findings.notes import CONDITION, Note, format_list, merge_notes
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.results.model import (
-    ACCEPTED,
     FAILED,
     SUCCESSFUL,
     Deselected,
@@ -32,25 +26,6 @@ NORMAL_EXITS = (None, 0, TESTS_FAILED, 2, 5)
 """pytest's exit status of a run that is unfinished, has passed, has failed, was interrupted or had no tests."""
 MAX_DIFFERENCES = 3
 MAX_ALTERED_FILES = 20
-
-
-class RunState(StrEnum):
-    """What the promises of a run come to. With ``CONDITIONS``, a failure is accepted, or a note has a condition."""
-
-    PASSED = "passed"
-    CONDITIONS = "conditions"
-    FAILED = "failed"
-    INCOMPLETE = "incomplete"
-
-
-class RunVerdict(StrEnum):
-    """The result that users see. The locales have its wording under ``verdict_VALUE``."""
-
-    SAFE = "safe"
-    CONDITIONS = "conditions"
-    NOT_SAFE = "not_safe"
-    UNDECIDED = "undecided"
-    INCOMPLETE = "incomplete"
 
 
 class OpenReason(StrEnum):
@@ -87,17 +62,6 @@ class OpenReason(StrEnum):
     AUDIT = "audit"  # has several sentences, under audit_*
 
 
-UNDECIDING = frozenset(
-    {
-        OpenReason.UNDECIDED,
-        OpenReason.BLIND_DEMONSTRATION,
-        OpenReason.UNSAFE_DEMONSTRATION,
-        OpenReason.UNCONFIRMED,
-        OpenReason.AUDIT,
-        OpenReason.SERVERS_CHANGED,
-    }
-)
-"""The reasons that make a run UNDECIDED. With only others, it is INCOMPLETE."""
 OPEN_BY_REASON: dict[ReasonCode, OpenReason] = {
     "not_selected": OpenReason.NOT_CHOSEN,
     "shard": OpenReason.OTHER_SHARD,
@@ -119,41 +83,10 @@ class OpenItem:
     detail: str = ""
 
 
-@dataclass(frozen=True)
-class OverallResult:
-    """The result of a run. ``failed`` lists the promises that failed and are not accepted as a deviation."""
-
-    state: RunState
-    failed: tuple[str, ...] = ()
-    open: tuple[OpenItem, ...] = ()
-
-    @property
-    def verdict(self) -> RunVerdict:
-        if self.state == RunState.PASSED:
-            return RunVerdict.SAFE
-        if self.state == RunState.CONDITIONS:
-            return RunVerdict.CONDITIONS
-        if self.state == RunState.FAILED:
-            return RunVerdict.NOT_SAFE
-        if any(item.why in UNDECIDING for item in self.open):
-            return RunVerdict.UNDECIDED
-        return RunVerdict.INCOMPLETE
-
-    def find_open(self, reason: OpenReason) -> OpenItem | None:
-        for item in self.open:
-            if item.why == reason:
-                return item
-        return None
-
-
-def overall_result(manifest: Manifest) -> OverallResult:
-    """Return the result of a run."""
+def list_open_items(manifest: Manifest) -> tuple[OpenItem, ...]:
+    """Return what the run leaves open, in the order in which the reports list it."""
     promises = [record for record in manifest.scenarios if record.kind == PROMISE]
-
-    failed_here = [record for record in promises if record.outcome == FAILED]
-    failed_earlier = [test for test in manifest.left_out if test.has_failed and test.kind == PROMISE]
-    failed_ids = _collect_ids([*failed_here, *failed_earlier])
-    open_items = (
+    return (
         *_find_open_on_servers(manifest),
         *_find_missing_parts(manifest),
         *_find_undecided(promises),
@@ -164,25 +97,6 @@ def overall_result(manifest: Manifest) -> OverallResult:
         *_find_missing(manifest, promises),
         *_find_session_problems(manifest),
     )
-
-    if failed_ids:
-        state = RunState.FAILED
-    elif open_items:
-        state = RunState.INCOMPLETE
-    elif any(record.outcome == ACCEPTED for record in promises) or list_conditions(manifest):
-        state = RunState.CONDITIONS
-    else:
-        state = RunState.PASSED
-    return OverallResult(state, failed_ids, open_items)
-
-
-def list_conditions(manifest: Manifest) -> list[Note]:
-    """Return the conditions that the promises have noted. A demonstration's settings are unsafe on purpose."""
-    notes: list[Note] = []
-    for record in manifest.scenarios:
-        if record.kind == PROMISE:
-            notes += [note for note in record.notes if note.kind == CONDITION]
-    return merge_notes(notes)
 
 
 def _find_open_on_servers(manifest: Manifest) -> Iterator[OpenItem]:
@@ -208,19 +122,19 @@ def _find_undecided(promises: list[ScenarioRecord]) -> Iterator[OpenItem]:
         yield OpenItem(OpenReason.NO_PROMISES)
     undecided = [record for record in promises if record.outcome not in (FAILED, *SUCCESSFUL)]
     if undecided:
-        yield OpenItem(OpenReason.UNDECIDED, _collect_ids(undecided))
+        yield OpenItem(OpenReason.UNDECIDED, collect_ids(undecided))
 
 
 def _find_failed_demonstrations(manifest: Manifest) -> Iterator[OpenItem]:
     """Yield the demonstrations that failed a safety check, and those that did not show their effect."""
     demonstrations = [record for record in manifest.scenarios if record.kind == DEMONSTRATION]
-    unsafe_ids = _collect_ids(record for record in demonstrations if record.safety_failures)
+    unsafe_ids = collect_ids(record for record in demonstrations if record.safety_failures)
     if unsafe_ids:
         yield OpenItem(OpenReason.UNSAFE_DEMONSTRATION, unsafe_ids)
 
     failed_here = [record for record in demonstrations if record.outcome not in SUCCESSFUL]
     failed_earlier = [test for test in manifest.left_out if test.kind == DEMONSTRATION and test.has_failed]
-    failed_ids = _collect_ids([*failed_here, *failed_earlier])
+    failed_ids = collect_ids([*failed_here, *failed_earlier])
     blind_ids = tuple(name for name in failed_ids if name not in unsafe_ids)
     if blind_ids:
         yield OpenItem(OpenReason.BLIND_DEMONSTRATION, blind_ids)
@@ -240,7 +154,7 @@ def _find_unmet_requests(manifest: Manifest) -> Iterator[OpenItem]:
         return
     requested_ids = list_requested_ids(scenario=manifest.setting("scenario"), upgrade_to=manifest.setting("upgrade_to"))
     left_open = [test for test in manifest.left_out if test.code in OPEN_BY_REASON]
-    reported_ids = _collect_ids([*manifest.scenarios, *left_open])
+    reported_ids = collect_ids([*manifest.scenarios, *left_open])
     for request in list_unmet_requests(requested_ids, reported_ids, manifest.left_out):
         yield OpenItem(OpenReason.UNMET_REQUEST, (request.id,), request.reason)
 
@@ -253,12 +167,12 @@ def _find_deselected(manifest: Manifest, promises: list[ScenarioRecord]) -> Iter
         if test.kind == PROMISE and test.code in OPEN_BY_REASON and test.nodeid not in tested:
             groups.setdefault((OPEN_BY_REASON[test.code], test.run), []).append(test)
     for (reason, run), tests in groups.items():
-        yield OpenItem(reason, _collect_ids(tests), run)
+        yield OpenItem(reason, collect_ids(tests), run)
 
 
 def _find_missing(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterator[OpenItem]:
     """Yield the promises that were not reached or not collected. A run of one file does not cover its profile."""
-    known_ids = _collect_ids([*promises, *manifest.left_out])
+    known_ids = collect_ids([*promises, *manifest.left_out])
     missing_ids = _sort_ids(name for name in manifest.promises if name not in known_ids)
     if manifest.not_reached or manifest.unfinished:
         yield OpenItem(OpenReason.NOT_REACHED, missing_ids, str(len(manifest.not_reached)))
@@ -302,7 +216,8 @@ def _has_reason_to_fail(manifest: Manifest) -> bool:
     return any(test.has_failed for test in manifest.left_out)
 
 
-def _collect_ids(tests: Iterable[ScenarioRecord | Deselected]) -> tuple[str, ...]:
+def collect_ids(tests: Iterable[ScenarioRecord | Deselected]) -> tuple[str, ...]:
+    """Return the scenario ids of these tests, each once, in the order of the catalogue."""
     return _sort_ids(name for test in tests for name in test.ids)
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.results.verdict.overall import OverallResult, overall_result
+from pytest_rmqha.results.verdict.assessment import Assessment, assess
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.settings.settings import PROFILES
 from tests.support.manifests import NOT_CHOSEN, left_out, merge, parse, scenario
@@ -18,26 +18,26 @@ from tests.support.run_folders import measured, old_manifest
 SUITES = Path(__file__).resolve().parents[4] / "suites"
 
 
-def result_of(data: dict[str, Any]) -> OverallResult:
-    return overall_result(parse(data))
+def result_of(data: dict[str, Any]) -> Assessment:
+    return assess(parse(data))
 
 
 def test_run_passes_if_every_promise_ran_and_passed() -> None:
     result = result_of(old_manifest())
-    assert (result.state, result.failed, result.open) == ("passed", (), ())
+    assert (result.verdict, result.failed, result.open) == ("safe", (), ())
 
 
 @pytest.mark.parametrize("outcome", ["failed", "harness", "undecided"])
 def test_a_demonstration_never_counts_against_the_stack(outcome: str) -> None:
     shown = {**scenario("s", outcome, ids=("S1",)), "kind": "demonstration"}
     result = result_of(old_manifest("old", measured(), shown))
-    assert (result.state, result.failed, result.verdict) == ("incomplete", (), "undecided")
+    assert (result.failed, result.verdict) == ((), "undecided")
     assert [(item.why, item.ids) for item in result.open] == [("blind", ("S1",))], "a loss may go unseen"
 
 
 def test_one_failed_promise_fails_even_an_incomplete_run() -> None:
     result = result_of(old_manifest("old", measured(outcome="failed"), not_reached=["x"]))
-    assert (result.state, result.failed, result.verdict) == ("failed", ("N1",), "not_safe")
+    assert (result.failed, result.verdict) == (("N1",), "not_safe")
     assert [item.why for item in result.open] == ["not_reached"]
 
 
@@ -49,7 +49,7 @@ def test_scenario_passes_when_all_its_tests_pass() -> None:
 
 def test_accepted_deviation_makes_the_pass_conditional() -> None:
     result = result_of(old_manifest("old", measured(outcome="accepted"), exit_status=0))
-    assert (result.state, result.failed, result.verdict) == ("conditions", (), "conditions")
+    assert (result.failed, result.verdict) == ((), "conditions")
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_promise_without_a_result_leaves_the_run_incomplete(
     fields: dict[str, Any], why: str, ids: tuple[str, ...]
 ) -> None:
     result = result_of(old_manifest(**fields))
-    assert (result.state, [(item.why, item.ids) for item in result.open]) == ("incomplete", [(why, ids)])
+    assert (result.verdict, [(item.why, item.ids) for item in result.open]) == ("incomplete", [(why, ids)])
 
 
 def test_reason_for_an_early_end_is_reported() -> None:
@@ -83,21 +83,21 @@ def test_reason_for_an_early_end_is_reported() -> None:
     ]
 
 
-def test_an_undecided_promise_leaves_the_run_incomplete() -> None:
+def test_an_undecided_promise_leaves_the_run_undecided() -> None:
     result = result_of(old_manifest("old", measured(outcome="undecided")))
-    assert (result.state, [(item.why, item.ids) for item in result.open]) == ("incomplete", [("undecided", ("N1",))])
+    assert (result.verdict, [(item.why, item.ids) for item in result.open]) == ("undecided", [("undecided", ("N1",))])
 
 
 def test_deselected_demonstration_is_not_an_open_item() -> None:
     deselected = {**left_out("n", NOT_CHOSEN, ("V6",)), "kind": "demonstration"}
-    assert result_of(old_manifest(left_out=[deselected])).state == "passed"
-    assert result_of(old_manifest(left_out=[{**deselected, "kind": "promise"}])).state == "incomplete"
+    assert result_of(old_manifest(left_out=[deselected])).verdict == "safe"
+    assert result_of(old_manifest(left_out=[{**deselected, "kind": "promise"}])).verdict == "incomplete"
 
 
 def test_failure_in_the_resumed_run_is_kept() -> None:
     failing = left_out("n", "FAILED already in run-1: a verdict is never retried")
     result = result_of(old_manifest(left_out=[failing], exit_status=1))
-    assert (result.state, result.failed) == ("failed", ("N2",))
+    assert (result.verdict, result.failed) == ("not_safe", ("N2",))
 
 
 def test_demonstration_that_failed_in_the_resumed_run_still_counts() -> None:
@@ -117,8 +117,8 @@ def test_a_run_and_the_one_that_resumed_it_pass_together() -> None:
     ]
     second = {**old_manifest("two"), "scenarios": [scenario("n", ids=("N2",))], "left_out": deselected}
 
-    assert {result_of(first).state, result_of(second).state} == {"incomplete"}
-    assert result_of(merge([first, second], "whole")).state == "passed"
+    assert {result_of(first).verdict, result_of(second).verdict} == {"incomplete"}
+    assert result_of(merge([first, second], "whole")).verdict == "safe"
 
 
 def test_catalogue_lists_the_promises_of_the_suites() -> None:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.deployment.copy.site_settings import SiteSettings, describe_statistics, read_site_settings
 from pytest_rmqha.deployment.deployment import Deployment, Service
 from pytest_rmqha.deployment.facts.broker_routes import list_proxy_routes
@@ -45,18 +46,18 @@ from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.preemption import DelayedPreemption
 from pytest_rmqha.model.topology import HAPROXY, Services, Topology
 
-Files = Mapping[str, list[ConfigFile]]
+Files = Mapping[str, Sequence[ConfigFile]]
 
 
 def read_layers(deployment: Deployment, folders: Sequence[Path]) -> Deployment:
     """Return the deployment with the files of these folders. Raise UserInputError if a file is unreadable."""
     own = deployment.own_folder
     members = load_members(deployment.topology, folders, own)
-    brokers = [members[broker.service] for broker in deployment.topology.brokers]
+    brokers = {broker.service: members[broker.service] for broker in deployment.topology.brokers}
     if own is not None:
-        defer_export(brokers, own)
-    imported = read_topology_to_import(folders, own, brokers)
-    services = {name: Service(files=tuple(files)) for name, files in members.items()}
+        brokers = defer_export(brokers, own)
+    imported = read_topology_to_import(folders, own, list(brokers.values()))
+    services = {name: Service(files=tuple(files)) for name, files in (members | brokers).items()}
     return replace(deployment, services=services, imported=imported, layers=tuple(folders))
 
 
@@ -65,15 +66,20 @@ NAMED_SECTIONS = {"vhosts": "vhost", "users": "user", "queues": "queue", "exchan
 
 @dataclass(frozen=True)
 class Configuration:
-    """A deployment with the files of all its members, by service, brokers first."""
+    """A deployment with the files of all its members, by service, brokers first.
+
+    Each member keeps what the parsers have read from its files, so no question parses them again.
+    """
 
     deployment: Deployment
     topology: Topology
     members: Files
 
-    @classmethod
-    def of_deployment(cls, deployment: Deployment) -> Configuration:
-        members: dict[str, list[ConfigFile]] = {}
+    @staticmethod
+    @derived_once
+    def of_deployment(deployment: Deployment) -> Configuration:
+        """Return the one configuration of this deployment."""
+        members = {}
         for member in deployment.topology.members:
             members[member.service] = MemberFiles(
                 deployment.services[member.service].files,
@@ -83,7 +89,7 @@ class Configuration:
                 is_broker=member in deployment.topology.brokers,
                 unread_settings=deployment.unread_settings.get(member.service, ""),
             )
-        return cls(deployment, deployment.topology, members)
+        return Configuration(deployment, deployment.topology, members)
 
     def with_folder(self, folder: Path) -> Configuration:
         """Return this configuration with a variant folder layered on top."""

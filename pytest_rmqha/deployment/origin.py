@@ -15,7 +15,15 @@ from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.deployment.files.member_files import load_member_files
 from pytest_rmqha.deployment.files.tree import TOPOLOGY_FILE
-from pytest_rmqha.formats.config_file import TARGETS, ConfigFile, Export, find_file, find_file_at, read_file
+from pytest_rmqha.formats.config_file import (
+    TARGETS,
+    ConfigFile,
+    Export,
+    MemberFiles,
+    find_file,
+    find_file_at,
+    read_file,
+)
 from pytest_rmqha.formats.haproxy.parser import SECONDS as SECONDS
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, is_settings_file, read_settings
 from pytest_rmqha.model.findings.notes import format_list
@@ -109,23 +117,25 @@ def _has_user_settings(files: Files, own: Path) -> bool:
     return any(is_user_supplied(file, own) and is_settings_file(file) for file in files)
 
 
-def defer_export(brokers: Sequence[list[ConfigFile]], own: Path) -> None:
-    """Mark the user's definitions.json as an export, unless the user's own settings load definitions at boot.
+def defer_export(brokers: Mapping[str, MemberFiles], own: Path) -> dict[str, MemberFiles]:
+    """Return the brokers with the user's definitions.json as an export, unless the user's settings load definitions.
 
     The reference's rabbitmq.conf then loses its ``load_definitions``: the first broker would import the file alone, and
-    leave each quorum queue with one member. The lists in ``brokers`` are changed in place.
+    leave each quorum queue with one member.
     """
-    for files in brokers:
+    for files in brokers.values():
         if any(is_user_supplied(setting.file, own) for setting in _find_load_settings(files)):
-            return
+            return dict(brokers)
+    return {service: _mark_export(files, own) for service, files in brokers.items()}
 
-    for files in brokers:
-        file = find_file_at(files, TARGETS["broker"]["definitions.json"])
-        if file is None or not is_user_supplied(file, own):
-            continue
-        for setting in _find_load_settings(files):
-            files[files.index(setting.file)] = _comment_out(setting.file, setting.line)
-        files[files.index(file)] = Export.copy_of(file)
+
+def _mark_export(files: MemberFiles, own: Path) -> MemberFiles:
+    definitions = find_file_at(files, TARGETS["broker"]["definitions.json"])
+    if definitions is None or not is_user_supplied(definitions, own):
+        return files
+    for setting in _find_load_settings(files):
+        files = files.with_replacement(setting.file, _comment_out(setting.file, setting.line))
+    return files.with_replacement(definitions, Export.copy_of(definitions))
 
 
 def _find_load_settings(files: Files) -> list[BrokerSetting]:

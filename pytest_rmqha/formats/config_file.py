@@ -11,6 +11,7 @@ from functools import cached_property, lru_cache
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.comments import get_comment_stripper
@@ -182,11 +183,22 @@ class JoinedFiles(ConfigFile):
         return self.parts[0], 0
 
 
-class MemberFiles(list[ConfigFile]):
-    """A member's files, with its short host name, its address and the variables from the Compose file."""
+class MemberFiles(tuple[ConfigFile, ...]):
+    """A member's files, with its short host name, its address and the variables from the Compose file.
 
-    def __init__(
-        self,
+    The parsers keep their results here, so a member never changes. The ``with_`` methods return another one.
+    """
+
+    host: str | None
+    address: str
+    environment: Mapping[str, str]
+    is_broker: bool
+    """Without reference files, a broker may have no file that shows it."""
+    unread_settings: str
+    """What may hold further settings, such as "the image acme/mq"."""
+
+    def __new__(
+        cls,
         files: Iterable[ConfigFile] = (),
         host: str | None = None,
         address: str = "",
@@ -194,13 +206,35 @@ class MemberFiles(list[ConfigFile]):
         *,
         is_broker: bool = False,
         unread_settings: str = "",
-    ) -> None:
-        super().__init__(files)
-        self.is_broker = is_broker  # without reference files, a broker may have no file that shows it
-        self.unread_settings = unread_settings  # what may hold further settings, such as "the image acme/mq"
-        self.host = host
-        self.address = address
-        self.environment = environment or {}
+    ) -> Self:
+        member = super().__new__(cls, files)
+        member.host = host
+        member.address = address
+        member.environment = dict(environment or {})
+        member.is_broker = is_broker
+        member.unread_settings = unread_settings
+        return member
+
+    def with_files(self, files: Iterable[ConfigFile]) -> MemberFiles:
+        return self._copy(files, self.environment)
+
+    def with_replacement(self, old: ConfigFile, new: ConfigFile) -> MemberFiles:
+        return self.with_files(new if file == old else file for file in self)
+
+    def with_environment(self, variables: Mapping[str, str]) -> MemberFiles:
+        """Return the member with these variables added to its own."""
+        environment = {**self.environment, **variables}
+        return self if environment == self.environment else self._copy(self, environment)
+
+    def _copy(self, files: Iterable[ConfigFile], environment: Mapping[str, str]) -> MemberFiles:
+        return MemberFiles(
+            files,
+            host=self.host,
+            address=self.address,
+            environment=environment,
+            is_broker=self.is_broker,
+            unread_settings=self.unread_settings,
+        )
 
 
 def get_member(files: Sequence[ConfigFile]) -> MemberFiles:
@@ -251,12 +285,11 @@ def join_haproxy_configs(files: Sequence[ConfigFile]) -> list[ConfigFile]:
             groups.append([file])
         elif groups and is_drop_in(file, "balancer"):
             groups[-1].append(file)
-    return [_join(main, drop_ins) for main, *drop_ins in groups]
+    return [_join(main, tuple(drop_ins)) if drop_ins else main for main, *drop_ins in groups]
 
 
-def _join(main: ConfigFile, drop_ins: Sequence[ConfigFile]) -> ConfigFile:
-    if not drop_ins:
-        return main
+@derived_once
+def _join(main: ConfigFile, drop_ins: tuple[ConfigFile, ...]) -> ConfigFile:
     parts = (main, *sorted(drop_ins, key=lambda file: file.target))
     content = b"\n".join(part.content for part in parts)
     return JoinedFiles(

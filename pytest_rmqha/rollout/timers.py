@@ -10,7 +10,7 @@ from pytest_rmqha.formats.config_file import ConfigFile, get_member
 from pytest_rmqha.formats.haproxy.check_timers import read_check_timers
 from pytest_rmqha.formats.haproxy.parser import read_balancer_sections
 from pytest_rmqha.formats.keepalived.election import compute_takeover_time, read_preemption_delay
-from pytest_rmqha.formats.keepalived.parser import parse_statements, read
+from pytest_rmqha.formats.keepalived.parser import read
 from pytest_rmqha.formats.keepalived.rise_time import NUMBER
 from pytest_rmqha.formats.keepalived.vrrp import read_vrrp
 
@@ -44,7 +44,7 @@ def _time_keepalived(files: Sequence[ConfigFile]) -> float:
         return 0.0
 
     largest: dict[str, float] = defaultdict(float)
-    for statement in parse_statements(read(files).lines):
+    for statement in read(files).statements:
         if NUMBER.fullmatch(statement.argument):
             largest[statement.keyword] = max(largest[statement.keyword], float(statement.argument))
 

@@ -66,7 +66,7 @@ class LeasedStack(Protocol):
     needs_rebuild: bool
     """Whether the stack is unhealthy and needs a rebuild."""
     topology: Topology
-    config_files: Mapping[str, list[ConfigFile]]
+    config_files: Mapping[str, Sequence[ConfigFile]]
     deleted_queues: set[tuple[str, str]]
 
     @property

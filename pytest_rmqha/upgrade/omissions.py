@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Callable, Collection
 from dataclasses import replace
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import ImageFile
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, get_member
 from pytest_rmqha.formats.findings import Finding
 
 
@@ -38,8 +37,7 @@ def omit_boot_definitions(configuration: Configuration) -> Configuration:
 def _rewrite_broker_files(configuration: Configuration, rewrite: Callable[[ConfigFile], bytes]) -> Configuration:
     members = dict(configuration.members)
     for broker, files in configuration.brokers.items():
-        members[broker] = copy.copy(files)  # with the member's host and variables
-        members[broker][:] = [_replace_content(file, rewrite(file)) for file in files]
+        members[broker] = get_member(files).with_files(_replace_content(file, rewrite(file)) for file in files)
     return replace(configuration, members=members)
 
 

@@ -82,7 +82,7 @@ class Diagnosed(Protocol):
 
     topology: Topology
     configuration: Configuration
-    config_files: Mapping[str, list[ConfigFile]]
+    config_files: Mapping[str, Sequence[ConfigFile]]
     imported: ConfigFile | None
     series: Series
     engine: ServiceControl

@@ -48,7 +48,7 @@ class RunningStack:
     reports: Path
     topology: Topology
     configuration: Configuration
-    config_files: Mapping[str, list[ConfigFile]]  # by service
+    config_files: Mapping[str, Sequence[ConfigFile]]  # by service
     imported: ConfigFile | None  # the definitions that are imported through the API, if any
     series: Series  # RabbitMQ's release series
     secrets: Secrets

@@ -231,7 +231,7 @@ class Parts(RunningStack):
     def folders(self) -> tuple[Path, ...]:
         return self.configuration.deployment.layers
 
-    def files_of_members(self) -> Mapping[str, list[ConfigFile]]:
+    def files_of_members(self) -> Mapping[str, Sequence[ConfigFile]]:
         """Return each service's configuration files, with the current variant applied."""
         if self.variant not in self._variants:
             self._variants[self.variant] = self.configuration.with_folder(shipped.variant_folder(str(self.variant)))

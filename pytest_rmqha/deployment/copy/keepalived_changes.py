@@ -14,7 +14,7 @@ from pytest_rmqha.formats.keepalived.fragile_commands import (
     list_linked_commands,
     list_pidof_checks,
 )
-from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement, parse_statements, read
+from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement, read
 from pytest_rmqha.formats.keepalived.vrrp import CHECK_BLOCKS
 from pytest_rmqha.formats.line_changes import LineChange
 from pytest_rmqha.model.releases import parse_version
@@ -47,14 +47,14 @@ def list_keepalived_changes(
 
     ``series`` is that of HAProxy in the shipped image, which also decides keepalived's. It is empty for another image.
     """
-    lines = read(files, balancer.hostname.partition(".")[0]).lines
-    statements = list(parse_statements(lines))
+    loaded = read(files, balancer.hostname.partition(".")[0])
+    statements = loaded.statements
     changes: list[LineChange] = []
     if refuses_linked_folders(series):
         changes += _resolve_linked_folders(statements)
     if balancer.server is not None:
         changes += _merge_interfaces(statements, dict(balancer.server.merged_interfaces))
-        changes += replace_process_tracking(lines, statements)
+        changes += replace_process_tracking(loaded.lines, statements)
     if balancer.server is not None or series:  # otherwise the user's own keepalived runs
         changes += _imitate_own_keepalived(balancer, statements)
     changes += _omit_routes_through_routers(statements)

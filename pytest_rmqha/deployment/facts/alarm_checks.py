@@ -18,7 +18,7 @@ from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import ConfigFile, find_file_at, find_haproxy_config
 from pytest_rmqha.formats.haproxy.check_timers import read_check_timers
 from pytest_rmqha.formats.haproxy.parser import BackendServer, Section, find_amqp_sections, get_word, read_sections
-from pytest_rmqha.formats.keepalived.parser import Statement, parse_statements
+from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.parser import read as read_keepalived
 from pytest_rmqha.formats.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.formats.shell.shell_syntax import list_pipelines
@@ -164,7 +164,7 @@ def _compute_reaction(section: Section) -> float:
 
 
 def _find_in_keepalived(files: Files) -> Iterator[AlarmCheck]:
-    statements = list(parse_statements(read_keepalived(files).lines))
+    statements = read_keepalived(files).statements
     for statement in statements:
         if get_word(statement.words, 0) not in ("script", "misc_path"):
             continue

@@ -79,7 +79,7 @@ def _select_ownership_options(section_kind: str, words: Sequence[str]) -> Sequen
 
 def _list_keepalived_accounts(files: Sequence[ConfigFile]) -> Iterator[NamedAccount]:
     loaded = keepalived.read(files, get_member(files).host)
-    for statement in keepalived.parse_statements(loaded.lines):
+    for statement in loaded.statements:
         line = statement.line
         for name, is_group in zip(_read_user_and_group(statement), (False, True), strict=False):
             yield NamedAccount(name, is_group=is_group, program="keepalived", file=line.file, line=line.number)

@@ -196,10 +196,10 @@ def _describe_member(member: BrokerSpec | BalancerSpec) -> str:
     return f"{member.service} ({member.hostname})"
 
 
-def load_members(topology: Topology, folders: Sequence[Path], own: Path | None) -> dict[str, list[ConfigFile]]:
+def load_members(topology: Topology, folders: Sequence[Path], own: Path | None) -> dict[str, MemberFiles]:
     """Return the files of each service, brokers first. A later folder wins; ``own`` is the user's folder."""
     names = _list_member_names(topology)
-    files_by_service: dict[str, list[ConfigFile]] = {}
+    files_by_service: dict[str, MemberFiles] = {}
     for member in topology.members:
         environment = {"HOSTNAME": member.hostname, **dict(member.environment)}
         files = load_member_files(

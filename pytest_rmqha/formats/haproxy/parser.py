@@ -13,9 +13,10 @@ import itertools
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property, lru_cache
+from functools import cached_property
 from typing import NamedTuple
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.comments import strip_haproxy_comment
 from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config
 
@@ -103,7 +104,6 @@ def split_words(line: str) -> list[str]:
     return [word.replace(_PLAIN_DOLLAR, "$") for word in _tokenise(line)]
 
 
-@lru_cache(4096)  # the same files are parsed for every query
 def _tokenise(line: str) -> tuple[str, ...]:
     """Split a line as ``split_words`` does, but keep the ``_PLAIN_DOLLAR`` placeholders."""
     words = [_SPECIAL_PART.sub(_unquote, word) for word in _WORD.findall(strip_haproxy_comment(line))]
@@ -241,7 +241,7 @@ def parse_duration(word: str) -> float | None:
 
 
 class SectionLine(NamedTuple):
-    """A line as it is written, and its words with variables expanded. It is cached, so ``words`` is read-only."""
+    """A line as it is written, and its words with variables expanded. All callers share it, so none may change it."""
 
     number: int
     text: str
@@ -430,29 +430,25 @@ def read_sections(file: ConfigFile, environment: Mapping[str, str] | None = None
     defaults (HAProxy manual, 4). ``environment`` holds the variables that HAProxy is started with.
     """
     variables = tuple((environment or {}).items())
+    return list(_parse_sections(file, variables))
+
+
+@derived_once
+def _parse_sections(file: ConfigFile, environment: tuple[tuple[str, str], ...]) -> Sequence[Section]:
+    variables = dict(environment)
     sections = [Section()]
     defaults: list[Section] = []
-    for line in _expand_lines(tuple(file.lines), variables):
-        words = line.words
+    for number, text in enumerate(file.lines, 1):
+        words = expand_words(text, variables)
+        set_variables(words, variables)
         if words and _HEADING.fullmatch(words[0]):
             name = words[1] if len(words) > 1 and words[1] != "from" else ""
             section = Section(kind=words[0], name=name, inherits=_find_defaults(words, defaults))
             sections.append(section)
             if section.kind == "defaults":
                 defaults.append(section)
-        sections[-1].lines.append(line)
+        sections[-1].lines.append(SectionLine(number, text, words))
     return sections
-
-
-@lru_cache(maxsize=16)  # the importers, the rules and the edits all ask for the same files
-def _expand_lines(texts: tuple[str, ...], environment: tuple[tuple[str, str], ...]) -> tuple[SectionLine, ...]:
-    variables = dict(environment)
-    lines = []
-    for number, text in enumerate(texts, 1):
-        words = expand_words(text, variables)
-        set_variables(words, variables)
-        lines.append(SectionLine(number, text, words))
-    return tuple(lines)
 
 
 def _find_defaults(heading: Sequence[str], earlier_defaults: Sequence[Section]) -> Section | None:

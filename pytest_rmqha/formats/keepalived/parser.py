@@ -1,6 +1,6 @@
 """Parses keepalived.conf for one host: conditions, parameters, includes and blocks.
 
-``read`` returns the lines that apply to the host, and ``parse_statements`` then places them in their blocks::
+``read`` returns the lines that apply to the host, and their statements, which are placed in their blocks::
 
     $VIP=192.0.2.10          # defines a parameter
     include conf.d/*.conf    # is replaced by the lines of those files
@@ -16,10 +16,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import cached_property
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.comments import strip_keepalived_comment
-from pytest_rmqha.formats.config_file import ConfigFile, find_file
+from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, find_file, get_member
 from pytest_rmqha.formats.patterns import WILDCARD, expand_braces, matches
 from pytest_rmqha.formats.references import KEEPALIVED_INCLUDE, WITH_PARAMETER, find_paths, resolve_path
 
@@ -108,6 +109,10 @@ class LoadedFiles:
     included: tuple[tuple[ReadLine, str], ...]
     """Each include, with a path that it names."""
 
+    @cached_property
+    def statements(self) -> Sequence[Statement]:
+        return tuple(parse_statements(self.lines))
+
     @property
     def is_complete(self) -> bool:
         """Return whether every line that keepalived reads is available and was parsed."""
@@ -119,11 +124,11 @@ def read(files: Sequence[ConfigFile], host: str | None = None) -> LoadedFiles:
 
     ``@host`` conditions are compared with the short name ``host``. Without a host, all of them match.
     """
-    return _read(tuple(files), host)
+    return _read(get_member(files), host)
 
 
-@lru_cache(maxsize=32)  # the importers, the rules and the edits all ask for the same files
-def _read(files: tuple[ConfigFile, ...], host: str | None) -> LoadedFiles:
+@derived_once
+def _read(files: MemberFiles, host: str | None) -> LoadedFiles:
     parameters = {"_INSTANCE": host} if host else {}  # keepalived predefines this parameter
     reader = _IncludeReader({file.target: file for file in files}, host, parameters)
     if main := find_file(files, "keepalived.conf"):

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.keepalived.parser import parse_statements, read
+from pytest_rmqha.formats.keepalived.parser import read
 
 NUMBER = re.compile(r"\d+(?:\.\d+)?")  # "10" or "0.5"
 
@@ -15,7 +15,7 @@ NUMBER = re.compile(r"\d+(?:\.\d+)?")  # "10" or "0.5"
 def read_rise_time(files: Sequence[ConfigFile]) -> float:
     """Return the seconds that the start-up delay and the slowest check of a balancer take together."""
     startup_delay = 0.0
-    for statement in parse_statements(read(files).lines):
+    for statement in read(files).statements:
         if statement.keyword == "vrrp_startup_delay" and NUMBER.fullmatch(statement.argument):
             startup_delay = float(statement.argument)
     return startup_delay + _time_slowest_script(files, "rise")
@@ -55,7 +55,7 @@ def _time_slowest_script(files: Sequence[ConfigFile], count_keyword: str) -> flo
 def _read_scripts(files: Sequence[ConfigFile]) -> dict[str, dict[str, float]]:
     """Return the numeric settings of each ``vrrp_script``, by its name."""
     scripts: defaultdict[str, dict[str, float]] = defaultdict(dict)
-    for statement in parse_statements(read(files).lines):
+    for statement in read(files).statements:
         if statement.outer_kind == "vrrp_script":
             timers = scripts[statement.outer_name]
             if NUMBER.fullmatch(statement.argument):

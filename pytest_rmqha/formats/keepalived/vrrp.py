@@ -12,12 +12,12 @@ import ipaddress
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import lru_cache
 from itertools import pairwise
 from typing import NamedTuple
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.keepalived.parser import LoadedFiles, ReadLine, Statement, parse_statements, read
+from pytest_rmqha.formats.keepalived.parser import LoadedFiles, ReadLine, Statement, read
 
 MASTER = "MASTER"
 """keepalived treats any other spelling as BACKUP."""
@@ -184,9 +184,9 @@ def read_vrrp(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | No
     return _build_vrrp(loaded) if loaded.files else None
 
 
-@lru_cache(maxsize=32)  # asked for again by each rule that is applied on its own
+@derived_once
 def _build_vrrp(loaded: LoadedFiles) -> Vrrp:
-    statements = list(parse_statements(loaded.lines))
+    statements = loaded.statements
 
     instances: dict[str, VrrpInstance] = {}
     skipped = list(loaded.skipped)

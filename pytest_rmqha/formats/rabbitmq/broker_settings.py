@@ -10,9 +10,9 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
 from typing import NamedTuple
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.comments import strip_cuttlefish_comment
 from pytest_rmqha.formats.config_file import (
     ConfigFile,
@@ -42,7 +42,6 @@ from pytest_rmqha.model.topology import AMQP
 BY_VARIABLES = "listeners.tcp.by_variables"
 """A made-up key for the listener that environment variables define."""
 MAX_INCLUDE_DEPTH = 10
-CACHE_SIZE = 16
 
 _QUOTED = r""""[^\s"]*"|'[^\s']*'"""  # "text" or 'text', without spaces
 _ARGUMENTS = re.compile(
@@ -268,6 +267,7 @@ def _find_variable_listener(files: MemberFiles) -> BrokerSetting | None:
     return None
 
 
+@derived_once
 def has_computed_structure(file: ConfigFile) -> bool:
     """Return whether this is a file of Erlang terms that may be valid, but whose settings we cannot list."""
     if not file.target.endswith(".config"):
@@ -285,13 +285,12 @@ def is_settings_file(file: ConfigFile) -> bool:
 
 
 def read_settings(files: Sequence[ConfigFile]) -> BrokerSettings:
-    """Return the effective settings of one broker. The result is cached."""
-    return _read_settings(tuple(files), tuple(get_member(files).environment.items()))
+    """Return the effective settings of one broker."""
+    return _merge_settings(get_member(files))
 
 
-@lru_cache(maxsize=CACHE_SIZE)
-def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, str], ...]) -> BrokerSettings:
-    files = MemberFiles(own, environment=dict(environment))
+@derived_once
+def _merge_settings(files: MemberFiles) -> BrokerSettings:
     from_variables = {setting.key: setting for setting in read_arguments(files)}
     reader = _SettingsReader(files, values=dict(from_variables))
     _read_files_in_order(reader, files)

@@ -15,7 +15,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.formats.config_file import ConfigFile, LineProblem, find_file
+from pytest_rmqha.base.derived import derived_once
+from pytest_rmqha.formats.config_file import ConfigFile, LineProblem, MemberFiles, find_file, get_member
 from pytest_rmqha.formats.shell.shell_flow import ControlFlow
 from pytest_rmqha.formats.shell.shell_syntax import read_commands
 
@@ -78,6 +79,11 @@ class EnvConf:
 
 def read_env_conf(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> EnvConf:
     """Read one broker's rabbitmq-env.conf, given the variables of its container."""
+    return _read_env_conf(get_member(files), tuple(environment.items()))
+
+
+@derived_once
+def _read_env_conf(files: MemberFiles, environment: tuple[tuple[str, str], ...]) -> EnvConf:
     reader = _EnvConfReader({file.target: file for file in files}, dict(environment))
     if conf := find_file(files, "rabbitmq-env.conf"):
         reader.read(conf)

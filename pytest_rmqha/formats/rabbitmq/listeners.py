@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, get_member
+from pytest_rmqha.formats.config_file import ConfigFile, get_member
 from pytest_rmqha.formats.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.formats.rabbitmq.broker_settings import BY_VARIABLES, BrokerSettings, read_settings
 from pytest_rmqha.model.topology import AMQP, MANAGEMENT, ServiceEndpoint
@@ -44,8 +44,7 @@ def read_listeners(files: Sequence[ConfigFile], environment: Mapping[str, str] |
 
 
 def _read_with_environment(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> BrokerSettings:
-    variables = {**get_member(files).environment, **environment}
-    return read_settings(MemberFiles(files, environment=variables))
+    return read_settings(get_member(files).with_environment(environment))
 
 
 def _find_amqp_listeners(settings: BrokerSettings) -> list[ServiceEndpoint]:

@@ -7,7 +7,7 @@ from ipaddress import IPV4LENGTH, IPv4Address, IPv4Network
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.keepalived.parser import Statement, parse_statements, read
+from pytest_rmqha.formats.keepalived.parser import Statement, read
 from pytest_rmqha.formats.keepalived.vrrp import is_ipv4
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import INTERFACE
@@ -87,7 +87,7 @@ def _derive_subnet(address: IPv4Address, prefix_length: int) -> IPv4Network:
 
 def read_instances(files: Sequence[ConfigFile], host: str | None) -> list[Statement]:
     """Return the statements of a host's VRRP instances."""
-    statements = parse_statements(read(files, host).lines)
+    statements = read(files, host).statements
     return [statement for statement in statements if statement.outer_kind.startswith("vrrp_instance")]
 
 

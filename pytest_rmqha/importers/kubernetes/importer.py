@@ -97,9 +97,9 @@ def _build_deployment(source: Source, workload: BrokerWorkload, references: Refe
     pods = {name: _read_pod(workload, name, pool.take(), pod_files, references) for name in workload.pod_names}
     node_names = {name: resolve_node_name(files, name, files.environment) for name, files in pods.items()}
 
+    _reject_unreachable_services(workload, pods[workload.pod_names[0]])
+    pods, joined_by = _replace_discovery(pods, node_names, notes)
     first_pod = pods[workload.pod_names[0]]
-    _reject_unreachable_services(workload, first_pod)
-    joined_by = _replace_discovery(pods, node_names, notes)
     resources = topology.find_topology(references)
     imported = _read_definitions(source, resources, references)
     _note_omissions(workload, resources, references)
@@ -216,30 +216,34 @@ def _reject_unreachable_services(workload: BrokerWorkload, files: MemberFiles) -
         raise UserInputError(what, f"IPv6 ({arguments.place})", "IPv4, which is all that the copy has", remedy)
 
 
-def _replace_discovery(pods: Mapping[str, MemberFiles], node_names: Mapping[str, str], notes: Notes) -> str:
-    """List the peers in each broker's files, unless they do that themselves. Return how the cluster forms."""
+def _replace_discovery(
+    pods: dict[str, MemberFiles], node_names: Mapping[str, str], notes: Notes
+) -> tuple[dict[str, MemberFiles], str]:
+    """Return the pods with a list of their peers, unless they have one already, and how the cluster forms."""
     first_pod = next(iter(pods.values()))
     backend = read_settings(first_pod).values.get(BACKEND)
     if backend is None or uses_node_list(first_pod):
         if find_peers(first_pod) or len(pods) == 1:
-            return BY_DISCOVERY
+            return pods, BY_DISCOVERY
         notes.assume("The pods have no peer discovery, so the brokers are joined with rabbitmqctl join_cluster.")
-        return BY_OPERATOR
+        return pods, BY_OPERATOR
 
     notes.substitute(f"A list of the nodes replaces peer discovery by {get_backend_name(backend)}, and its plugin.")
-    for files in pods.values():
-        _disable_discovery_plugin(backend, files)
-        files.append(make_file(PEERS_FILE, format_node_list(list(node_names.values()))))
-    effective = read_settings(first_pod).values
+    peers = make_file(PEERS_FILE, format_node_list(list(node_names.values())))
+    listing_pods = {}
+    for name, files in pods.items():
+        without_plugin = _disable_discovery_plugin(backend, files)
+        listing_pods[name] = without_plugin.with_files([*without_plugin, peers])
+    effective = read_settings(next(iter(listing_pods.values()))).values
     if any(key not in effective or effective[key].file.target != PEERS_FILE for key in (BACKEND, f"{NODES}1")):
         what = f"peer discovery in {backend.file.where(backend.line)}"
         remedy = "move the cluster_formation settings to rabbitmq.conf"
         raise UserInputError(what, "Erlang terms", "settings that a file in conf.d can replace", remedy)
-    return BY_DISCOVERY
+    return listing_pods, BY_DISCOVERY
 
 
-def _disable_discovery_plugin(backend: BrokerSetting, files: MemberFiles) -> None:
-    """Remove the back end's plugin, which crashes on 3.13 if it cannot report a lost node to Kubernetes.
+def _disable_discovery_plugin(backend: BrokerSetting, files: MemberFiles) -> MemberFiles:
+    """Return the pod without the back end's plugin, which crashes on 3.13 if it cannot report a lost node.
 
     Raise UserInputError if the real brokers lack it, because the list of nodes would hide that.
     """
@@ -247,7 +251,7 @@ def _disable_discovery_plugin(backend: BrokerSetting, files: MemberFiles) -> Non
     plugin = f"rabbitmq_peer_discovery_{name}"
     listed = read_enabled_plugins(files)
     if name == "dns" or listed is None:  # without a list, the image may enable it
-        return
+        return files
     enabled, _ = listed
     if enabled.isdisjoint({plugin, "ALL"}):
         what = f"peer discovery in {backend.file.where(backend.line)}"
@@ -256,9 +260,10 @@ def _disable_discovery_plugin(backend: BrokerSetting, files: MemberFiles) -> Non
 
     remaining = ",".join(sorted(enabled - {plugin}))
     if files.environment.get(PLUGINS_VARIABLE):
-        files.environment = {**files.environment, PLUGINS_VARIABLE: remaining}
-    elif original := find_file(files, PLUGINS_FILE):
-        files[files.index(original)] = make_file(original.target, f"[{remaining}].\n", name=PLUGINS_FILE)
+        return files.with_environment({PLUGINS_VARIABLE: remaining})
+    if original := find_file(files, PLUGINS_FILE):
+        return files.with_replacement(original, make_file(original.target, f"[{remaining}].\n", name=PLUGINS_FILE))
+    return files
 
 
 def _read_definitions(source: Source, resources: Sequence[Resource], references: References) -> ConfigFile | None:

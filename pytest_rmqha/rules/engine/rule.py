@@ -214,7 +214,7 @@ class Prediction:
     is_by_design: bool = False  # the broker always behaves so, and an agreement can accept it, so it implies no defect
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True, eq=False)
 class Rule:
     """Reports each line that matches ``pattern``, and a file in which no line matches ``required``.
 
@@ -228,7 +228,7 @@ class Rule:
     symptoms: Sequence[Symptom] = ()  # may be empty only if the rule reports before a run
     message: str  # how the line causes the symptoms
     fix: str = ""  # an imperative sentence, and then what a running system needs besides
-    fix_variants: Mapping[Circumstance, str] = field(default_factory=dict, hash=False)  # the first that holds is used
+    fix_variants: Mapping[Circumstance, str] = field(default_factory=dict)  # the first that holds is used
     prefers_fix_of_check: bool = False  # a check can compute a more exact remedy, such as the value to set
     edit: Edit | None = None  # how ``rmqha fix`` carries that out
     example: Example
@@ -237,7 +237,7 @@ class Rule:
     module: str = ""  # the module that declares it, which is filled in
 
     # To report the defect before anything has failed.
-    claims: Mapping[Certainty, Condition] = field(default_factory=dict, hash=False)  # the plan states the strongest
+    claims: Mapping[Certainty, Condition] = field(default_factory=dict)  # the plan states the strongest
     depends_on: str = ""  # it continues "the harm depends on" for a risk, unless the text says that
     predicts: Prediction | None = None  # the promise that will fail, which usually implies a defect
     values: Callable[[Match], Iterable[Extent]] | None = None  # for known failures; ``values.py`` has the default

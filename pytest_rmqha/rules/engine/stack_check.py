@@ -5,9 +5,11 @@ These checks need no container, so the plan can show their findings. ``check_sta
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import astuple, replace
+from typing import Any
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.origin import Files
@@ -21,7 +23,7 @@ from pytest_rmqha.rules.definitions.import_problems import list_import_problems
 from pytest_rmqha.rules.engine.rule import Certainty, Match, Rule
 from pytest_rmqha.rules.engine.stack_context import TopologyFacts
 from pytest_rmqha.rules.engine.subjects import DEFINITIONS, name_entries, name_subject
-from pytest_rmqha.rules.engine.suspects import find_matches, locate_match
+from pytest_rmqha.rules.engine.suspects import RulePass, find_matches, locate_match
 from pytest_rmqha.rules.preflight.consistency import list_unchecked
 
 
@@ -39,10 +41,25 @@ def check_stack(
     return check_member_files(brokers, haproxies, facts, series, hosts=hosts, imported=imported)
 
 
+@derived_once
+def check_configuration(files: Configuration, series: str) -> Sequence[Finding]:
+    """Return the findings of ``check_stack`` for a whole configuration."""
+    return check_stack(files.topology, files.members, series, files.imported)
+
+
 def match_configuration(rules: Iterable[Rule], files: Configuration, series: Series) -> list[Match]:
-    """Return the matches of these rules in a whole stack, for each member that has the defect."""
+    """Return the matches of these rules in a whole stack, for each member that has the defect.
+
+    All questions about one configuration and series share one pass of the rules.
+    """
+    return _start_pass(files, astuple(series)).find_matches(rules)
+
+
+@derived_once
+def _start_pass(files: Configuration, series_fields: tuple[Any, ...]) -> RulePass:
+    """Return the pass for the series with these fields. Equal series may differ in the release, which rules read."""
     facts = TopologyFacts.of_topology(files.topology, files)
-    return find_matches(rules, list_searched_members(files), series, facts=facts)
+    return RulePass(list_searched_members(files), Series(*series_fields), facts=facts)
 
 
 def list_searched_members(files: Configuration) -> list[Files]:

@@ -23,7 +23,7 @@ from pytest_rmqha.rules.catalogue import ALL_RULES
 from pytest_rmqha.rules.definitions.routes import LOST_ROUTE, UNBOUND_ROUTE
 from pytest_rmqha.rules.engine.rule import Match, Rule
 from pytest_rmqha.rules.engine.stack_check import (
-    check_stack,
+    check_configuration,
     list_searched_members,
     make_warning,
     match_configuration,
@@ -51,7 +51,7 @@ def list_findings(
     matches = list_stated_matches(files, series, lossy=lossy, formerly_bound=formerly_bound)
     hidden = map_hidden_settings(files)
     findings = [_allow_for_variable(each, hidden) for each in _state_defects_and_risks(matches, predicting_ids, lossy)]
-    findings += check_stack(files.topology, files.members, series.name, files.imported)
+    findings += check_configuration(files, series.name)
     findings += further
     excused = _name_lossy_queues(files, lossy)
     return sort_worst_first(finding for finding in findings if not _is_intended(finding.harm, finding.subject, excused))

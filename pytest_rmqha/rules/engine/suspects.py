@@ -106,25 +106,51 @@ def find_matches(
     ``series`` is the brokers' release series, if known; settings without effect in it are ignored. ``beside`` has the
     files of healthy members, for comparison only. Without ``facts``, a defect that depends on them is not reported.
     """
-    searched = list(members)
-    stack = StackContext([*searched, *beside], series, facts)
-    contexts = [Context(stack, files) for files in searched]
+    return RulePass(members, series, beside, facts).find_matches(rules)
 
-    matches: list[Match] = []
-    for rule in rules:
-        if not rule.applies_to(series):
-            continue
+
+class RulePass:
+    """Applies rules to the members of one stack, each rule at most once. ``find_matches`` explains the arguments."""
+
+    def __init__(
+        self,
+        members: Iterable[Files],
+        series: Series | None = None,
+        beside: Iterable[Files] = (),
+        facts: TopologyFacts | None = None,
+    ) -> None:
+        searched = list(members)
+        self._stack = StackContext([*searched, *beside], series, facts)
+        self._contexts = [Context(self._stack, files) for files in searched]
+        self._matches: dict[Rule, list[Match]] = {}
+
+    def find_matches(self, rules: Iterable[Rule]) -> list[Match]:
+        matches = []
+        for rule in rules:
+            if rule not in self._matches:
+                self._matches[rule] = [_allow_for_scripts(match) for match in self._apply(rule)]
+            matches += self._matches[rule]
+        return matches
+
+    def _apply(self, rule: Rule) -> Iterator[Match]:
+        if not rule.applies_to(self._stack.series):
+            return
         for kind in rule.searched_files:
-            prepared = replace(rule, file=kind).with_ports(stack.amqp_ports)
-            for context in contexts:
+            prepared = rule if kind == rule.file else replace(rule, file=kind)
+            prepared = prepared.with_ports(self._stack.amqp_ports)
+            for context in self._contexts:
                 if kind == "haproxy.cfg" and len(context.listeners) > 1:
-                    matches += _apply_to_listeners(prepared, context)
+                    yield from _apply_to_listeners(prepared, context)
                 else:
-                    matches += _apply_rule(prepared, context)
-    # Such a match stays suspect. Without it, a known defect would count as repaired, and a failure lose its cause.
-    return [
-        replace(match, at_most=Certainty.SUSPECT) if _misses_scripted_setting(match) else match for match in matches
-    ]
+                    yield from _apply_rule(prepared, context)
+
+
+def _allow_for_scripts(match: Match) -> Match:
+    """Return the match as a mere suspect if a script may write the setting that it misses.
+
+    Without the match, a known defect would count as repaired, and a failure would lose its cause.
+    """
+    return replace(match, at_most=Certainty.SUSPECT) if _misses_scripted_setting(match) else match
 
 
 def _misses_scripted_setting(match: Match) -> bool:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import list_bind_addresses
 from pytest_rmqha.formats.haproxy.parser import get_word
-from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement, parse_statements
+from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, list_sync_partners
 from pytest_rmqha.model.balancer_system import BalancerSystem
 from pytest_rmqha.rules.engine.context import Context
@@ -36,7 +36,7 @@ class ScriptCheck:
 
 
 def list_statements(context: Context) -> list[Statement]:
-    return list(parse_statements(context.keepalived.lines))
+    return list(context.keepalived.statements)
 
 
 def get_system(context: Context) -> BalancerSystem:

@@ -222,8 +222,8 @@ def _normalise_duration(word: str) -> str:
 
 
 def _read_keepalived(files: Sequence[ConfigFile]) -> Iterator[ComparedSetting]:
-    lines = keepalived.read(files, get_member(files).host).lines
-    for statement in keepalived.parse_statements(lines):
+    loaded = keepalived.read(files, get_member(files).host)
+    for statement in loaded.statements:
         innermost = statement.block[-1] if statement.block else ""
         if innermost.startswith(_ADDRESS_BLOCKS):
             continue

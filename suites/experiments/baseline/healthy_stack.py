@@ -289,7 +289,7 @@ def _count_by_broker(stage: Stage, prefix: str, served: int) -> Mapping[str, int
 
 
 def _list_config_files(stage: Stage) -> list[ConfigFile]:
-    files = []
+    files: list[ConfigFile] = []
     for member_files in stage.stack.config_files.values():
         files += member_files
     return files

@@ -89,9 +89,10 @@ def test_a_step_names_its_files_its_command_and_the_changed_line(edited):
 def test_keepalived_file_named_in_a_comment_does_not_reload_haproxy(edited):
     comment = "haproxy.cfg", "global\n", "# see /etc/keepalived/keepalived.conf\nglobal\n"
     old, new = edited(*comment), edited(*comment)
-    new.members["lb1"][:] = [
-        replace(file, content=file.content.replace(b"router_id 111", b"router_id 9")) for file in new.members["lb1"]
-    ]
+    balancer = new.members["lb1"]
+    new.members["lb1"] = balancer.with_files(
+        replace(file, content=file.content.replace(b"router_id 111", b"router_id 9")) for file in balancer
+    )
 
     assert list(map(str, plan_steps(old, new))) == ["reload keepalived on lb1"]
 

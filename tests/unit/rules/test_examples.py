@@ -50,11 +50,12 @@ def load_example(rule: Rule, files: FileTexts, folder: Path) -> dict[str, Member
 
     members = {}
     for name in BROKERS:
-        members[name] = MemberFiles(load_member_files([folder], name, "broker").values(), name, is_broker=True)
+        broker_files = list(load_member_files([folder], name, "broker").values())
         if rule.file == START_SCRIPTS:  # only a Compose file can name such a script
-            members[name].append(read_file(folder / "start.sh", "/start.sh"))
+            broker_files.append(read_file(folder / "start.sh", "/start.sh"))
         if "topology.json" in files:  # it is imported, and so is none of a broker's own files
-            members[name].append(read_file(folder / "topology.json", "/topology.json"))
+            broker_files.append(read_file(folder / "topology.json", "/topology.json"))
+        members[name] = MemberFiles(broker_files, name, is_broker=True)
     third_balancer = {"lb3": "198.18.0.3"} if "lb3/keepalived.conf" in files else {}
     for name, address in (BALANCER_ADDRESSES | third_balancer).items():
         members[name] = MemberFiles(load_member_files([folder], name, "balancer").values(), name, address)

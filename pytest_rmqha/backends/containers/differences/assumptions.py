@@ -106,7 +106,7 @@ def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assu
     return [replace(assumption, host=scripts.balancer.own_name) for assumption in dict.fromkeys(assumptions)]
 
 
-def _get_files(scripts: BalancerScripts) -> list[ConfigFile]:
+def _get_files(scripts: BalancerScripts) -> Sequence[ConfigFile]:
     return scripts.configuration.members[scripts.balancer.service]
 
 

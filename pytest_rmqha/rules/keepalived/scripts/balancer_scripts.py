@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.files.accounts import list_named_accounts
 from pytest_rmqha.formats.config_file import ConfigFile, find_file_at
@@ -242,7 +244,8 @@ def needs_only_haproxy(call: ScriptCall) -> bool:
     return (asks_haproxy and not call.may_lack_answer) or asks_nothing(call.code)
 
 
-def list_balancer_scripts(configuration: Configuration) -> list[BalancerScripts]:
+@derived_once
+def list_balancer_scripts(configuration: Configuration) -> Sequence[BalancerScripts]:
     """Return the scripts of each balancer that runs HAProxy."""
     balancers = [
         balancer for balancer in configuration.topology.balancers if balancer.service in configuration.balancers

@@ -119,9 +119,8 @@ def test_a_check_that_is_defined_after_its_instance_is_not_tracked() -> None:
 def test_untracked_check_is_not_blamed() -> None:
     nginx_check = 'vrrp_script web {\n  script "/etc/keepalived/web.sh"\n  interval 90\n  weight 2\n}\n'
     members = make_balancer_files(nginx_check + CHECK + instance("A", 6, TRACKS))
-    for files in members.values():
-        files.append(file("web.sh", "#!/bin/sh\nkillall -0 nginx\n"))
-    assert suspects("take-over", [*members.values()]) == ""
+    script = file("web.sh", "#!/bin/sh\nkillall -0 nginx\n")
+    assert suspects("take-over", [files.with_files([*files, script]) for files in members.values()]) == ""
 
     tracked = make_balancer_files(nginx_check + CHECK + instance("A", 6, TRACKS.replace("chk", "web")))
     assert "keepalived.conf:4: weight 2 (the weight must be larger" in suspects("take-over", [*tracked.values()])

@@ -149,7 +149,8 @@ def make_collected_sources(folder, name):
 def add_aliveness_check(sources, folder):
     path = folder / "check.sh"
     path.write_text(ALIVENESS_CHECK)
-    sources.configuration.members["mq1"].append(read_file(path, "/etc/check.sh"))
+    members = sources.configuration.members
+    members["mq1"] = [*members["mq1"], read_file(path, "/etc/check.sh")]
     return sources
 
 

@@ -10,7 +10,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config
 from pytest_rmqha.formats.haproxy.binds import FAMILY, list_bind_addresses, list_destinations
 from pytest_rmqha.formats.haproxy.parser import Section, read_sections
-from pytest_rmqha.formats.keepalived.parser import Statement, parse_statements, read
+from pytest_rmqha.formats.keepalived.parser import Statement, read
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, list_sync_partners, normalise_address, read_vrrp
 
 TRACKING_BLOCKS = ("track_script", "track_process", "track_file")
@@ -149,7 +149,7 @@ def read_virtual_routers(files: Sequence[ConfigFile], host: str, vip: str) -> Vi
 
     own = holding[0]
     others = tuple(instance for instance in vrrp.instances if instance is not own)
-    statements = list(parse_statements(read(files, host).lines))
+    statements = read(files, host).statements
     same_id = {other.name for other in others if _get_router_id(other) == _get_router_id(own)}
     static = [statement.words[0] for statement in statements if statement.block == ("static_ipaddress",)]
     return VirtualRouters(

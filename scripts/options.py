@@ -6,7 +6,8 @@ import json
 import sys
 from pathlib import Path
 
-from pytest_rmqha.agreement import form
+from pytest_rmqha.agreement.model import AgreementFile
+from pytest_rmqha.formats.yaml_models import build_schema
 from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, list_metrics
 from pytest_rmqha.plugin.collection.capabilities import CAPABILITIES
@@ -108,7 +109,7 @@ def format_page() -> str:
 
 
 def format_schema() -> str:
-    return json.dumps(form.schema(), indent=2) + "\n"
+    return json.dumps(build_schema(AgreementFile), indent=2) + "\n"
 
 
 def main() -> int:

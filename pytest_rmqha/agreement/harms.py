@@ -11,9 +11,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import date
 
-from pytest_rmqha.agreement.form import DEVIATIONS
 from pytest_rmqha.agreement.predicting_rules import may_be_excused
-from pytest_rmqha.agreement.terms import AgreementTerms
+from pytest_rmqha.agreement.terms import DEVIATIONS, AgreementTerms
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.text.short_paths import shorten_paths
 from pytest_rmqha.base.text.text_layout import wrap

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from pytest_rmqha.agreement.form import RECOVERY_POINTS
-from pytest_rmqha.agreement.terms import AgreementTerms
+from pytest_rmqha.agreement.terms import RECOVERY_POINTS, AgreementTerms
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.base.text.text_layout import wrap

@@ -17,6 +17,12 @@ from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.objectives import SILENT_CLIENT, Objectives
 from pytest_rmqha.model.queues.queue import LossyQueues, RecoveryPoint, find_recovery_point
 
+# Words of the file that drafts and advice write.
+DEVIATIONS = "deviations"
+RECOVERY_POINTS = "recovery_points"
+KNOWN_FAILURES = "known_failures"
+SAME_SUBJECTS = "those of the cause"
+
 
 @dataclass(frozen=True)
 class Deviation:

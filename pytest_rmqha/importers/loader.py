@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from pytest_rmqha.base.masking.known import exempt_path
 from pytest_rmqha.base.text.advice import (
@@ -46,6 +47,9 @@ from pytest_rmqha.importers.servers.folder.environments import explain_environme
 from pytest_rmqha.importers.servers.importer import import_servers
 from pytest_rmqha.model.releases.series import parse_version
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec
+
+if TYPE_CHECKING:
+    from pytest_rmqha.importers.collected_model import Collected
 
 
 def _import_servers_or_manifests(source: Source) -> Deployment:
@@ -155,7 +159,7 @@ def _assume_local_clients(deployment: Deployment) -> Deployment:
     return replace(deployment, assumptions=(*deployment.assumptions, *assumptions))
 
 
-def _add_collected(deployment: Deployment, record: collected.Collected) -> Deployment:
+def _add_collected(deployment: Deployment, record: Collected) -> Deployment:
     """Return the deployment with what ``rmqha collect`` recorded about the servers."""
     ignored = tuple(name for name in deployment.ignored if name != collected.FILE_NAME)
     haproxy_versions = [host.versions.get(HAPROXY, "") for host in record.hosts.values()]

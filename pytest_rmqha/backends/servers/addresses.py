@@ -9,7 +9,7 @@ from pytest_rmqha.backends.servers.collect.survey import Survey, on_each
 from pytest_rmqha.base.text.escaping import join_lines
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.importers import collected, overrides
-from pytest_rmqha.importers.collected import Collected
+from pytest_rmqha.importers.collected_model import Collected
 from pytest_rmqha.importers.overrides import HostOverride, Overrides
 
 ROUTE_SOURCE = re.compile(r" src (\S+)")

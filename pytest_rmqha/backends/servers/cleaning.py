@@ -18,7 +18,8 @@ from pytest_rmqha.base import outputs
 from pytest_rmqha.base.masking.keyed_digest import get_state_folder
 from pytest_rmqha.base.waiting import await_match, matches_in_time, poll_until, seconds
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
-from pytest_rmqha.importers.collected import Collected, require_collected
+from pytest_rmqha.importers.collected import require_collected
+from pytest_rmqha.importers.collected_model import Collected
 from pytest_rmqha.model.protocols import UnitState
 from pytest_rmqha.results.model import ServerChange
 

@@ -15,7 +15,8 @@ from pytest_rmqha.backends.servers.ssh.inventory import list_hosts
 from pytest_rmqha.base import outputs
 from pytest_rmqha.cli.output.spelling import quote_operand
 from pytest_rmqha.errors import HarnessError, UserInputError
-from pytest_rmqha.importers.collected import SshAccess, require_collected
+from pytest_rmqha.importers.collected import require_collected
+from pytest_rmqha.importers.collected_model import SshAccess
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.settings import parsers
 

@@ -88,7 +88,7 @@ class SourceText:
 
     def _encode(self, text: str) -> bytes:
         """Return the text in the file's encoding, with the file's byte order mark if it has one."""
-        encoding = json.detect_encoding(self.content)
+        encoding: str = json.detect_encoding(self.content)
         if encoding in ("utf-16", "utf-32"):  # these codecs would write the machine's byte order
             encoding += "-le" if self.content.startswith(codecs.BOM_LE) else "-be"
             text = BYTE_ORDER_MARK + text

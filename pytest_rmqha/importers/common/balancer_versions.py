@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from pytest_rmqha.deployment.deployment import Deployment
-from pytest_rmqha.importers.collected import Collected
 from pytest_rmqha.importers.overrides import HAPROXY_VERSION
 from pytest_rmqha.model.balancer_system import ALPINE, BalancerSystem
 from pytest_rmqha.model.haproxy_series import NEWEST_PACKAGED
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import BalancerSpec
+
+if TYPE_CHECKING:
+    from pytest_rmqha.importers.collected_model import Collected
 
 DEBIAN_RELEASES = {
     "11": BalancerSystem("Debian 11", keepalived="2.1.5"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.agreement.form import KNOWN_FAILURES
+from pytest_rmqha.agreement.terms import KNOWN_FAILURES
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.text.text_layout import wrap
 from pytest_rmqha.model.findings.assumptions import Assumption, group_assumptions

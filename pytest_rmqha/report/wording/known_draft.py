@@ -11,7 +11,7 @@ from pathlib import Path
 
 import yaml
 
-from pytest_rmqha.agreement.form import KNOWN_FAILURES, SAME_SUBJECTS
+from pytest_rmqha.agreement.terms import KNOWN_FAILURES, SAME_SUBJECTS
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.model.findings.assumptions import CONFIRMED, Assumption, group_assumptions
 from pytest_rmqha.model.findings.known_failures import (

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import yaml
 
+from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.yaml_reader import YamlReader, get_line
+from pytest_rmqha.formats.yaml_reader import UNICODE_SPACES, YamlReader, get_line, is_null
 from pytest_rmqha.upgrade.inspection.promql import MetricSelection, find_selection
 
 RESOURCE = "PrometheusRule"
@@ -32,10 +33,10 @@ class AlertRule:
 
 def read_alert_rules(file: Path) -> tuple[AlertRule, ...]:
     """Return the rules of all documents in a file. Raise UserInputError if it is malformed or has none."""
-    return _RuleReader(f"alert rules {file}", file).read()
+    return _RuleReader(f"alert rules {file}", file=file).read()
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class _RuleReader(YamlReader):
     """Reads each list, item and expression once, however often YAML aliases repeat it."""
 
@@ -44,8 +45,9 @@ class _RuleReader(YamlReader):
     _selections: dict[yaml.Node, MetricSelection] = field(default_factory=dict)
 
     def read(self) -> tuple[AlertRule, ...]:
+        text = decode_text(self.read_bytes(self.file)).translate(UNICODE_SPACES)
         rules = []
-        for document in self._parse_documents(self._decode(self._read_bytes(self.file))):
+        for document in self.parse_documents(text):
             for group in self._iter_groups(document):
                 rules += [self._read_rule(node) for node in self._iter_items(group, "rules")]
         if not rules:
@@ -63,7 +65,7 @@ class _RuleReader(YamlReader):
                 yield from self._iter_groups(resource)
         else:
             remedy = "remove this resource from the file"
-            raise self._reject_node(kind, "kind", RESOURCE, remedy)
+            raise self.reject_node(kind, "kind", RESOURCE, remedy)
 
     def _read_rule(self, node: yaml.Node) -> AlertRule:
         kind = "record" if self._find(node, "record") else "alert"
@@ -82,26 +84,33 @@ class _RuleReader(YamlReader):
 
     def _iter_items(self, parent: yaml.Node, key: str) -> Iterator[yaml.Node]:
         node = self._require(parent, key)
-        if node in self._visited:
+        if node in self._visited or is_null(node):
             return
+        if not isinstance(node, yaml.SequenceNode):
+            raise self.reject_node(node, key, "a list", "begin each entry with a dash and a space")
         self._visited.add(node)
-        for item in self._read_sequence(node, key):
+        for item in node.value:
             if item not in self._visited:
                 self._visited.add(item)
                 yield item
+
+    def _read_text(self, node: yaml.Node, what: str) -> str:
+        if not isinstance(node, yaml.ScalarNode) or not node.value.strip():
+            raise self.reject_node(node, what, "text", "write a single value, in quotes if it contains a colon")
+        return " ".join(node.value.split())
 
     def _require(self, parent: yaml.Node, key: str) -> yaml.Node:
         node = self._find(parent, key)
         if node is None:
             remedy = "write the key here, or check that this is a Prometheus rule file"
-            raise self._make_error(get_line(parent), "keys", f"no '{key}'", f"the key '{key}'", remedy)
+            raise self.make_error(get_line(parent), "keys", f"no '{key}'", f"the key '{key}'", remedy)
         return node
 
     def _find(self, parent: yaml.Node, key: str) -> yaml.Node | None:
         if not isinstance(parent, yaml.MappingNode):
-            raise self._reject_node(parent, "YAML", "a mapping", CHECK_FILE)
+            raise self.reject_node(parent, "YAML", "a mapping", CHECK_FILE)
         values: list[yaml.Node] = [value for name, value in parent.value if name.value == key]
         if len(values) > 1:
             remedy = "remove one; between joined files, put a line with ---"
-            raise self._make_error(get_line(values[1]), "key", f"{key} twice", "no duplicates", remedy)
+            raise self.make_error(get_line(values[1]), "key", f"{key} twice", "no duplicates", remedy)
         return values[0] if values else None

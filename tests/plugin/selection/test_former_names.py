@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.campaign import schedule
-from pytest_rmqha.campaign.reader import FORMER_CHECKS
+from pytest_rmqha.campaign.schedule_model import FORMER_CHECKS
 from pytest_rmqha.plugin.runtest.recorder import properties
 from pytest_rmqha.results.migrations import former_names
 from pytest_rmqha.results.migrations.former_names import CHECK, EXPERIMENT, KINDS, TEST, read_table, to_present_nodeid

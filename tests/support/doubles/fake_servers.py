@@ -10,7 +10,7 @@ from pytest_rmqha.backends.clients.commands import ExecResult
 from pytest_rmqha.backends.servers.collect.survey import Program, Survey
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
 from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
-from pytest_rmqha.importers.collected import SshAccess
+from pytest_rmqha.importers.collected_model import SshAccess
 
 BROKERS = {f"mq{number}": f"198.18.70.1{number}" for number in (1, 2, 3)}
 NODES = [f"rabbit@{name}" for name in BROKERS]

@@ -7,13 +7,17 @@ from collections.abc import Callable
 from datetime import date
 from pathlib import Path
 
+import jsonschema
 import pytest
+import yaml
 
-from pytest_rmqha.agreement import form
+from pytest_rmqha.agreement.model import AgreementFile
 from pytest_rmqha.agreement.reader import read_agreement
 from pytest_rmqha.agreement.terms import AgreementTerms, Deviation, apply_deviations
+from pytest_rmqha.base.problems import SeveralProblems
 from pytest_rmqha.base.waiting import scale_budgets
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.formats.yaml_models import build_schema
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
@@ -212,19 +216,32 @@ def test_invalid_objective_is_refused() -> None:
         Objectives()("cold_start", "failover")
 
 
-def test_schema_is_current_and_matches_the_fields_that_are_read() -> None:
+def test_published_schema_is_that_of_the_models() -> None:
     published = json.loads(options.SCHEMA.read_text(encoding="utf-8"))
 
-    assert published == form.schema(), "run python -m scripts.options"
-    for name, fields in form.FIELDS.items():
-        required = [field for field in fields if field != "vhost"]
-        if name == "known_failures":
-            required = []  # they depend on the form of the entry
-        entry = published["properties"][name]["items"]
-        if name == "deviations":
-            entry, of_defect = entry["anyOf"]
-            assert of_defect["required"] == ["defect", "owner", "reason", "expires"]
-        assert entry["required"] == required
+    assert published == build_schema(AgreementFile), "run python -m scripts.options"
+
+
+@pytest.mark.parametrize("key", ["situation", "measure", "seconds", "scenario", "owner", "reason", "expires"])
+def test_schema_requires_the_keys_that_the_reader_requires(key: str) -> None:
+    validator = jsonschema.Draft202012Validator(build_schema(AgreementFile))
+    agreement = yaml.safe_load(CLEAN.replace("2027-03-31", "'2027-03-31'"))
+    assert validator.is_valid(agreement)
+
+    for [entry] in agreement.values():
+        entry.pop(key, None)
+
+    assert not validator.is_valid(agreement)
+
+
+def test_mistakes_are_reported_together_in_the_order_of_their_lines(read: Read) -> None:
+    text = CLEAN.replace("seconds: 40", "seconds: soon").replace("P2", "P22").replace("owner", "ownr")
+
+    with pytest.raises(SeveralProblems) as raised:
+        read("load: {rate: 1}\n" + text)
+
+    places = [error.what.removeprefix("agreement agreed.yaml:") for error in raised.value.errors]
+    assert places == ["1: rate", "5: seconds", "7: scenario", "10: key"]
 
 
 def test_lossy_queues_match_by_pattern_and_optionally_by_vhost(tmp_path: Path) -> None:

@@ -9,7 +9,8 @@ import jsonschema
 import pytest
 import yaml
 
-from pytest_rmqha.agreement.form import schema
+from pytest_rmqha.agreement.model import AgreementFile
+from pytest_rmqha.formats.yaml_models import build_schema
 from pytest_rmqha.report.wording.known_draft import format_draft
 from pytest_rmqha.results.known.comparison import compare, has_new
 from tests.support.inputs.fix_folders import RULES_BY_ID, apply_rules, copy_example, open_workspace, replace_text
@@ -204,7 +205,7 @@ def test_harmful_change_fails_without_a_repair_until_its_draft_is_appended(adopt
     repository.accept_draft()
     assert not has_new(repository.plan())
     entries = json.dumps(yaml.safe_load(repository.agreement.read_text()), default=str)
-    jsonschema.validate(json.loads(entries), schema())
+    jsonschema.validate(json.loads(entries), build_schema(AgreementFile))
 
 
 @pytest.mark.parametrize("name", BROKEN)

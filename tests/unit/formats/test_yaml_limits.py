@@ -67,7 +67,7 @@ def test_tabs_are_kept_in_values_and_refused_as_indentation():
         ("compose.yaml", COMPOSE + "x-list:\n" + "- x\n" * 1_100_000, "larger than 1000000 bytes"),
         ("compose.yaml", COMPOSE + MERGES, "more than 200000 values"),
         ("compose.yaml", COMPOSE + "".join(f"  s{n}: {{image: redis}}\n" for n in range(500)), "501 services"),
-        ("rmqha.yaml", MERGES, "aliases that stand for too many values"),
+        ("rmqha.yaml", MERGES, "more than 200000 values"),
     ],
     ids=["resource", "compose", "merge-keys", "services", "overrides"],
 )

@@ -76,7 +76,7 @@ def test_stated_version_wins_over_the_oldest_collected_one(tmp_path, files, vers
 def test_malformed_version_is_refused(tmp_path, value):
     write_files(tmp_path, SERVERS | {"rmqha.yaml": f"haproxy_version: {value}"})
 
-    with pytest.raises(UserInputError, match=r"haproxy_version in .*yaml:1: .*such as 2.8 or 2.8.14"):
+    with pytest.raises(UserInputError, match=r"yaml:1: haproxy_version: .*such as 2.8 or 2.8.14"):
         load_deployment(tmp_path)
 
 

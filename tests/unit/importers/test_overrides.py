@@ -27,6 +27,15 @@ def test_values_keep_their_text(tmp_path: Path, encoding: str) -> None:
     assert read_overrides(tmp_path) == Overrides("3.10", ("a.yaml",), {"no": "ignore"}, hosts, entry_port=5000)
 
 
+def test_keys_may_have_any_spelling_but_names_keep_theirs(tmp_path: Path) -> None:
+    (tmp_path / FILE_NAME).write_text("Entry Port: 5000\nHosts:\n  LB-1: {Address: 198.18.0.5}\n")
+
+    overrides = read_overrides(tmp_path)
+
+    assert overrides == Overrides(hosts={"LB-1": HostOverride("198.18.0.5")}, entry_port=5000)
+    assert overrides.locate("hosts", "LB-1", "address") == "rmqha.yaml:3"
+
+
 def test_usual_spellings_are_accepted(tmp_path: Path) -> None:
     flags = "feature_flags: {stream_queue: no, quorum_queue: On, user_limits: off, of_a_plugin: yes}"
     (tmp_path / FILE_NAME).write_text(f"roles: {{a: Broker, b: balancer}}\nbuild: Ubuntu\n{flags}")
@@ -40,17 +49,17 @@ def test_usual_spellings_are_accepted(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("\nverison: 4.1", "yaml:2: got verison.*write version"),
-        ("hosts:\n  a:\n    adress: 198.18.0.1", "yaml:3: got adress.*write address"),
-        ("version: 4.1\nversion: 4.0", "repeated key in .*yaml:2"),
+        ("\nverison: 4.1", "yaml:2: key: got 'verison'.*write version"),
+        ("hosts:\n  a:\n    adress: 198.18.0.1", "yaml:3: key: got 'adress'.*write address"),
+        ("version: 4.1\nversion: 4.0", "yaml:2: key: got version twice"),
         ("roles: {a: borker}", "write broker instead of borker"),
         ("feature_flags: {khepri: on}", "write khepri_db instead of khepri"),
-        ("version:4.1", "a space after the colon"),
-        ("version: latest\nentry_port: 0", "(?s)got latest.*Also.*yaml:2: got 0"),
+        ("version:4.1", "followed by a space and its value"),
+        ("version: latest\nentry_port: 0", "(?s)got 'latest'.*Also.*yaml:2: entry_port: got '0'"),
         ("roles: {a: [broker]}", "got a list; expected broker, proxy or ignore"),
         ("vip: 198.18.0.1/24", "without a prefix length"),
         ("definitions: ../a.json", "the relative path of a file in"),
-        ("hosts:\n\ta: {}", "yaml:2: got a tab in the indentation"),
+        ("hosts:\n\ta: {}", "yaml:2: indentation: got a tab"),
         ("#" * 40_000, "at most 32000 bytes"),
     ],
     ids=lambda value: value[:20],

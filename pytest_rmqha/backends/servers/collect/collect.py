@@ -36,7 +36,7 @@ from pytest_rmqha.backends.servers.ssh.remote_files import RemoteFile as RemoteF
 from pytest_rmqha.base import outputs
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.importers import collected, overrides
-from pytest_rmqha.importers.collected import Collected, CollectedHost, SshAccess, TransientQueue
+from pytest_rmqha.importers.collected_model import Collected, CollectedHost, SshAccess, TransientQueue
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.importers.servers.folder.account_files import GROUP, PASSWD
 from pytest_rmqha.stack.features import LIST_DEPRECATED_IN_USE

@@ -14,7 +14,7 @@ from pytest_rmqha.backends.servers.collect.named_files import find_paths
 from pytest_rmqha.backends.servers.ssh.remote_files import RemoteFile
 from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.importers import collected, overrides
-from pytest_rmqha.importers.collected import Collected, CollectedHost
+from pytest_rmqha.importers.collected_model import Collected, CollectedHost
 from pytest_rmqha.importers.servers.folder.account_files import is_collected
 
 

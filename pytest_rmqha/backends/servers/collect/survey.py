@@ -22,7 +22,7 @@ from pytest_rmqha.backends.servers.collect.programs import identify
 from pytest_rmqha.backends.servers.ssh.ssh import SshConnection, Unreachable
 from pytest_rmqha.base.text.escaping import format_items
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.importers.collected import SshAccess
+from pytest_rmqha.importers.collected_model import SshAccess
 
 HostT = TypeVar("HostT")
 ResultT = TypeVar("ResultT")

@@ -16,7 +16,7 @@ from pydantic import ValidationError
 from pytest_rmqha.backends.servers.ssh.ssh_arguments import SshSettings, UnsupportedArgument
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.importers.collected import SshAccess, describe_invalid
+from pytest_rmqha.importers.collected_model import SshAccess, describe_invalid
 
 MAX_HOSTS = 50
 

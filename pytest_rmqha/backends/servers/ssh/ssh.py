@@ -27,7 +27,7 @@ from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable as Unre
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.importers.collected import SshAccess
+from pytest_rmqha.importers.collected_model import SshAccess
 from pytest_rmqha.model.protocols import RECONNECT_PAUSE
 
 OPTIONS = (

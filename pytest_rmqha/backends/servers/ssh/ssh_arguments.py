@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, get_args
 
-from pytest_rmqha.importers.collected import OptionName
+from pytest_rmqha.importers.collected_model import OptionName
 
 FLAGS = "1246ab:c:e:fgi:kl:m:no:p:qstvxAB:CD:E:F:GI:J:KL:MNO:P:Q:R:S:TVw:W:XYy"
 """All flags of ``ssh``, in the notation of getopt."""

@@ -85,7 +85,7 @@ class _ManifestReader(YamlReader):
     def _parse_once(self, text: str) -> list[yaml.Node] | UserInputError:
         """Several searches read each file, and a large one takes as long to refuse as to accept."""
         try:
-            return self._parse_documents(text)
+            return self.parse_documents(text)
         except UserInputError as error:
             return error
 
@@ -110,7 +110,7 @@ class _ManifestReader(YamlReader):
         roots = [resource.body.node for resource in resources if resource.body.node is not None]
         for node in walk_mappings(roots, _list_values):
             if any(isinstance(key, yaml.MappingNode) for key, _ in node.value):
-                raise self._make_error(get_line(node), "value", "a placeholder", "a value", "render the template")
+                raise self.make_error(get_line(node), "value", "a placeholder", "a value", "render the template")
 
 
 def _list_values(mapping: yaml.MappingNode) -> list[yaml.Node]:

@@ -47,7 +47,7 @@ def test_stated_values_override_collected_ones(load, text, store, flags):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("store: raft", "yaml:1: got raft; expected mnesia or khepri"),
+        ("store: raft", "yaml:1: store: got 'raft'; expected mnesia or khepri"),
         ("feature_flags: [a]", "got a list"),
         ("feature_flags: {a: }", "got nothing; expected true, false, enabled or disabled"),
         ("feature_flags: {a:true}", "a space after the colon"),

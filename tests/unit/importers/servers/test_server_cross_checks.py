@@ -228,7 +228,7 @@ def test_long_node_names_get_a_domain(tmp_path, hosts, domain, is_assumed):
         pytest.param(
             BALANCER_PAIR,
             "roles: {a: x, b: y}\nhosts: {c: {address: v, interface: w w}}",
-            "(?s)got x.*got y.*got v.*got w w",
+            "(?s)got 'x'.*got 'y'.*got 'v'.*got 'w w'",
             id="several errors at once",
         ),
     ],

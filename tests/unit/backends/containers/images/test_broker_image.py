@@ -126,7 +126,7 @@ def test_debians_defaults_end_with_the_first_series_that_it_does_not_package(tmp
 
 
 def test_unknown_build_is_refused_with_its_line(tmp_path):
-    with pytest.raises(UserInputError, match=r"build in .*rmqha\.yaml:3.*upstream or debian"):
+    with pytest.raises(UserInputError, match=r"rmqha\.yaml:3: build: .*upstream or debian"):
         write_servers(tmp_path, "build: fedora")
 
 

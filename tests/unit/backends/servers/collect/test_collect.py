@@ -9,7 +9,8 @@ from pytest_rmqha.backends.servers.collect import collect, drift
 from pytest_rmqha.backends.servers.ssh import remote_files
 from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.importers.collected import Collected, SshAccess, read_collected, read_transient_queues
+from pytest_rmqha.importers.collected import read_collected, read_transient_queues
+from pytest_rmqha.importers.collected_model import Collected, SshAccess
 from pytest_rmqha.importers.loader import load_deployment
 from tests.support.doubles.fake_servers import BROKERS, encode, format_facts, make_broker
 from tests.support.inputs.collected_servers import CONF, FILES, read_fake_servers
@@ -202,7 +203,7 @@ def test_recorded_arguments_that_are_no_json_object_are_refused(folder):
     with (folder / "servers.yaml").open("a") as record:
         record.write("transient_queues:\n- {vhost: /, name: replies, arguments: lazy}\n")
 
-    with pytest.raises(UserInputError, match=r"transient_queues\.0\.arguments"):
+    with pytest.raises(UserInputError, match=r"yaml:\d+: arguments: got .lazy.; expected a JSON object"):
         load_deployment(folder)
 
 

@@ -14,7 +14,7 @@ from pytest_rmqha.backends.servers.ssh import ssh
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.execution.lifecycle import load_files, read_settings
-from pytest_rmqha.importers.collected import Collected, SshAccess
+from pytest_rmqha.importers.collected_model import Collected, SshAccess
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.importers.overrides import read_overrides
 from tests.support.advice import User

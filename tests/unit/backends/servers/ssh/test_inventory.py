@@ -9,7 +9,7 @@ import pytest
 from pytest_rmqha.backends.servers.ssh import ssh
 from pytest_rmqha.backends.servers.ssh.inventory import list_hosts
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.importers.collected import SshAccess
+from pytest_rmqha.importers.collected_model import SshAccess
 from tests.support.doubles.fake_servers import install_program
 
 GROUPS = {

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.backends.servers.ssh.ssh import SshConnection, Unreachable
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.importers.collected import SshAccess
+from pytest_rmqha.importers.collected_model import SshAccess
 from tests.support.doubles.fake_servers import install_program
 
 RUN_HERE = 'for last; do :; done; SSH_CONNECTION="198.18.0.2 1 198.18.0.1 2222" exec sh -c "exec $last"'

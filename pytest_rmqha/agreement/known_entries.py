@@ -39,7 +39,7 @@ from pytest_rmqha.formats.yaml_models import (
     report_repeated,
 )
 from pytest_rmqha.formats.yaml_reader import normalise_key
-from pytest_rmqha.model.findings.assumptions import CONFIRMED
+from pytest_rmqha.model.findings.difference import CONFIRMED
 from pytest_rmqha.model.findings.known_failures import BOUND_ROUTES, MADE_FOR, Extent, FailureKey, KnownFailure
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 

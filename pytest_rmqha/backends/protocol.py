@@ -18,8 +18,7 @@ from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.findings import Finding
-from pytest_rmqha.importers.describe import Description
-from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
@@ -306,10 +305,10 @@ class Backend(Protocol):
     def warn_if_busy(self, settings: Settings, say: Callable[[str], None], /) -> None:
         """Warn if other work leaves too little CPU time for a stack."""
 
-    def describe_deployment(self, deployment: Deployment, settings: Settings, /) -> Description:
-        """Describe a deployment with what the back end assumes about it and replaces in it."""
+    def apply_settings(self, deployment: Deployment, settings: Settings, /) -> Deployment:
+        """Return the deployment for ``describe``, with what the back end assumes about it and replaces in it."""
 
-    def list_assumptions(self, files: Configuration, settings: Settings, /) -> list[Assumption]:
+    def list_assumptions(self, files: Configuration, settings: Settings, /) -> list[Difference]:
         """Return what the back end supplies, translates or lacks for these files."""
 
     def describe_brokers(self, settings: Settings, topology: Topology, /) -> Iterable[str]:

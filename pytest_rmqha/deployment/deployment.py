@@ -10,6 +10,7 @@ from typing import Any
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, list_texts
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.topology import Topology
@@ -154,36 +155,6 @@ class Orchestration:
         return SourceLine(self.file, location.line or 0, location.text)
 
 
-class UsualSubstitution(str):
-    """A substitution that says nothing about this deployment in particular. ``rmqha`` prints it only with -v."""
-
-    __slots__ = ()
-
-
-class UntestedPart(str):
-    """An assumption or a substitution that leaves a part of the deployment untested. Reports list it as such."""
-
-    __slots__ = ()
-
-
-class BrokerImageNote(str):
-    """An assumption or a substitution that holds only while no option replaces the brokers' image."""
-
-    __slots__ = ()
-
-
-class BalancerImageNote(str):
-    """An assumption or a substitution that holds only while no option replaces the balancers' image."""
-
-    __slots__ = ()
-
-
-class FeatureFlagNote(str):
-    """A substitution that holds only if the copy starts with every stable feature flag."""
-
-    __slots__ = ()
-
-
 @dataclass(frozen=True)
 class Deployment:
     """Everything needed to run a private copy of a stack, and to say how the copy differs from it."""
@@ -204,10 +175,8 @@ class Deployment:
     """Whether the run generates the Erlang cookie. Otherwise the services bring their own."""
     odd_cookies: Mapping[str, Path] = field(default_factory=dict)
     """By host, the cookie files of servers that differ from those of the other brokers."""
-    assumptions: tuple[str, ...] = ()
-    """A sentence for the user about each guess of the importer."""
-    substitutions: tuple[str, ...] = ()
-    """A sentence for the user about each change to the copy."""
+    differences: tuple[Difference, ...] = ()
+    """What the importer has guessed and substituted."""
     ignored: tuple[str, ...] = ()
     """The names of unrelated files and services."""
     skipped_setup: tuple[str, ...] = ()
@@ -256,3 +225,13 @@ class Deployment:
     @property
     def own_folder(self) -> Path | None:
         return self.folder if self.has_own_files else None
+
+    @property
+    def assumptions(self) -> tuple[str, ...]:
+        """A sentence for the user about each guess."""
+        return list_texts(self.differences, DifferenceKind.GUESS)
+
+    @property
+    def substitutions(self) -> tuple[str, ...]:
+        """A sentence for the user about each change to the copy."""
+        return list_texts(self.differences, DifferenceKind.SUBSTITUTION)

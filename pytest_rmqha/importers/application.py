@@ -22,6 +22,7 @@ from pytest_rmqha.importers.compose.members.service import KEPT_KEYS, NOTED_KEYS
 from pytest_rmqha.importers.compose.roles import is_broker
 from pytest_rmqha.importers.compose.selection.files import FILES_READ, INACTIVE, STANDARD_NAMES, read_project
 from pytest_rmqha.importers.notes import Notes
+from pytest_rmqha.model.findings.difference import DifferenceKind, list_texts
 from pytest_rmqha.model.topology import AMQP
 
 ROLE_LABEL = "rmqha.role"
@@ -153,7 +154,7 @@ class _ApplicationReader:
             names=self.host_names,
             broker_names=tuple(alias for name in self.brokers for alias in self._list_host_names(name)),
             vhost=vhosts[0] if vhosts else "",
-            notes=self.notes.assumptions + self.notes.substitutions,
+            notes=self._list_notes(DifferenceKind.GUESS) + self._list_notes(DifferenceKind.SUBSTITUTION),
         )
 
     def _plan_replicas(self) -> None:
@@ -208,12 +209,15 @@ class _ApplicationReader:
             [direction] = directions
             self.notes.assume(f"message loss is not measured, because only rmqha.{direction} is set.")
 
+    def _list_notes(self, kind: DifferenceKind) -> tuple[str, ...]:
+        return list_texts(self.notes.differences, kind)
+
     def _explain_missing_role(self) -> UserInputError:
         names = [name for name in self.project["services"] if name in self.brokers or self.replicas[name]]
         got = ", ".join(names) or "no services"
         expected = f"at least one service with the label {ROLE_LABEL}: {JUDGED_ROLE}"
         # The label may be in a file or on a service that was left out.
-        hints = [note.rstrip(".") for note in self.notes.assumptions]
+        hints = [note.rstrip(".") for note in self._list_notes(DifferenceKind.GUESS)]
         remedy = "; ".join(["add it to each service that uses RabbitMQ", *hints])
         return UserInputError(f"application {self.file}", got, expected, remedy)
 

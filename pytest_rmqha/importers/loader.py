@@ -45,6 +45,7 @@ from pytest_rmqha.importers.refusals.unsupported import explain_cluster
 from pytest_rmqha.importers.servers.folder.archives import format_unpack_command
 from pytest_rmqha.importers.servers.folder.environments import explain_environments
 from pytest_rmqha.importers.servers.importer import import_servers
+from pytest_rmqha.model.findings.difference import make_guess, make_substitution
 from pytest_rmqha.model.releases.series import parse_version
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec
 
@@ -155,8 +156,8 @@ def _explain_unusable_path(given_path: Path) -> UserInputError:
 
 def _assume_local_clients(deployment: Deployment) -> Deployment:
     members = Configuration.of_deployment(deployment).members
-    assumptions = describe_local_proxies(deployment.topology, members)
-    return replace(deployment, assumptions=(*deployment.assumptions, *assumptions))
+    guesses = map(make_guess, describe_local_proxies(deployment.topology, members))
+    return replace(deployment, differences=(*deployment.differences, *guesses))
 
 
 def _add_collected(deployment: Deployment, record: Collected) -> Deployment:
@@ -172,7 +173,7 @@ def _add_collected(deployment: Deployment, record: Collected) -> Deployment:
         feature_flags=record.feature_flags,
         deprecated_features=tuple(record.deprecated_features),
         ignored=ignored,
-        substitutions=(*deployment.substitutions, *record.substitutes),
+        differences=(*deployment.differences, *map(make_substitution, record.substitutes)),
     )
 
 

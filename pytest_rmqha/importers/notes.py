@@ -2,38 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+
+from pytest_rmqha.model.findings.difference import Difference, Effect, make_guess, make_substitution
 
 
 @dataclass
 class Notes:
     """Sentences for the user. One that holds for several services is stated once, after their names."""
 
-    _assumed: dict[str, list[str]] = field(default_factory=dict)
-    _substituted: dict[str, list[str]] = field(default_factory=dict)
+    _services: dict[Difference, list[str]] = field(default_factory=dict)
 
-    def assume(self, text: str, service: str = "") -> None:
+    def assume(self, text: str, service: str = "", *, effect: Effect = Effect.NAMED, subject: str = "") -> None:
         """Record a guess about something that the files leave open."""
-        self._assumed.setdefault(text, []).append(service)
+        guess = make_guess(text, effect=effect, subject=subject)
+        self._services.setdefault(guess, []).append(service)
 
-    def substitute(self, text: str, service: str = "") -> None:
+    def substitute(self, text: str, service: str = "", *, effect: Effect = Effect.NAMED, subject: str = "") -> None:
         """Record a way in which the run differs from what the files state."""
-        self._substituted.setdefault(text, []).append(service)
+        substitution = make_substitution(text, effect=effect, subject=subject)
+        self._services.setdefault(substitution, []).append(service)
 
     @property
-    def assumptions(self) -> tuple[str, ...]:
-        return _format_notes(self._assumed)
-
-    @property
-    def substitutions(self) -> tuple[str, ...]:
-        return _format_notes(self._substituted)
-
-
-def _format_notes(services_by_text: Mapping[str, list[str]]) -> tuple[str, ...]:
-    sentences = []
-    for text, services in services_by_text.items():
-        names = ", ".join(dict.fromkeys(services))
-        sentence = f"{names}: {text}" if names else text
-        sentences.append(type(text)(sentence))  # it keeps its kind, such as UntestedPart
-    return tuple(sentences)
+    def differences(self) -> tuple[Difference, ...]:
+        differences = []
+        for difference, services in self._services.items():
+            names = ", ".join(dict.fromkeys(services))
+            differences.append(replace(difference, text=f"{names}: {difference.text}") if names else difference)
+        return tuple(differences)

@@ -14,6 +14,7 @@ import pytest
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import scale_budgets
+from pytest_rmqha.importers.describe import describe
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.plugin.collection.order import list_final_restarts
 from pytest_rmqha.plugin.collection.uncollected import narrowed
@@ -137,7 +138,7 @@ def _start_run(config: pytest.Config, chosen: list[pytest.Item]) -> None:
 
     deployment = config.stash[CONFIGURATION].deployment
     if deployment.is_inferred:
-        config.stash[RUN].facts["deployment"] = get_backend(settings).describe_deployment(deployment, settings)
+        config.stash[RUN].facts["deployment"] = describe(get_backend(settings).apply_settings(deployment, settings))
     if is_serial:
         recorder.write_progress(config, [item.nodeid for item in chosen])
 

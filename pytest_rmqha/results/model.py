@@ -18,12 +18,11 @@ from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema, model_validat
 
 from pytest_rmqha.base.text.location import Location, format_locations
 from pytest_rmqha.importers.describe import Description
-from pytest_rmqha.model.findings.assumptions import Assumption
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.leads import Lead
-from pytest_rmqha.model.findings.missing_part import MissingPart
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption, StoredAsMissingPart
 from pytest_rmqha.model.findings.subjects import NO_SUBJECTS, Subjects
 from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.waits import WaitLength
@@ -744,8 +743,12 @@ class Manifest(StackIdentity):
     layout: StackLayout | None = Field(None, description="The hosts, what runs on them, and the VIP")
     deployment: Description | None = Field(None, description="What was understood of --rmq-deployment")
     servers: ServersReport | None = Field(None, description="Set if the servers themselves were tested, not a copy")
-    missing_parts: list[MissingPart] = Field([], description="What the brokers or balancers need, and the copy lacked")
-    unconfirmed: list[Assumption] = Field([], description="What the copy made up, and the user has yet to confirm")
+    missing_parts: list[StoredAsMissingPart] = Field(
+        [], description="What the brokers or balancers need, and the copy lacked"
+    )
+    unconfirmed: list[StoredAsAssumption] = Field(
+        [], description="What the copy made up, and the user has yet to confirm"
+    )
     config_digest: str = Field("", description="SHA-256 of the Compose file, configuration, variants and agreement")
     config_sha256: dict[str, dict[str, str]] = Field({}, description="Member -> file -> SHA-256 of its masked text")
     keyed_digests: dict[str, dict[str, str]] | None = Field(

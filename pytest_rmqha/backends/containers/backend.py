@@ -21,7 +21,7 @@ from pytest_rmqha.backends.common.files import (
     refuse_old_image,
     resolve_store,
 )
-from pytest_rmqha.backends.containers.differences.substitutions import describe_as_run, list_assumptions_as_run
+from pytest_rmqha.backends.containers.differences import substitutions
 from pytest_rmqha.backends.containers.docker import endpoint, engine_check, leftovers
 from pytest_rmqha.backends.containers.docker.engine import ENGINE_ERRORS, Engine
 from pytest_rmqha.backends.containers.images import broker_image
@@ -38,8 +38,7 @@ from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
 from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.importers.common.cluster_state import has_stock_brokers, refuse_unknown_flags
 from pytest_rmqha.importers.compose.images.broker_image import is_official, read_version
-from pytest_rmqha.importers.describe import Description
-from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.releases.series import find_series, is_patch_release, remove_patch
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.runs.folder import refuse_unwritable
@@ -238,13 +237,14 @@ def warn_if_busy(settings: Settings, say: Callable[[str], None]) -> None:
         say(f"WARNING: {detail}, so time limits may be undecided. To do: {doctor.IDLE_CPU.remedy}.")
 
 
-def describe_deployment(deployment: Deployment, settings: Settings) -> Description:
-    return describe_as_run(deployment, settings)
+def apply_settings(deployment: Deployment, settings: Settings) -> Deployment:
+    return substitutions.apply_settings(deployment, settings)
 
 
-def list_assumptions(files: Configuration, settings: Settings) -> list[Assumption]:
-    return list_assumptions_as_run(files, settings)
+def list_assumptions(files: Configuration, settings: Settings) -> list[Difference]:
+    return substitutions.list_assumptions_as_run(files, settings)
 
 
 def describe_brokers(settings: Settings, topology: Topology) -> Iterable[str]:
-    return broker_image.describe_broker_image(settings, topology, import_deployment(settings, topology))
+    differences = broker_image.describe_broker_image(settings, topology, import_deployment(settings, topology))
+    return [difference.text for difference in differences]

@@ -56,7 +56,7 @@ from pytest_rmqha.deployment.deployment import StandIn
 from pytest_rmqha.deployment.facts.endpoints import find_metrics_servers
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.model.findings.missing_part import MissingPart
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.preemption import DelayedPreemption
 from pytest_rmqha.model.protocols import ArpCache
@@ -119,7 +119,7 @@ class Parts(RunningStack):
     """The bytes that each broker may write to a disk of its own. With 0 it gets no disk."""
     hides_image_settings: bool = False
     """Whether the brokers ignore the files that their image has in conf.d."""
-    missing_parts: list[MissingPart] = field(default_factory=list)
+    missing_parts: list[Difference] = field(default_factory=list)
     """What a balancer lacked, or a broker on any version that the stack has run."""
     notes: list[Note] = field(default_factory=list)
     engine: Engine = field(init=False, repr=False)
@@ -162,7 +162,7 @@ class Parts(RunningStack):
     @property
     def replaced_checks(self) -> frozenset[str]:
         """The checks of keepalived that always pass in the copy, because it lacks what they need."""
-        return frozenset(part.name for part in self.missing_parts if part.kind == "check")
+        return frozenset(part.subject for part in self.missing_parts if part.kind is DifferenceKind.CHECK)
 
     def assemble(self, release: Release) -> None:
         """Derive the containers and their handles from a release. The stack must be down."""

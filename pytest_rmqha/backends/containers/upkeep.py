@@ -16,7 +16,7 @@ from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.errors import GapInCopy, HarnessError, InvariantNotUpheld
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.model.findings.missing_part import MissingPart
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, list_locations
 from pytest_rmqha.model.findings.notes import KNOWN_RISK, Note, format_list
 from pytest_rmqha.model.findings.problems import Symptom, blaming
 from pytest_rmqha.model.protocols import ServiceState
@@ -25,7 +25,7 @@ from pytest_rmqha.stack.vip import Vip
 
 GRACE = 3.0
 """The seconds for which keepalived may be absent because a boot, a heal or a script is about to start it."""
-_SCRIPT_GAPS = ("check", "program", "file")
+_SCRIPT_GAPS = (DifferenceKind.CHECK, DifferenceKind.PROGRAM, DifferenceKind.FILE)
 STOPPED_KEEPALIVED = (
     "your own script stops keepalived, and nothing in your files starts it again. The run did, but on your "
     "servers this balancer cannot take the VIP until someone runs 'systemctl start keepalived'"
@@ -50,7 +50,7 @@ class BalancerUpkeep:
 
     balancers: Sequence[Balancer]
     gap_finders: Sequence[GapFinder]
-    missing_parts: list[MissingPart]
+    missing_parts: list[Difference]
     notes: list[Note]
     vips: Sequence[Vip]
     timeline: Timeline
@@ -66,10 +66,10 @@ class BalancerUpkeep:
             self._require_working_scripts()
 
     def _require_working_scripts(self) -> None:
-        gaps = [part for part in self.missing_parts if part.is_on_balancer and part.kind in _SCRIPT_GAPS]
+        gaps = [part for part in self.missing_parts if not part.broker_version and part.kind in _SCRIPT_GAPS]
         if gaps:
             reason = "the balancers' reaction cannot be judged, because keepalived's scripts do not work in the copy"
-            raise GapInCopy(reason, dict.fromkeys(gap.location for gap in gaps))
+            raise GapInCopy(reason, list_locations(gaps))
 
     def _depends_on_scripts(self, fault: Fault) -> bool:
         """A check must notice a failed HAProxy. Where a notify script starts HAProxy, every takeover needs that."""
@@ -95,7 +95,7 @@ class BalancerUpkeep:
         for finder in self.gap_finders:
             self.add_gaps(finder.find_missing_programs())
 
-    def add_gaps(self, gaps: Sequence[MissingPart]) -> None:
+    def add_gaps(self, gaps: Sequence[Difference]) -> None:
         for gap in gaps:
             if all(gap.location != part.location for part in self.missing_parts):
                 self.missing_parts.append(gap)

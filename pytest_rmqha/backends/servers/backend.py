@@ -30,9 +30,8 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.importers.collected import require_collected
-from pytest_rmqha.importers.describe import Description, describe
 from pytest_rmqha.importers.overrides import read_overrides
-from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.releases.series import find_series
 from pytest_rmqha.model.topology import HAPROXY, Topology
 from pytest_rmqha.results.model import ServerChange
@@ -237,12 +236,12 @@ def warn_if_busy(_settings: Settings, _say: Callable[[str], None]) -> None:
     """Say nothing: whatever else the servers run is part of what is tested."""
 
 
-def describe_deployment(deployment: Deployment, _settings: Settings) -> Description:
-    """Describe the servers. They run as they are, so nothing is replaced, and the import has guessed no target."""
-    return replace(describe(deployment), substitutions=(), assumptions=())
+def apply_settings(deployment: Deployment, _settings: Settings) -> Deployment:
+    """The servers run as they are, so nothing is replaced, and the import has guessed no target."""
+    return replace(deployment, differences=(), skipped_setup=())
 
 
-def list_assumptions(_files: Configuration, _settings: Settings) -> list[Assumption]:
+def list_assumptions(_files: Configuration, _settings: Settings) -> list[Difference]:
     """Return nothing: no copy stands in for the servers."""
     return []
 

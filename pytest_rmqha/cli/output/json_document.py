@@ -17,9 +17,10 @@ from pytest_rmqha.cli.output.refusal import describe_refusal
 from pytest_rmqha.cli.output.spelling import spell_options
 from pytest_rmqha.formats.findings import WARNING, Finding, FindingKind, select_errors
 from pytest_rmqha.importers.describe import COLUMNS
-from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.notes import CLIENT_LIMIT
+from pytest_rmqha.model.findings.stored_differences import store_assumption
 from pytest_rmqha.plugin.output.summary import predict_problems
 from pytest_rmqha.plugin.planning.agreement import compares_failures
 from pytest_rmqha.plugin.planning.capacity import state_client_limit
@@ -112,8 +113,8 @@ def _describe_comparison(items: Sequence[ComparedFailure], draft: str, baseline:
     }
 
 
-def _describe_assumption(assumption: Assumption) -> Document:
-    return asdict(assumption) | {"is_blocking": assumption.is_blocking}
+def _describe_assumption(assumption: Difference) -> Document:
+    return store_assumption(assumption).model_dump(mode="json") | {"is_blocking": assumption.is_blocking}
 
 
 def _describe_defects(config: pytest.Config) -> list[Document]:

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.text.text_layout import wrap_items
-from pytest_rmqha.importers.describe import Description
+from pytest_rmqha.importers.describe import Description, describe
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.releases.scenarios import describe_test
 from pytest_rmqha.plugin.collection.experiments import ExperimentGroup, group_by_experiment
@@ -102,7 +102,7 @@ def build_plan(config: pytest.Config) -> RunPlan:
         )
         experiments.append(experiment)
     return RunPlan(
-        stack=get_backend(settings).describe_deployment(config.stash[CONFIGURATION].deployment, settings),
+        stack=describe(get_backend(settings).apply_settings(config.stash[CONFIGURATION].deployment, settings)),
         series=settings.version,
         experiments=tuple(experiments),
         seconds=estimates.bring_up().seconds + sum(experiment.seconds for experiment in experiments),

@@ -12,12 +12,13 @@ from dataclasses import replace
 from enum import Enum, auto
 from pathlib import Path
 
-from pytest_rmqha.deployment.deployment import Deployment, UntestedPart
+from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.formats.config_file import AmendedFile, MemberFiles
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.importers.common.listing import list_near_top, read_head, search_folder
 from pytest_rmqha.importers.common.manual_setup import is_export
 from pytest_rmqha.importers.kubernetes.search import list_cluster_files
+from pytest_rmqha.model.findings.difference import Effect, make_guess
 from pytest_rmqha.model.findings.notes import format_list
 
 MAX_NAMED = 20
@@ -70,8 +71,8 @@ _BROKER_IMAGE = re.compile(r"^[^#\n]*\bimage\W?:[ \t]*\S{0,255}(?:rabbit|rmq)", 
 
 def account_for_files(deployment: Deployment) -> Deployment:
     """Return the deployment with first assumptions that name the files in its folder that the copy does not use."""
-    sentences = tuple(_describe_unused_files(deployment))
-    return replace(deployment, assumptions=sentences + deployment.assumptions)
+    unused = [make_guess(text, effect=Effect.UNTESTED) for text in _describe_unused_files(deployment)]
+    return replace(deployment, differences=(*unused, *deployment.differences))
 
 
 def describe_unserved_brokers(names: Sequence[str]) -> str:
@@ -97,24 +98,22 @@ def _describe_unused_files(deployment: Deployment) -> Iterator[str]:
             names.append(_describe_file(path, deployment, is_mounted=is_mounted))
     if names:
         reason = "No service of the copy mounts or reads" if deployment.project_files else "No host of the copy reads"
-        yield UntestedPart(f"{reason} these files, so their settings are NOT TESTED: {format_list(names, MAX_NAMED)}.")
+        yield (f"{reason} these files, so their settings are NOT TESTED: {format_list(names, MAX_NAMED)}.")
 
     if broker_projects := _list_unread_projects(paths, deployment):
-        yield UntestedPart(
+        yield (
             f"No broker was recognised in {format_list(broker_projects, MAX_NAMED)}, whose services are NOT TESTED. "
             "If they are your brokers, state their roles in rmqha.yaml."
         )
     elif proxy_projects := _list_proxy_projects(paths, deployment):
-        yield UntestedPart(
+        yield (
             f"The proxies in {format_list(proxy_projects, MAX_NAMED)} are NOT TESTED. If one serves these brokers, "
             "list both projects under 'include' in a new Compose file, and name that file."
         )
     cluster_files = [] if deployment.orchestration else list_cluster_files(deployment.folder)
     if cluster_files:
         listed = format_list([os.path.relpath(path, deployment.folder) for path in cluster_files], MAX_NAMED)
-        yield UntestedPart(
-            f"The Kubernetes resources in {listed} are NOT TESTED. To test one, name its file or folder."
-        )
+        yield (f"The Kubernetes resources in {listed} are NOT TESTED. To test one, name its file or folder.")
 
 
 def _list_files(folder: Path) -> list[Path]:

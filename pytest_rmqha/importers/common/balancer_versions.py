@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.importers.overrides import HAPROXY_VERSION
 from pytest_rmqha.model.balancer_system import ALPINE, BalancerSystem
+from pytest_rmqha.model.findings.difference import make_guess
 from pytest_rmqha.model.haproxy_series import NEWEST_PACKAGED
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import BalancerSpec
@@ -47,15 +48,15 @@ def add_balancer_versions(deployment: Deployment, stated_version: str, record: C
             system = _find_collected_system(balancer, record) or _find_packaged_system(stated_version)
         balancers.append(replace(balancer, haproxy_version=haproxy_version, system=system))
 
-    assumptions = deployment.assumptions
+    differences = deployment.differences
     runs_shipped_image = bool(balancers) and "balancer" not in dict(deployment.topology.images)
     if runs_shipped_image and parse_version(haproxy_version) > parse_version(NEWEST_PACKAGED):
-        assumptions = (*assumptions, _describe_newer_version(haproxy_version))
+        differences = (*differences, make_guess(_describe_newer_version(haproxy_version)))
     return replace(
         deployment,
         haproxy_version=haproxy_version,
         topology=replace(deployment.topology, balancers=tuple(balancers)),
-        assumptions=assumptions,
+        differences=differences,
     )
 
 

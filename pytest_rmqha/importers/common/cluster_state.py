@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from pytest_rmqha.deployment.deployment import Deployment, FeatureFlagNote
+from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.importers.collected import read_collected
 from pytest_rmqha.importers.compose.images.broker_image import is_official
 from pytest_rmqha.importers.overrides import Overrides, read_overrides
 from pytest_rmqha.model import releases
+from pytest_rmqha.model.findings.difference import FEATURE_FLAGS, Difference, make_substitution
 from pytest_rmqha.model.releases.feature_flags import KNOWN_FLAGS, is_known_flag
 from pytest_rmqha.model.releases.series import KHEPRI, KHEPRI_FLAG, Series, find_series, find_unknown_series
 
@@ -22,9 +23,9 @@ def apply_stated_state(deployment: Deployment, overrides: Overrides) -> Deployme
     refuse_impossible_store(overrides, deployment.version)
     flags = {**deployment.feature_flags, **overrides.feature_flags}
     store = overrides.stated_store or deployment.store
-    substitutions = (*deployment.substitutions, *describe_disabled_flags(flags))
+    differences = (*deployment.differences, *describe_disabled_flags(flags))
     deployment = replace(
-        deployment, feature_flags=flags, store=store, substitutions=substitutions, stated_version=overrides.version
+        deployment, feature_flags=flags, store=store, differences=differences, stated_version=overrides.version
     )
     return align_khepri_flag(deployment, deployment.version)
 
@@ -90,9 +91,10 @@ def refuse_unknown_flags(deployment: Deployment, broker_flags: Collection[str] =
             )
 
 
-def describe_disabled_flags(flags: Mapping[str, bool]) -> list[str]:
+def describe_disabled_flags(flags: Mapping[str, bool]) -> list[Difference]:
     """Return the substitution, if any, of a run whose copy enables every stable flag."""
     disabled = [name for name, is_enabled in flags.items() if not is_enabled and name != KHEPRI_FLAG]
     if not disabled:
         return []
-    return [FeatureFlagNote(f"The copy enables feature flags that the servers have not: {', '.join(disabled)}.")]
+    text = f"The copy enables feature flags that the servers have not: {', '.join(disabled)}."
+    return [make_substitution(text, subject=FEATURE_FLAGS)]

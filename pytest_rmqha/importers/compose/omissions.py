@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
-from pytest_rmqha.deployment.deployment import Service, UntestedPart
+from pytest_rmqha.deployment.deployment import Service
 from pytest_rmqha.deployment.origin import find_boot_definitions
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import MemberFiles
@@ -20,6 +20,7 @@ from pytest_rmqha.importers.compose.roles import is_keepalived
 from pytest_rmqha.importers.compose.selection.files import FILES_READ, FOLDER, INACTIVE, INHERITED, UNSET
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import FILE_NAME, Overrides
+from pytest_rmqha.model.findings.difference import Effect
 from pytest_rmqha.model.topology import AMQP
 
 _COMPOSE_FILE_NAME = re.compile(r".*compose.*\.ya?ml")
@@ -50,7 +51,9 @@ def note_omissions(
             notes.assume(f"not run, although it has port {AMQP.port}. {advice}", service.name)
         if is_keepalived(service):
             notes.assume(
-                UntestedPart("not run, because it shares no proxy's network; its VIP is not tested."), service.name
+                "not run, because it shares no proxy's network; its VIP is not tested.",
+                service.name,
+                effect=Effect.UNTESTED,
             )
 
 

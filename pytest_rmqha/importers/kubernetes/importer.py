@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.deployment.deployment import BrokerImageNote, Deployment, Service, UntestedPart
+from pytest_rmqha.deployment.deployment import Deployment, Service
 from pytest_rmqha.deployment.origin import find_boot_definitions
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile, Export, MemberFiles, find_file, read_file
@@ -49,6 +49,7 @@ from pytest_rmqha.importers.kubernetes.resources.resources import RENDERED_FOLDE
 from pytest_rmqha.importers.kubernetes.selection import choose_cluster, find_clusters
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import FILE_NAME, Overrides, StatedRole
+from pytest_rmqha.model.findings.difference import BROKER_IMAGE, Effect
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.releases.series import SERIES
 from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BrokerSpec, HostSpec, Topology
@@ -127,8 +128,7 @@ def _build_deployment(source: Source, workload: BrokerWorkload, references: Refe
         imported=imported,
         version=image.version,
         is_image_assumed=not workload.image and not source.overrides.version,
-        assumptions=image_notes.assumptions + notes.assumptions,
-        substitutions=image_notes.substitutions + notes.substitutions,
+        differences=image_notes.differences + notes.differences,
         ignored=tuple(_list_ignored(workload, references)),
         skipped_setup=() if source.overrides.definitions else skipped_setup,
         main_file=workload.resource.path,
@@ -154,13 +154,13 @@ def _choose_image(
     image = workload.image
     if workload.is_bitnami or BITNAMI.search(image):
         choice = choose_management_image(f"rabbitmq:{read_version(image) or 'latest'}", stated_version, notes)
-        notes.substitute(BrokerImageNote(f"{choice.image} replaces {image}."))
+        notes.substitute(f"{choice.image} replaces {image}.", subject=BROKER_IMAGE)
         return choice
     if own_image is not None and own_image.is_replaceable:
         base = own_image.stage.build.base
         choice = choose_management_image(base, stated_version, notes)
         text = f"{choice.image}, with what {own_image.dockerfile} adds to {base}, replaces {image}."
-        notes.substitute(BrokerImageNote(text))
+        notes.substitute(text, subject=BROKER_IMAGE)
         return choice
     if own_image is not None:
         return BrokerImageChoice(image, stated_version or own_image.version or read_version(image))
@@ -168,7 +168,7 @@ def _choose_image(
         image = f"rabbitmq:{stated_version or SERIES[-1]}-management"
         if not stated_version:
             text = f"The operator chooses the image, taken to be {image}. State 'version:' in {FILE_NAME}."
-            notes.assume(BrokerImageNote(text))
+            notes.assume(text, subject=BROKER_IMAGE)
     if is_private_build(image):
         return BrokerImageChoice(image, stated_version)
     if not is_official(image):
@@ -178,7 +178,7 @@ def _choose_image(
     if choice.image != image:
         is_only_variant = "management" not in image and choice.version == read_version(image)
         reason = ", because the checks read the management API" if is_only_variant else ""
-        notes.substitute(BrokerImageNote(f"{choice.image} replaces {image}{reason}."))
+        notes.substitute(f"{choice.image} replaces {image}{reason}.", subject=BROKER_IMAGE)
     return choice
 
 
@@ -289,7 +289,7 @@ def _note_omissions(workload: BrokerWorkload, resources: Sequence[Resource], ref
     for chart in rendering.find_broker_charts(references.manifests):
         notes.assume(f"The Helm chart in {_name(chart, references)} is not what deploys {workload.resource}.")
     for release in find_releases(references.manifests):
-        notes.assume(UntestedPart(f"The Helm release in {_name(release.path, references)} is NOT TESTED."))
+        notes.assume(f"The Helm release in {_name(release.path, references)} is NOT TESTED.", effect=Effect.UNTESTED)
 
 
 def _name(path: Path, references: References) -> str:

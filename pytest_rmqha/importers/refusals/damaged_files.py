@@ -18,7 +18,7 @@ from pytest_rmqha.base.text.advice import end_sentence
 from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.base.text.escaping import join_lines
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.deployment.deployment import Deployment, UntestedPart
+from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.deployment.origin import find_imported_definitions
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile
@@ -32,6 +32,7 @@ from pytest_rmqha.importers.importer import Source
 from pytest_rmqha.importers.kubernetes.resources.resources import YAML_SUFFIXES
 from pytest_rmqha.importers.overrides import FILE_NAME, StatedRole
 from pytest_rmqha.importers.servers.folder.main_files import PROGRAMS, has_unused_folder, is_main_name
+from pytest_rmqha.model.findings.difference import Effect, make_guess
 
 BROKEN_LINK = Damage("a link that leads nowhere", "copy the file itself, for example with cp -L or rsync -L")
 OUTSIDE_LINK = Damage("a link that leads out of the folder", BROKEN_LINK.remedy)
@@ -68,11 +69,12 @@ def import_undamaged(source: Source, run_importers: Callable[[Source], Deploymen
         return deployment
     used = {file.origin for service in deployment.services.values() for file in service.files}
     sentences = [
-        UntestedPart(f"{path.relative_to(source.folder)} is {damage.found}, so whatever it should set is NOT TESTED.")
+        f"{path.relative_to(source.folder)} is {damage.found}, so whatever it should set is NOT TESTED."
         for path, damage in (inputs | others).items()
         if path not in used and path not in deployment.project_files
     ]
-    return replace(deployment, assumptions=(*sentences, *deployment.assumptions))
+    untested = [make_guess(sentence, effect=Effect.UNTESTED) for sentence in sentences]
+    return replace(deployment, differences=(*untested, *deployment.differences))
 
 
 def _reject(damage_by_path: Mapping[Path, Damage], consequence: UserInputError | None = None) -> None:

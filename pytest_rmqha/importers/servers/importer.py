@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.text.advice import Draft, VerifyCommand
-from pytest_rmqha.deployment.deployment import BalancerImageNote, BrokerSoftware, Deployment, Service, UntestedPart
+from pytest_rmqha.deployment.deployment import BrokerSoftware, Deployment, Service
 from pytest_rmqha.deployment.facts.local_proxies import find_foreign_vip
 from pytest_rmqha.deployment.files.accounts import list_named_accounts
 from pytest_rmqha.deployment.origin import find_boot_definitions
@@ -44,6 +44,7 @@ from pytest_rmqha.importers.servers.members.proxies import add_proxies
 from pytest_rmqha.importers.servers.nginx import adapt_nginx_files, blank_default_site
 from pytest_rmqha.importers.servers.overrides import find_ineffective_keys
 from pytest_rmqha.importers.servers.targets import find_open_targets
+from pytest_rmqha.model.findings.difference import BALANCER_IMAGE, Effect
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.releases.series import parse_version
 from pytest_rmqha.model.topology import (
@@ -160,8 +161,7 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
         services=services,
         imported=export,
         version=version,
-        assumptions=members.notes.assumptions,
-        substitutions=members.notes.substitutions,
+        differences=members.notes.differences,
         skipped_setup=() if export else _list_skipped_setup(members),
         software=BrokerSoftware.DEBIAN_PACKAGE if overrides.build == DEBIAN else BrokerSoftware.UPSTREAM_PACKAGE,
         ignored=listing.summarise_unused(used_paths),
@@ -329,17 +329,16 @@ def _note_defaults(members: Members, topology: Topology) -> None:
             f"If it is a host, state its role in {FILE_NAME}."
         )
     if NGINX_IMAGE in dict(topology.images).values():
-        notes.substitute(BalancerImageNote(f"nginx runs from the image {NGINX_IMAGE}."))
+        notes.substitute(f"nginx runs from the image {NGINX_IMAGE}.", subject=BALANCER_IMAGE)
     unconfigured = ", ".join(broker.hostname for broker in members.brokers if not broker.has_settings)
     if unconfigured:
         notes.assume(f"The folder has no RabbitMQ settings for {unconfigured}, so RabbitMQ's defaults apply.")
     edits = format_list(find_settings_edits(members.layout.list_loose_files()))
     if edits and members.is_copy:
         notes.assume(
-            UntestedPart(
-                f"The servers' files are those in the folder, although a script writes them ({edits}). "
-                "What it writes is NOT TESTED. To test the result, run rmqha collect."
-            )
+            f"The servers' files are those in the folder, although a script writes them ({edits}). "
+            "What it writes is NOT TESTED. To test the result, run rmqha collect.",
+            effect=Effect.UNTESTED,
         )
     if topology.joined_by == BY_OPERATOR and len(topology.brokers) > 1:
         notes.assume("The brokers are joined with rabbitmqctl join_cluster, as an operator would join them.")

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import timedelta
 
-from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.difference import Difference
+from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption
 from pytest_rmqha.model.queues.changes import QueueChange
 
 PLACEHOLDER = "TODO"
@@ -161,7 +162,7 @@ class Baseline:
     """The names of the stack's bound dead-letter routes that the list does not record."""
     queue_changes: tuple[QueueChange, ...] = ()
     """What changes in effect for the queues, if the deployed files were at hand."""
-    new_assumptions: tuple[Assumption, ...] = ()
+    new_assumptions: tuple[StoredAsAssumption, ...] = ()
     """What the copy assumes for the changed files, and not for the deployed ones, if those were named."""
     has_confirmations: bool = False
     """Whether the list has an entry that confirms an assumption."""
@@ -178,6 +179,6 @@ class Baseline:
     """The ports and VIPs other than those through which the load's clients connect."""
 
     @property
-    def unconfirmed(self) -> list[Assumption]:
+    def unconfirmed(self) -> list[Difference]:
         """The assumptions that leave ``--fail-on-new`` undecided."""
         return [assumption for assumption in self.new_assumptions if assumption.is_blocking]

@@ -22,6 +22,7 @@ from pytest_rmqha.errors import (
 )
 from pytest_rmqha.execution import lifecycle
 from pytest_rmqha.execution.overload import CpuMonitor
+from pytest_rmqha.model.findings.difference import DifferenceKind
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.plugin import plain_tests
 from pytest_rmqha.plugin.collection import resumed_run
@@ -130,7 +131,7 @@ def _record_keepalived_checks(config: pytest.Config, stack: ManagedStack) -> Non
     if is_disposable(config.stash[SETTINGS]) and stack.vip is not None:
         facts = config.stash[RUN].facts
         results = read_script_results(stack.balancers)
-        replaced = [part.name for part in facts.get("missing_parts", []) if part.kind == "check"]
+        replaced = [part.subject for part in facts.get("missing_parts", []) if part.kind is DifferenceKind.CHECK]
         for own_results in results.values():  # what passes there is only a stand-in
             own_results.update(dict.fromkeys(own_results.keys() & replaced, False))
         facts["keepalived_checks"] = results

@@ -12,8 +12,8 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.base.text.short_paths import shorten_paths
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.deployment.deployment import UsualSubstitution
 from pytest_rmqha.importers.describe import describe, format_description
+from pytest_rmqha.model.findings.difference import Effect
 from pytest_rmqha.model.releases.support import describe_asked_patch
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.planning import config_base, new_config
@@ -97,11 +97,11 @@ def _describe_files(config: pytest.Config, files: Configuration, selected: Seque
     settings = config.stash[SETTINGS]
     lines = []
     if files.deployment.is_inferred:
-        description = get_backend(settings).describe_deployment(files.deployment, settings)
+        as_run = get_backend(settings).apply_settings(files.deployment, settings)
         if is_command_output(config) and get_verbosity(config) <= 0:
-            unusual = [text for text in description.substitutions if not isinstance(text, UsualSubstitution)]
-            description = replace(description, substitutions=tuple(unusual))
-        lines = format_description(description)
+            unusual = [difference for difference in as_run.differences if difference.effect is not Effect.ROUTINE]
+            as_run = replace(as_run, differences=tuple(unusual))
+        lines = format_description(describe(as_run))
     elif is_command_output(config):  # pytest's header, which names the topology, is not printed
         lines = _describe_topology(settings, files)
 

@@ -14,7 +14,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.findings import Finding, FindingKind
 from pytest_rmqha.importers.common.listing import list_folder
 from pytest_rmqha.importers.overrides import FILE_NAME
-from pytest_rmqha.model.findings.assumptions import Assumption, AssumptionKind
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.model.releases.series import Series
@@ -55,7 +55,7 @@ def list_queue_changes(config: pytest.Config) -> tuple[QueueChange, ...]:
     return compare_queues(*stacks) if stacks else ()
 
 
-def list_new_assumptions(config: pytest.Config) -> tuple[Assumption, ...]:
+def list_new_assumptions(config: pytest.Config) -> tuple[Difference, ...]:
     """Return what the copy assumes only for the changed files, with the agreement's confirmations.
 
     Without deployed files, these are the ones that keep every run from a verdict.
@@ -71,9 +71,16 @@ def list_new_assumptions(config: pytest.Config) -> tuple[Assumption, ...]:
         old_assumptions = backend.list_assumptions(deployed, settings)
         assumptions = select_new_assumptions(AssumedStack(deployed.topology, old_assumptions), tested)
         if text := _describe_other_changes(config):
-            assumptions.insert(0, Assumption(kind=AssumptionKind.OTHER, subject="files outside the copy", text=text))
+            assumptions.insert(
+                0,
+                Difference(
+                    kind=DifferenceKind.OTHER, subject="files outside the copy", text=text, effect=Effect.NAMED_IF_NEW
+                ),
+            )
     else:
-        assumptions = [Assumption(kind=AssumptionKind.OTHER, subject=_UNREADABLE, text=_UNREADABLE)]
+        assumptions = [
+            Difference(kind=DifferenceKind.OTHER, subject=_UNREADABLE, text=_UNREADABLE, effect=Effect.NAMED_IF_NEW)
+        ]
         assumptions += [assumption for assumption in tested.assumptions if assumption.is_essential]
     return tuple(apply_confirmations(assumptions, config.stash[AGREEMENT].confirmations))
 

@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.agreement.terms import KNOWN_FAILURES
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.text.text_layout import wrap
-from pytest_rmqha.model.findings.assumptions import Assumption, group_assumptions
+from pytest_rmqha.model.findings.difference import Difference, group_differences
 from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
 from pytest_rmqha.plugin.runtest.notes import add_run_notes
 from pytest_rmqha.plugin.stash import AGREEMENT, CONFIGURATION, RUN, SETTINGS
@@ -23,13 +23,13 @@ CONFIRM = (
 )
 
 
-def list_inventions(config: pytest.Config) -> list[Assumption]:
+def list_inventions(config: pytest.Config) -> list[Difference]:
     files = config.stash.get(CONFIGURATION, None)
     if files is None or files.own is None:
         return []
     settings = config.stash[SETTINGS]
     assumptions = get_backend(settings).list_assumptions(files, settings)
-    inventions = [assumption for assumption in assumptions if assumption.is_invented]
+    inventions = [assumption for assumption in assumptions if assumption.is_always_named]
     return list(apply_confirmations(inventions, config.stash[AGREEMENT].confirmations))
 
 
@@ -38,7 +38,7 @@ def format_inventions(config: pytest.Config, width: int) -> list[str]:
     inventions = list_inventions(config)
     if not inventions:
         return []
-    items = [describe_assumption(ENGLISH, group) for group in group_assumptions(inventions)]
+    items = [describe_assumption(ENGLISH, group) for group in group_differences(inventions)]
     lines = format_assumptions([AssumptionList("What the copy makes up", items)], width)
     entries = draft_confirmations([invention for invention in inventions if invention.is_blocking])
     if entries:
@@ -49,7 +49,7 @@ def format_inventions(config: pytest.Config, width: int) -> list[str]:
 def record_inventions(config: pytest.Config) -> None:
     """Name each in the reports, and store those that keep the run from a verdict."""
     inventions = list_inventions(config)
-    for group in group_assumptions(inventions):
+    for group in group_differences(inventions):
         description = describe_assumption(ENGLISH, group)
         add_run_notes(config, Note(ASSUMPTION, f"{description.statement} {description.command}".rstrip(". ")))
     if unconfirmed := [invention for invention in inventions if invention.is_blocking]:

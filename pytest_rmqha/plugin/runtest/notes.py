@@ -11,10 +11,10 @@ from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.deployment.deployment import UntestedPart
 from pytest_rmqha.deployment.files.certificate_chains import list_certificate_risks
 from pytest_rmqha.deployment.origin import list_untested_files
 from pytest_rmqha.importers.common.manual_setup import describe_skipped_setup
+from pytest_rmqha.model.findings.difference import DifferenceKind, Effect, list_texts
 from pytest_rmqha.model.findings.notes import ASSUMPTION, CONDITION, KNOWN_RISK, NOT_TESTED, REPEATED, Note, merge_notes
 from pytest_rmqha.model.releases.support import (
     describe_asked_patch,
@@ -151,9 +151,10 @@ def list_untested_parts(configuration: Configuration, *, greets_ports: bool = Fa
 def _list_parts_not_copied(settings: Settings, configuration: Configuration) -> list[Note]:
     if not is_disposable(settings) or not configuration.deployment.is_inferred:
         return []
-    description = get_backend(settings).describe_deployment(configuration.deployment, settings)
-    texts = (*description.assumptions, *description.substitutions)
-    return [Note(NOT_TESTED, str(text)) for text in texts if isinstance(text, UntestedPart)]
+    as_run = get_backend(settings).apply_settings(configuration.deployment, settings)
+    untested = [difference for difference in as_run.differences if difference.effect is Effect.UNTESTED]
+    texts = (*list_texts(untested, DifferenceKind.GUESS), *list_texts(untested, DifferenceKind.SUBSTITUTION))
+    return [Note(NOT_TESTED, text) for text in texts]
 
 
 def list_series_notes(settings: Settings, today: date) -> list[Note]:

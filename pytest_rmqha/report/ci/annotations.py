@@ -13,7 +13,7 @@ from typing import NamedTuple
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.text.short_paths import find_base
-from pytest_rmqha.model.findings.assumptions import Assumption, group_assumptions
+from pytest_rmqha.model.findings.difference import Difference, group_differences
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.assumptions import describe_assumption
 from pytest_rmqha.report.wording.known_failures import list_new_assumptions
@@ -169,13 +169,13 @@ def build_annotations(assessment: Assessment, checkout: Checkout) -> list[Annota
     return [*annotations, Annotation(level=AnnotationLevel.NOTICE, title=NOT_TESTED, text=untested)]
 
 
-def annotate_assumptions(assumptions: Sequence[Assumption], find_file: Callable[[str], str]) -> Iterator[Annotation]:
+def annotate_assumptions(assumptions: Sequence[Difference], find_file: Callable[[str], str]) -> Iterator[Annotation]:
     """Yield an annotation at each line that has a new assumption. One that blocks the check is an error."""
-    for group in group_assumptions(assumptions):
+    for group in group_differences(assumptions):
         is_blocking = group[0].is_blocking
         level = AnnotationLevel.ERROR if is_blocking else AnnotationLevel.NOTICE
         title = "unconfirmed assumption" if is_blocking else "new assumption"
-        for name, line in dict.fromkeys((assumption.file, assumption.line) for assumption in group):
+        for name, line in dict.fromkeys((assumption.path, assumption.line) for assumption in group):
             file = find_file(name) if name else ""
             described = describe_assumption(ENGLISH, group, with_places=not file)
             text = f"{described.statement}\n{described.command}".rstrip()

@@ -8,8 +8,8 @@ from pydantic import BaseModel, ValidationError
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.findings import FindingKind
-from pytest_rmqha.model.findings.assumptions import Assumption
 from pytest_rmqha.model.findings.known_failures import FailureKey
+from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing, find_cause
 
@@ -47,7 +47,7 @@ class SavedPlan(BaseModel):
     """None if the plan was not asked to compare."""
     draft: str = ""
     queue_changes: tuple[QueueChange, ...] = ()
-    new_assumptions: tuple[Assumption, ...] = ()
+    new_assumptions: tuple[StoredAsAssumption, ...] = ()
     verdict: None = None
     """Only a run has one. Its JSON must not be taken for a plan without defects."""
 

@@ -19,6 +19,7 @@ from pytest_rmqha.base.text.text_layout import (
     wrap,
     wrap_all,
 )
+from pytest_rmqha.model.findings.difference import list_locations
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.waits import Precision
 from pytest_rmqha.report.html.document import describe_counts
@@ -463,7 +464,7 @@ def _list_notes(assessment: Assessment, experiments: Sequence[Experiment], verbo
 def _list_missing(manifest: Manifest) -> list[str]:
     notes = []
     positions_by_text: dict[str, list[str]] = {}
-    for location in dict.fromkeys(part.location for part in manifest.missing_parts):
+    for location in list_locations(manifest.missing_parts):
         positions_by_text.setdefault(f"{location.why}. {location.fix}", []).append(location.position)
     for text, positions in positions_by_text.items():
         notes.append(f"missing: {', '.join(join_copies(positions))}: {text}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import MADE_FOR
 from pytest_rmqha.model.queues.changes import QueueChange
 from pytest_rmqha.report.locales.translator import Words
@@ -54,7 +54,7 @@ def answer_plan(
     items: Sequence[ComparedFailure],
     exit_code: int,
     queue_changes: Sequence[QueueChange] = (),
-    assumptions: Sequence[Assumption] = (),
+    assumptions: Sequence[Difference] = (),
 ) -> Answer:
     worse = group_items(items).get(Standing.NEW, {})
     return Answer(

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.model.findings.assumptions import Assumption, group_assumptions
+from pytest_rmqha.model.findings.difference import Difference, group_differences
 from pytest_rmqha.report.locales.translator import Words
 
 MAX_SHOWN = 8
@@ -28,16 +28,16 @@ class AssumptionList:
     advice: str = ""
 
 
-def describe_assumptions(words: Words, assumptions: Sequence[Assumption]) -> list[AssumptionList]:
+def describe_assumptions(words: Words, assumptions: Sequence[Difference]) -> list[AssumptionList]:
     """Return those that leave ``--fail-on-new`` undecided, and then the others."""
     lists = []
     if blocking := [assumption for assumption in assumptions if assumption.is_blocking]:
-        items = [describe_assumption(words, group) for group in group_assumptions(blocking)]
+        items = [describe_assumption(words, group) for group in group_differences(blocking)]
         can_confirm = any(not assumption.remedy for assumption in blocking)
         advice = words("assumptions_advice") if can_confirm else ""
         lists.append(AssumptionList(words("assumptions_blocking"), items, advice))
 
-    if groups := group_assumptions(assumption for assumption in assumptions if not assumption.is_blocking):
+    if groups := group_differences(assumption for assumption in assumptions if not assumption.is_blocking):
         items = [describe_assumption(words, group) for group in groups[:MAX_SHOWN]]
         if len(groups) > MAX_SHOWN:
             items.append(AssumptionText(words("known_more", n=len(groups) - MAX_SHOWN)))
@@ -45,7 +45,7 @@ def describe_assumptions(words: Words, assumptions: Sequence[Assumption]) -> lis
     return lists
 
 
-def describe_assumption(words: Words, group: Sequence[Assumption], *, with_places: bool = True) -> AssumptionText:
+def describe_assumption(words: Words, group: Sequence[Difference], *, with_places: bool = True) -> AssumptionText:
     first = group[0]
     statement = f"{first.text}."
     places = words.join_copies(assumption.position for assumption in group if assumption.position)
@@ -62,5 +62,5 @@ def describe_assumption(words: Words, group: Sequence[Assumption], *, with_place
     return AssumptionText(sanitise(f"{statement} {words('assumption_command', hosts=where)}"), sanitise(first.command))
 
 
-def name_hosts(group: Sequence[Assumption]) -> str:
+def name_hosts(group: Sequence[Difference]) -> str:
     return ", ".join(dict.fromkeys(assumption.host for assumption in group))

@@ -13,7 +13,7 @@ import yaml
 
 from pytest_rmqha.agreement.terms import KNOWN_FAILURES, SAME_SUBJECTS
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.model.findings.assumptions import CONFIRMED, Assumption, group_assumptions
+from pytest_rmqha.model.findings.difference import CONFIRMED, Difference, group_differences
 from pytest_rmqha.model.findings.known_failures import (
     BOUND_ROUTES,
     DRAFT_LIFETIME,
@@ -63,13 +63,13 @@ def format_draft(baseline: Baseline, items: Sequence[ComparedFailure]) -> str:
     return "".join(entries)
 
 
-def draft_confirmations(assumptions: Sequence[Assumption]) -> list[str]:
+def draft_confirmations(assumptions: Sequence[Difference]) -> list[str]:
     """Return the entries of ``known_failures`` for those of the assumptions that a command can confirm."""
     confirmable = [assumption for assumption in assumptions if not assumption.remedy]
-    return [_format_confirmation(group) for group in group_assumptions(confirmable)]
+    return [_format_confirmation(group) for group in group_differences(confirmable)]
 
 
-def _format_confirmation(group: Sequence[Assumption]) -> str:
+def _format_confirmation(group: Sequence[Difference]) -> str:
     comment = sanitise(f"This command has succeeded on {name_hosts(group)}: {group[0].command}")
     names = list(dict.fromkeys(assumption.name for assumption in group))
     return _format_entry(comment, {CONFIRMED: names, "owner": PLACEHOLDER})

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.base.text.text_layout import wrap
-from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import MADE_FOR, NO_EXTENT, Baseline, Extent, KnownFailure
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.results.known.entries import FAILING, NO_START, ComparedFailure, Standing
@@ -159,7 +159,7 @@ def state_result(
     words: Words,
     items: Sequence[ComparedFailure],
     exit_code: int | None,
-    assumptions: Sequence[Assumption] = (),
+    assumptions: Sequence[Difference] = (),
     *,
     listed: Mapping[Standing, int] | None = None,
 ) -> str:
@@ -184,12 +184,12 @@ def state_result(
     return f"{sentence} {words(meaning)}"
 
 
-def is_unconfirmed(exit_code: int, assumptions: Sequence[Assumption]) -> bool:
+def is_unconfirmed(exit_code: int, assumptions: Sequence[Difference]) -> bool:
     """Return whether ``--fail-on-new`` is undecided, and an assumption of the change is a reason."""
     return exit_code == NO_VERDICT and any(assumption.is_blocking for assumption in assumptions)
 
 
-def list_new_assumptions(manifest: Manifest) -> tuple[Assumption, ...]:
+def list_new_assumptions(manifest: Manifest) -> tuple[Difference, ...]:
     return manifest.baseline.new_assumptions if manifest.baseline else ()
 
 
@@ -200,7 +200,7 @@ def state_answer(words: Words, assessment: Assessment) -> str:
     return words(name_answer(assessment.exit_code_on_new, list_new_assumptions(assessment.manifest)))
 
 
-def name_answer(exit_code: int, assumptions: Sequence[Assumption] = ()) -> str:
+def name_answer(exit_code: int, assumptions: Sequence[Difference] = ()) -> str:
     """Return the key of the answer's text."""
     if is_unconfirmed(exit_code, assumptions):
         return "answer_unconfirmed"

@@ -14,7 +14,7 @@ from itertools import combinations
 from typing import Any
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.results.model import (
@@ -84,12 +84,12 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
 def _merge_baselines(baselines: Sequence[Baseline]) -> Baseline:
     """Return the latest one. A run that had no deployed files must not hide what another has found with them."""
     latest = max(baselines, key=lambda baseline: baseline.day)
-    assumptions: dict[object, Assumption] = {}
+    assumptions: dict[object, Difference] = {}
     defects = list(latest.defects)
     for baseline in baselines:
         # Each runner may have its checkout in another folder.
         for assumption in baseline.new_assumptions:
-            assumptions.setdefault(replace(assumption, file=""), assumption)
+            assumptions.setdefault(replace(assumption, path=""), assumption)
         known = {(defect.rule, defect.subject, defect.is_proven) for defect in defects}
         defects += [new for new in baseline.defects if (new.rule, new.subject, new.is_proven) not in known]
     return replace(latest, new_assumptions=tuple(assumptions.values()), defects=tuple(defects))

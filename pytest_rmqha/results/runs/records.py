@@ -9,9 +9,8 @@ from typing import TypedDict
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.importers.describe import Description
-from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import Baseline
-from pytest_rmqha.model.findings.missing_part import MissingPart
 from pytest_rmqha.results import model
 from pytest_rmqha.results.model import Deselected, Measured, Reason, ScenarioRecord, requires_profile
 
@@ -33,8 +32,8 @@ class Facts(TypedDict, total=False):
     layout: model.StackLayout
     deployment: Description
     servers: model.ServersReport
-    missing_parts: list[MissingPart]
-    unconfirmed: list[Assumption]
+    missing_parts: list[Difference]
+    unconfirmed: list[Difference]
     config_digest: str
     config_sha256: dict[str, dict[str, str]]
     keyed_digests: dict[str, dict[str, str]]

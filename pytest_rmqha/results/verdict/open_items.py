@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
 
-from pytest_rmqha.model.findings.missing_part import format_parts
+from pytest_rmqha.model.findings.difference import format_parts
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.results.model import (
     FAILED,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from pytest_rmqha.model.findings.missing_part import format_parts
+from pytest_rmqha.model.findings.difference import format_parts
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note, merge_notes
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import UNDECIDED, Deselected, Manifest, Untested, name_outcome

@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.model.findings.assumptions import Assumption, AssumptionKind
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind
 from pytest_rmqha.model.topology import BalancerSpec, Topology
 
 SEARCHED_FOLDERS = ("/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin")
@@ -19,10 +19,10 @@ class AssumedStack(NamedTuple):
     """One revision of the files."""
 
     topology: Topology
-    assumptions: Sequence[Assumption]
+    assumptions: Sequence[Difference]
 
 
-def select_new_assumptions(deployed: AssumedStack, tested: AssumedStack) -> list[Assumption]:
+def select_new_assumptions(deployed: AssumedStack, tested: AssumedStack) -> list[Difference]:
     new_assumptions = []
     for assumption in tested.assumptions:
         hosts = _list_vouching_hosts(assumption.host, deployed.topology, tested.topology)
@@ -44,16 +44,16 @@ def _is_same_server(old: BalancerSpec, new: BalancerSpec) -> bool:
     return old.service == new.service or old.address == new.address
 
 
-def _vouches_for(old: Assumption, new: Assumption) -> bool:
+def _vouches_for(old: Difference, new: Difference) -> bool:
     # A notify command can fail for years without being noticed, so it proves nothing for a check.
     if old.kind is not new.kind or (new.is_essential and not old.is_essential):
         return False
     path = PurePosixPath(old.subject)
-    is_found_by_name = old.kind is AssumptionKind.PROGRAM and str(path.parent) in SEARCHED_FOLDERS
+    is_found_by_name = old.kind is DifferenceKind.PROGRAM and str(path.parent) in SEARCHED_FOLDERS
     return new.subject == old.subject or (is_found_by_name and new.subject == path.name)
 
 
-def apply_confirmations(assumptions: Sequence[Assumption], owners: Mapping[str, str]) -> Iterator[Assumption]:
+def apply_confirmations(assumptions: Sequence[Difference], owners: Mapping[str, str]) -> Iterator[Difference]:
     """Yield each assumption with the owner of the entry that confirms it, if there is one."""
     for assumption in assumptions:
         # A draft has a name masked if it equals one of the stack's passwords.

@@ -25,4 +25,4 @@ def make_service_copy(
         (folder / name).write_text(text)
     project, notes = read_project([folder / "c.yml"]), Notes()
     service = copy_service("app", project["services"]["app"], project, notes)
-    return service, "\n".join([*notes.assumptions, *notes.substitutions])
+    return service, "\n".join(difference.text for difference in notes.differences)

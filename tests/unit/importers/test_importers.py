@@ -13,6 +13,7 @@ from pytest_rmqha.backends.containers.images import store
 from pytest_rmqha.deployment.deployment import BrokerSoftware, Deployment, Service
 from pytest_rmqha.execution.lifecycle import read_settings
 from pytest_rmqha.importers import loader
+from pytest_rmqha.importers.describe import describe
 from pytest_rmqha.settings.inputs import import_deployment, read_topology
 
 PACKAGE = Path(pytest_rmqha.__file__).parent
@@ -53,7 +54,7 @@ def test_importer_that_is_added_to_the_list_is_used(tmp_path, monkeypatch):
     files = load_configuration(settings, topology)
 
     assert settings.version == "4.2"
-    assert len(backend.describe_deployment(files.deployment, settings).rows) == 3
+    assert len(describe(backend.apply_settings(files.deployment, settings)).rows) == 3
 
 
 def test_later_code_does_not_depend_on_the_importer():

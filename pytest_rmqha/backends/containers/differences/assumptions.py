@@ -1,7 +1,7 @@
 """Lists from the files what their copy will supply, translate or lack.
 
 The plan words these records, and ``--fail-on-new`` compares them with those of the deployed files. A further kind
-needs a value of ``AssumptionKind``, and a function here that ``list_balancer_assumptions`` calls.
+needs a value of ``DifferenceKind``, and a function here that ``list_balancer_assumptions`` calls.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from pytest_rmqha.formats.line_changes import LineChange
 from pytest_rmqha.formats.references import find_paths, find_required_paths
 from pytest_rmqha.importers.common.network import DEFAULT_INTERFACE
 from pytest_rmqha.importers.describe import describe
-from pytest_rmqha.model.findings.assumptions import Assumption, AssumptionKind
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect, choose_effect
 from pytest_rmqha.model.topology import HAPROXY, Account, BalancerSpec
 from pytest_rmqha.rules.keepalived.scripts.balancer_scripts import (
     SCRIPT_SUFFIXES,
@@ -72,7 +72,7 @@ _LINE_NUMBER = re.compile(r"(?<=[A-Za-z]):\d+\b")
 """Matches the end of ``haproxy.cfg:12``."""
 
 
-def list_assumptions(files: Configuration, image: str) -> list[Assumption]:
+def list_assumptions(files: Configuration, image: str) -> list[Difference]:
     """Return all assumptions of a copy whose balancers run this image."""
     assumptions = []
     for scripts in list_balancer_scripts(files):
@@ -84,7 +84,7 @@ def list_assumptions(files: Configuration, image: str) -> list[Assumption]:
     return [*assumptions, *list_inventions(files, image), *_list_guesses(files)]
 
 
-def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assumption]:
+def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Difference]:
     assumptions = [
         *_list_accounts(scripts),
         *_list_absent_accounts(scripts),
@@ -101,7 +101,10 @@ def list_balancer_assumptions(scripts: BalancerScripts, image: str) -> list[Assu
         *list_sudo_rules(scripts),
         *list_reporters(scripts),
         *_list_translations(scripts, image),
-        *(Assumption(kind=AssumptionKind.OTHER, subject=text, text=text) for text in describe_version_risks(scripts)),
+        *(
+            Difference(kind=DifferenceKind.OTHER, subject=text, text=text, effect=Effect.NAMED_IF_NEW)
+            for text in describe_version_risks(scripts)
+        ),
     ]
     return [replace(assumption, host=scripts.balancer.own_name) for assumption in dict.fromkeys(assumptions)]
 
@@ -114,7 +117,7 @@ def ask_for_account(account: Account) -> str:
     return shlex.join(["getent", "group" if account.is_group else "passwd", account.name])
 
 
-def _list_accounts(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_accounts(scripts: BalancerScripts) -> Iterator[Difference]:
     balancer = scripts.balancer
     if balancer.server is None:
         return
@@ -129,12 +132,12 @@ def _list_accounts(scripts: BalancerScripts) -> Iterator[Assumption]:
             continue
         mentions = [named for named in named_accounts if Account(named.name, named.is_group) == account]
         is_needed = account in accounts_of_checks or any(named.program == HAPROXY for named in mentions)
-        kind = AssumptionKind.GROUP if account.is_group else AssumptionKind.USER
-        assumption = Assumption(
+        kind = DifferenceKind.GROUP if account.is_group else DifferenceKind.USER
+        assumption = Difference(
             kind=kind,
             subject=account.name,
             text=f"the copy assumes that the {kind} {account.name} exists",
-            is_essential=is_needed and account not in PACKAGED_ACCOUNTS,
+            effect=choose_effect(is_essential=is_needed and account not in PACKAGED_ACCOUNTS),
             command=ask_for_account(account),
         )
         if mentions:
@@ -145,7 +148,7 @@ def _list_accounts(scripts: BalancerScripts) -> Iterator[Assumption]:
             yield assumption
 
 
-def _list_absent_accounts(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_absent_accounts(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield the accounts that the host is known to lack. A run fails for them, but no rule lets a plan do so."""
     server = scripts.balancer.server
     for named in list_named_accounts(_get_files(scripts)):
@@ -155,17 +158,17 @@ def _list_absent_accounts(scripts: BalancerScripts) -> Iterator[Assumption]:
         is_for_notify = any(
             call.line.file == named.file and call.line.number == named.line for call in scripts.notify_commands
         )
-        assumption = Assumption(
-            kind=AssumptionKind.ABSENCE,
+        assumption = Difference(
+            kind=DifferenceKind.ABSENCE,
             subject=f"{named.name} in {listing}",
             text=f"the host's {listing} shows that it lacks {named.name}",
-            is_essential=not is_for_notify,
+            effect=choose_effect(is_essential=not is_for_notify),
             remedy="Correct the name, or create the account and add it to that file.",
         )
         yield locate_assumption(assumption, named.file, named.line)
 
 
-def _list_folders(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_folders(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield the folders that the importer has made for HAProxy and the scripts."""
     files = _get_files(scripts)
     own_files = [file for file in files if not file.is_generated]
@@ -178,11 +181,11 @@ def _list_folders(scripts: BalancerScripts) -> Iterator[Assumption]:
             continue
         folder = generated.target.rstrip("/")
         file, line = _find_folder_mention(folder, [*essential_files, *own_files]) or (find_haproxy_config(files), 0)
-        assumption = Assumption(
-            kind=AssumptionKind.FOLDER,
+        assumption = Difference(
+            kind=DifferenceKind.FOLDER,
             subject=folder,
             text=f"the copy assumes that the folder {folder} exists",
-            is_essential=(file in essential_files or not line) and folder not in PACKAGED_FOLDERS,
+            effect=choose_effect(is_essential=(file in essential_files or not line) and folder not in PACKAGED_FOLDERS),
             command=shlex.join(["ls", "-d", generated.target]),
         )
         yield locate_assumption(assumption, file, line) if file else assumption
@@ -202,7 +205,7 @@ def _find_folder_mention(folder: str, files: Sequence[ConfigFile]) -> tuple[Conf
     return None
 
 
-def _list_absent_files(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_absent_files(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield the lists, maps, Lua scripts and includes that a server's files name, and that its folder lacks."""
     if scripts.balancer.server is None:
         return
@@ -222,18 +225,18 @@ def _list_absent_files(scripts: BalancerScripts) -> Iterator[Assumption]:
             )
 
 
-def _describe_absent_file(path: str, use: str, *, is_essential: bool) -> Assumption:
-    return Assumption(
-        kind=AssumptionKind.FILE,
+def _describe_absent_file(path: str, use: str, *, is_essential: bool) -> Difference:
+    return Difference(
+        kind=DifferenceKind.FILE,
         subject=path,
         text=f"{use} {path}, and the files do not show that the host has it. The copy gets it only from the folder",
-        is_essential=is_essential,
+        effect=choose_effect(is_essential=is_essential),
         command=shlex.join(["ls", path]),
         precondition="as root",
     )
 
 
-def _list_interfaces(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_interfaces(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield the interfaces that keepalived names. The copy calls its own after the first, and merges the others."""
     balancer = scripts.balancer
     host = next(host for host in scripts.configuration.topology.hosts if host.address == balancer.address)
@@ -243,43 +246,43 @@ def _list_interfaces(scripts: BalancerScripts) -> Iterator[Assumption]:
     for name in (host.interface, *merged):
         lines = [statement.line for statement in scripts.statements if name in statement.words]
         if lines:
-            assumption = Assumption(
-                kind=AssumptionKind.INTERFACE,
+            assumption = Difference(
+                kind=DifferenceKind.INTERFACE,
                 subject=name,
                 text=f"the copy assumes that the interface {name} exists",
-                is_essential=True,
+                effect=Effect.UNDECIDED_IF_NEW,
                 command=shlex.join(["ip", "link", "show", name]),
             )
             yield locate_assumption(assumption, lines[0].file, lines[0].number)
 
 
-def _list_network_settings(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_network_settings(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield the names and the sysctls that the copy supplies, because HAProxy would not start without them."""
     configuration = scripts.configuration
     host = next(host for host in configuration.topology.hosts if host.address == scripts.balancer.address)
     files = list(filter(_is_haproxy_file, _get_files(scripts)))
     for name in host.supplied_names:
-        assumption = Assumption(
-            kind=AssumptionKind.NAME,
+        assumption = Difference(
+            kind=DifferenceKind.NAME,
             subject=name,
             text=f"the copy assumes that the name {name} resolves",
-            is_essential=True,
+            effect=Effect.UNDECIDED_IF_NEW,
             command=shlex.join(["getent", "hosts", name]),
         )
         yield _locate_mention(assumption, name, files)
 
     for key, value in host.assumed_sysctls:
-        assumption = Assumption(
-            kind=AssumptionKind.SYSCTL,
+        assumption = Difference(
+            kind=DifferenceKind.SYSCTL,
             subject=key,
             text=f"the copy assumes that {key} is {value}, without which HAProxy cannot bind the VIP on a standby",
-            is_essential=True,
+            effect=Effect.UNDECIDED_IF_NEW,
             command=f"/sbin/sysctl -n {key} | grep -x {value}",
         )
         yield _locate_mention(assumption, configuration.topology.vip or "", files)
 
 
-def _locate_mention(assumption: Assumption, host: str, files: Sequence[ConfigFile]) -> Assumption:
+def _locate_mention(assumption: Difference, host: str, files: Sequence[ConfigFile]) -> Difference:
     """Locate the assumption at the first line that has this name or address, if there is one."""
     mention = re.compile(rf"(?<![\w.-]){re.escape(host)}(?![\w.-])")
     for file in files:
@@ -289,7 +292,7 @@ def _locate_mention(assumption: Assumption, host: str, files: Sequence[ConfigFil
     return assumption
 
 
-def _list_neighbours(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_neighbours(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield the addresses outside the stack that a check may ping. In the copy, every one of them answers."""
     if scripts.balancer.server is None:
         return
@@ -303,30 +306,30 @@ def _list_neighbours(scripts: BalancerScripts) -> Iterator[Assumption]:
         code = "\n".join([call.line.text, *(script.bare_text for script in called_scripts)])
         for address in _ADDRESS.findall(code):
             if address not in own_addresses:
-                assumption = Assumption(
-                    kind=AssumptionKind.NEIGHBOUR,
+                assumption = Difference(
+                    kind=DifferenceKind.NEIGHBOUR,
                     subject=address,
                     text=f"the copy assumes that {address} answers a check's ping",
-                    is_essential=True,
+                    effect=Effect.UNDECIDED_IF_NEW,
                     command=f"ping -c 1 {address}",
                 )
                 yield _locate_mention(assumption, address, [*called_scripts, call.line.file])
 
 
-def _list_variables(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_variables(scripts: BalancerScripts) -> Iterator[Difference]:
     for gap in list_variable_gaps(scripts.configuration):
         if gap.balancer == scripts.balancer.service:
-            assumption = Assumption(
-                kind=AssumptionKind.VARIABLE,
+            assumption = Difference(
+                kind=DifferenceKind.VARIABLE,
                 subject=gap.variable.name,
                 text=gap.location.why,
-                is_essential=gap.affects_promises or gap.variable.empties_argument,
+                effect=choose_effect(is_essential=gap.affects_promises or gap.variable.empties_argument),
                 remedy=gap.location.fix,
             )
             yield locate_assumption(assumption, gap.variable.file, gap.variable.line)
 
 
-def _list_supplied_variables(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_supplied_variables(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield the variables of the reference, which the run sets for any HAProxy, but the health check's login."""
     balancer = scripts.balancer
     config = find_haproxy_config(_get_files(scripts))
@@ -336,18 +339,18 @@ def _list_supplied_variables(scripts: BalancerScripts) -> Iterator[Assumption]:
     for number, text in config.bare_lines:
         for use in list_variable_uses(text):
             if use.name in supplied:
-                assumption = Assumption(
-                    kind=AssumptionKind.VARIABLE,
+                assumption = Difference(
+                    kind=DifferenceKind.VARIABLE,
                     subject=use.name,
                     text=f"the run sets {use.name}, and the files do not show that HAProxy has it on the server",
-                    is_invented=True,
+                    effect=Effect.NAMED,
                     command=f"grep -cz ^{use.name}= /proc/$(pgrep -o -x haproxy)/environ",
                     precondition="as root",
                 )
                 yield locate_assumption(assumption, config, number)
 
 
-def list_sudo_rules(scripts: BalancerScripts) -> Iterator[Assumption]:
+def list_sudo_rules(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield a rule for each script that calls sudo and may not run as root. The copy lets every account use sudo."""
     if scripts.balancer.server is None:
         return
@@ -357,11 +360,11 @@ def list_sudo_rules(scripts: BalancerScripts) -> Iterator[Assumption]:
         if user and uses:
             for file, number, written in _search_code(_SUDO_COMMAND, call, _get_files(scripts)):
                 command = quote_command(written)
-                assumption = Assumption(
-                    kind=AssumptionKind.SUDO,
+                assumption = Difference(
+                    kind=DifferenceKind.SUDO,
                     subject=f"{user} to run {command}",
                     text=f"the copy assumes that {user} may run {command} with sudo, without a password or a terminal",
-                    is_essential=call.check is not None,
+                    effect=choose_effect(is_essential=call.check is not None),
                     command=shlex.join(["sudo", "-l", "-U", user]) + " | grep NOPASSWD",
                     precondition="as root, and see that a rule covers the command",
                 )
@@ -380,7 +383,7 @@ def _search_code(
             yield file, number, " ".join(captured.split())
 
 
-def _list_units(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_units(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield the units that a script names, other than the two that every balancer has."""
     if scripts.balancer.server is None:
         return
@@ -388,17 +391,17 @@ def _list_units(scripts: BalancerScripts) -> Iterator[Assumption]:
         for file, number, name in _search_code(_UNIT, call, _get_files(scripts)):
             unit = name.removesuffix(".service")
             if unit not in (HAPROXY, "keepalived"):
-                assumption = Assumption(
-                    kind=AssumptionKind.UNIT,
+                assumption = Difference(
+                    kind=DifferenceKind.UNIT,
                     subject=unit,
                     text=f"a script names the unit {unit}, and the files do not show that the host has it",
-                    is_essential=call.check is not None,
+                    effect=choose_effect(is_essential=call.check is not None),
                     command=shlex.join(["systemctl", "cat", unit]),
                 )
                 yield locate_assumption(assumption, file, number)
 
 
-def _list_helper_gaps(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_helper_gaps(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield the files that a script cannot source or execute."""
     if scripts.balancer.server is None:
         return
@@ -408,24 +411,26 @@ def _list_helper_gaps(scripts: BalancerScripts) -> Iterator[Assumption]:
             gap = _describe_absent_file(use.program, "a script sources", is_essential=is_essential)
             yield locate_assumption(gap, use.file, use.line)
         for use in list_unexecutable_helpers(call, _get_files(scripts)):
-            gap = Assumption(
-                kind=AssumptionKind.FILE,
+            gap = Difference(
+                kind=DifferenceKind.FILE,
                 subject=f"{use.program} as a program",
                 text=f"a script runs {use.program}, which is not executable",
-                is_essential=is_essential,
+                effect=choose_effect(is_essential=is_essential),
                 remedy=_MAKE_EXECUTABLE,
             )
             yield locate_assumption(gap, use.file, use.line)
 
 
-def list_reporters(scripts: BalancerScripts) -> Iterator[Assumption]:
+def list_reporters(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield the programs that the copy does not run, because they only report an event."""
     if not _has_our_programs(scripts):
         return
     for use in list_reporting_programs(scripts):
         text = f"{use.program} is not run. By its name it only reports an event, so no promise depends on it"
         yield locate_assumption(
-            Assumption(kind=AssumptionKind.REPORTER, subject=use.program, text=text), use.file, use.line
+            Difference(kind=DifferenceKind.REPORTER, subject=use.program, text=text, effect=Effect.NAMED_IF_NEW),
+            use.file,
+            use.line,
         )
 
 
@@ -434,7 +439,7 @@ def _has_our_programs(scripts: BalancerScripts) -> bool:
     return scripts.balancer.server is not None or StandIn.BALANCER_IMAGE in stand_ins
 
 
-def _list_script_needs(scripts: BalancerScripts) -> Iterator[Assumption]:
+def _list_script_needs(scripts: BalancerScripts) -> Iterator[Difference]:
     """Yield the scripts and the programs that keepalived runs, unless the copy has the user's own image."""
     is_server = scripts.balancer.server is not None
     stand_ins = scripts.configuration.deployment.services[scripts.balancer.service].stand_ins
@@ -454,10 +459,15 @@ def _list_script_needs(scripts: BalancerScripts) -> Iterator[Assumption]:
                 yield _describe_program(use, is_essential=call.check is not None)
 
 
-def _find_script_gap(scripts: BalancerScripts, call: ScriptCall) -> Assumption | None:
+def _find_script_gap(scripts: BalancerScripts, call: ScriptCall) -> Difference | None:
     script = scripts.find_script(call)
     if scripts.lacks_script(call):
-        gap = Assumption(kind=AssumptionKind.SCRIPT, subject=call.program, text=f"{call.program} is not in the folder")
+        gap = Difference(
+            kind=DifferenceKind.SCRIPT,
+            subject=call.program,
+            text=f"{call.program} is not in the folder",
+            effect=Effect.NAMED_IF_NEW,
+        )
         if call.program.endswith(SCRIPT_SUFFIXES):
             listing = shlex.join(["ls", "-l", call.program])
             remedy = f"If '{listing}' finds it on the host, add it to that host's folder. Otherwise correct the path."
@@ -465,32 +475,35 @@ def _find_script_gap(scripts: BalancerScripts, call: ScriptCall) -> Assumption |
         else:  # it may be a compiled program, which no folder holds
             gap = replace(gap, command=shlex.join(["command", "-v", call.program]))
     elif script is not None and call.is_executed and not script.is_executable:
-        gap = Assumption(
-            kind=AssumptionKind.PERMISSION,
+        gap = Difference(
+            kind=DifferenceKind.PERMISSION,
             subject=call.program,
             text=f"{call.program} is not executable",
+            effect=Effect.NAMED_IF_NEW,
             remedy=_MAKE_EXECUTABLE,
         )
     else:
         return None
     if scripts.proves_failure(call) and gap.remedy:  # a run fails for it, but no rule lets a plan do so
-        gap = replace(gap, kind=AssumptionKind.ABSENCE)
-    return locate_assumption(replace(gap, is_essential=call.check is not None), call.line.file, call.line.number)
+        gap = replace(gap, kind=DifferenceKind.ABSENCE)
+    return locate_assumption(
+        replace(gap, effect=choose_effect(is_essential=call.check is not None)), call.line.file, call.line.number
+    )
 
 
-def _describe_program(use: ProgramUse, *, is_essential: bool) -> Assumption:
+def _describe_program(use: ProgramUse, *, is_essential: bool) -> Difference:
     caller = "a check" if is_essential else "a notify command"
-    assumption = Assumption(
-        kind=AssumptionKind.PROGRAM,
+    assumption = Difference(
+        kind=DifferenceKind.PROGRAM,
         subject=use.program,
         text=f"{caller} runs {use.program}, and the files do not show that the host has it",
-        is_essential=is_essential,
+        effect=choose_effect(is_essential=is_essential),
         command=shlex.join(["command", "-v", use.program]),
     )
     return locate_assumption(assumption, use.file, use.line)
 
 
-def _list_translations(scripts: BalancerScripts, image: str) -> Iterator[Assumption]:
+def _list_translations(scripts: BalancerScripts, image: str) -> Iterator[Difference]:
     files = _get_files(scripts)
     certain = list_changes(scripts.balancer, files, image, open_files=None)
     for_variables = list(omit_empty_arguments(scripts.balancer, files))
@@ -498,10 +511,17 @@ def _list_translations(scripts: BalancerScripts, image: str) -> Iterator[Assumpt
         if not change.reason or change in for_variables:
             continue
         words = _list_replaced_words(change)
-        assumption = Assumption(kind=AssumptionKind.TRANSLATION, subject=" ".join(words), text=change.reason)
+        assumption = Difference(
+            kind=DifferenceKind.TRANSLATION, subject=" ".join(words), text=change.reason, effect=Effect.NAMED_IF_NEW
+        )
         if change not in certain:
             subject = " ".join(_list_words(change))
-            assumption = Assumption(kind=AssumptionKind.LIMIT, subject=subject, text=f"if necessary, {change.reason}")
+            assumption = Difference(
+                kind=DifferenceKind.LIMIT,
+                subject=subject,
+                text=f"if necessary, {change.reason}",
+                effect=Effect.NAMED_IF_NEW,
+            )
         elif _is_haproxy_file(change.file):
             assumption = _add_haproxy_confirmation(assumption, files)
         else:
@@ -524,30 +544,32 @@ def _list_replaced_words(change: LineChange) -> list[str]:
     return words[first : first + _NAMING_WORDS.get(replaced[0], 1)]
 
 
-def _add_haproxy_confirmation(assumption: Assumption, files: Sequence[ConfigFile]) -> Assumption:
+def _add_haproxy_confirmation(assumption: Difference, files: Sequence[ConfigFile]) -> Difference:
     if assumption.subject == "quiet":  # every HAProxy accepts it
         return assumption
     drop_ins = " -f conf.d" if any(is_drop_in(file, "balancer") for file in files) else ""
     return replace(
         assumption,
-        is_essential=True,
+        effect=Effect.UNDECIDED_IF_NEW,
         command=f"haproxy -c -f haproxy.cfg{drop_ins}",
         precondition="as root, in a folder with the changed files",
     )
 
 
-def _add_keepalived_confirmation(assumption: Assumption, scripts: BalancerScripts, change: LineChange) -> Assumption:
+def _add_keepalived_confirmation(assumption: Difference, scripts: BalancerScripts, change: LineChange) -> Difference:
     balancer = scripts.balancer
     for name, call in scripts.checks.items():
         if call.program and (call.line.file, call.line.number) == (change.file, change.number):
             command = f"{_read_log(balancer)} | grep -F {shlex.quote(f'VRRP_Script({name}) succeeded')}"
             precondition = "just after keepalived has started with the change, while the host does not hold the VIP"
-            return replace(assumption, is_essential=True, command=command, precondition=precondition)
+            return replace(assumption, effect=Effect.UNDECIDED_IF_NEW, command=command, precondition=precondition)
 
     for tracked in read_tracked_processes(scripts.statements):
         if tracked.process and (tracked.process.line.file, tracked.process.line.number) == (change.file, change.number):
             option = "-f" if tracked.compares_command else "-x"
-            return replace(assumption, is_essential=True, command=shlex.join(["pgrep", option, tracked.program]))
+            return replace(
+                assumption, effect=Effect.UNDECIDED_IF_NEW, command=shlex.join(["pgrep", option, tracked.program])
+            )
 
     if " ".join(_list_words(change)).startswith(("script", "notify")):  # a command that no instance tracks
         return assumption
@@ -555,7 +577,7 @@ def _add_keepalived_confirmation(assumption: Assumption, scripts: BalancerScript
         return assumption  # the interface is an assumption of its own
     return replace(
         assumption,
-        is_essential=True,
+        effect=Effect.UNDECIDED_IF_NEW,
         command='keepalived --config-test -f "$PWD/keepalived.conf"',
         precondition="as root, in a folder with the changed files",
     )
@@ -567,12 +589,13 @@ def _read_log(balancer: BalancerSpec) -> str:
     return "journalctl -u keepalived --since=-5min"
 
 
-def _list_certificates(files: Sequence[ConfigFile], mount_points: Sequence[str]) -> Iterator[Assumption]:
+def _list_certificates(files: Sequence[ConfigFile], mount_points: Sequence[str]) -> Iterator[Difference]:
     for missing in find_missing_certificates(files, mount_points, get_member(files).environment):
-        assumption = Assumption(
-            kind=AssumptionKind.CERTIFICATE,
+        assumption = Difference(
+            kind=DifferenceKind.CERTIFICATE,
             subject=missing.path,
             text=f"{missing.path} is not in the folder, so the run generates it unless the image has it",
+            effect=Effect.NAMED_IF_NEW,
             command=shlex.join(["ls", missing.path]),
             precondition="as root",
         )
@@ -580,20 +603,21 @@ def _list_certificates(files: Sequence[ConfigFile], mount_points: Sequence[str])
 
     for keyless in find_certificates_without_key(files):
         target = keyless.certificate.target
-        assumption = Assumption(
-            kind=AssumptionKind.KEY,
+        assumption = Difference(
+            kind=DifferenceKind.KEY,
             subject=target,
             text=f"the key of {target} is not in the folder, so the run generates one unless the image has it",
+            effect=Effect.NAMED_IF_NEW,
             command=shlex.join(["ls", keyless.key_path]),
             precondition="as root",
         )
         yield locate_assumption(assumption, keyless.file, keyless.line)
 
 
-def _list_guesses(files: Configuration) -> Iterator[Assumption]:
-    """Yield the importer's assumptions and substitutions. They exist only as sentences, so each is its own subject."""
+def _list_guesses(files: Configuration) -> Iterator[Difference]:
+    """Yield the importer's assumptions and substitutions. Each is its own subject, by which an agreement names it."""
     description = describe(files.deployment)
     for sentence in (*description.assumptions, *description.substitutions):
         text = shorten_paths(sentence, files.deployment.folder).removesuffix(".")
         subject = _LINE_NUMBER.sub("", sentence.replace(str(files.deployment.folder), ""))
-        yield Assumption(kind=AssumptionKind.OTHER, subject=subject, text=text)
+        yield Difference(kind=DifferenceKind.OTHER, subject=subject, text=text, effect=Effect.NAMED_IF_NEW)

@@ -22,7 +22,7 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.deployment.copy.site_settings import locate_line
 from pytest_rmqha.formats.config_file import ConfigFile, find_file_at
 from pytest_rmqha.formats.line_changes import LineChange
-from pytest_rmqha.model.findings.missing_part import MissingKind, MissingPart
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, make_missing_part
 from pytest_rmqha.rules.keepalived.scripts.balancer_scripts import (
     SCRIPT_SUFFIXES,
     BalancerScripts,
@@ -105,7 +105,7 @@ class GapFinder:
         results = parse_script_results(read_recent_log(self.balancer))
         return [name for name in self.scripts.checks if not results.get(name)]
 
-    def find_gaps(self, passing_elsewhere: Collection[str]) -> Iterator[MissingPart]:
+    def find_gaps(self, passing_elsewhere: Collection[str]) -> Iterator[Difference]:
         """Yield the gaps before any fault. ``passing_elsewhere`` names the checks that pass on another balancer."""
         log = read_recent_log(self.balancer)
         missing_programs = self._read_missing_programs()
@@ -126,7 +126,7 @@ class GapFinder:
             if not self.scripts.proves_failure(call) and (gap := self._find_unusable_program(call)):
                 yield gap
 
-    def find_missing_programs(self) -> list[MissingPart]:
+    def find_missing_programs(self) -> list[Difference]:
         """Return the programs that a script has called so far, and that were not found."""
         return [self._describe_missing_program(program) for program in self._read_missing_programs()]
 
@@ -146,7 +146,7 @@ class GapFinder:
             return True
         return not lacks_program(self.scripts.configuration.deployment.services[balancer.service], program)
 
-    def _find_unusable_program(self, call: ScriptCall) -> MissingPart | None:
+    def _find_unusable_program(self, call: ScriptCall) -> Difference | None:
         """Return the gap if keepalived cannot even start the command."""
         if not call.program:
             return None
@@ -154,14 +154,20 @@ class GapFinder:
         if script is not None:
             if script.is_executable or not call.is_executed:
                 return None
-            return _make_gap("file", call, f"{call.program} is not executable in the folder", MAKE_EXECUTABLE)
+            return _make_gap(
+                DifferenceKind.FILE, call, f"{call.program} is not executable in the folder", MAKE_EXECUTABLE
+            )
 
         lookup = self.balancer.try_run("sh", "-c", 'command -v "$1" || test -e "$1"', "sh", call.program)
         if lookup.code == 0 or not self._may_exist_on_own_host(call.program):
             return None
         if self.scripts.balancer.server is not None and self.scripts.lacks_script(call):
-            return _make_gap("file", call, f"{call.program} is not in the folder", self._advise_on(call.program))
-        return _make_gap("program", call, f"the copy does not have {call.program}", self._advise_on(call.program))
+            return _make_gap(
+                DifferenceKind.FILE, call, f"{call.program} is not in the folder", self._advise_on(call.program)
+            )
+        return _make_gap(
+            DifferenceKind.PROGRAM, call, f"the copy does not have {call.program}", self._advise_on(call.program)
+        )
 
     def _advise_on(self, program: str) -> str:
         """Return how to provide a program. With a suffix to its tag, an image still counts as the shipped one."""
@@ -186,15 +192,15 @@ class GapFinder:
         # All hosts of the copy are alike, so different results come from the files or from the balancers' roles.
         return not has_run or not (passes_elsewhere or needs_only_haproxy(call))
 
-    def _describe_failure(self, name: str, call: ScriptCall, result: str) -> MissingPart:
+    def _describe_failure(self, name: str, call: ScriptCall, result: str) -> Difference:
         if not self.balancer.runs("keepalived"):
             observation = "keepalived does not keep running with it"
         else:
             observation = f"keepalived logged “{result}”" if result else "keepalived logged no result"
         why = f"the check {name} does not pass in the copy, although HAProxy works: {observation}"
-        return _attribute_to_check(_make_gap("check", call, why, COMPARE_WITH_SERVER), name)
+        return _attribute_to_check(_make_gap(DifferenceKind.CHECK, call, why, COMPARE_WITH_SERVER), name)
 
-    def _describe_missing_program(self, program: _MissingProgram) -> MissingPart:
+    def _describe_missing_program(self, program: _MissingProgram) -> Difference:
         """Locate the call in its script, or else at the first line that mentions the program."""
         files = self.scripts.configuration.members[self.balancer.service]
         fix = self._advise_on(program.name)
@@ -212,7 +218,7 @@ class GapFinder:
         if name.startswith(_PART_OF_SYSTEMCTL):
             name = f"systemctl {name.removeprefix(_PART_OF_SYSTEMCTL)}"
         location = replace(location, why=f"the copy does not have {name}")
-        return MissingPart(kind="program", name=name, version="", location=location)
+        return make_missing_part(DifferenceKind.PROGRAM, name, location)
 
 
 def _find_result(log: str, check: str) -> str:
@@ -225,21 +231,21 @@ def _find_result(log: str, check: str) -> str:
     return messages[-1] if messages else ""
 
 
-def _make_gap(kind: MissingKind, call: ScriptCall, why: str, fix: str) -> MissingPart:
+def _make_gap(kind: DifferenceKind, call: ScriptCall, why: str, fix: str) -> Difference:
     location = locate_line(call.line.file, call.line.number, why, fix=fix)
-    return MissingPart(kind=kind, name=call.program, version="", location=location)
+    return make_missing_part(kind, call.program, location)
 
 
-def _attribute_to_check(gap: MissingPart, check: str) -> MissingPart:
-    return MissingPart(kind="check", name=check, version="", location=gap.location)
+def _attribute_to_check(gap: Difference, check: str) -> Difference:
+    return replace(gap, kind=DifferenceKind.CHECK, subject=check)
 
 
-def find_gaps(finders: Sequence[GapFinder]) -> list[MissingPart]:
+def find_gaps(finders: Sequence[GapFinder]) -> list[Difference]:
     """Return the gaps of all balancers. Their checks must have had the time to pass."""
     passing: set[str] = set()
     for finder in finders:
         passing |= set(finder.scripts.checks).difference(finder.list_unconfirmed_checks())
-    gaps: list[MissingPart] = []
+    gaps: list[Difference] = []
     for finder in finders:
         gaps += finder.find_gaps(passing)
     return gaps

@@ -13,15 +13,15 @@ from pytest_rmqha.backends.containers.differences.assumptions import (
 )
 from pytest_rmqha.backends.containers.images.balancer_versions import describe_version_risks
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.deployment.deployment import StandIn, UntestedPart
+from pytest_rmqha.deployment.deployment import StandIn
 from pytest_rmqha.formats.line_changes import LineChange
-from pytest_rmqha.model.findings.assumptions import Assumption, AssumptionKind
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind
 from pytest_rmqha.model.findings.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, format_list, merge_notes
 from pytest_rmqha.model.topology import Account
 from pytest_rmqha.rules.keepalived.scripts.balancer_scripts import BalancerScripts, list_balancer_scripts
 from pytest_rmqha.settings.image_spec import find_haproxy_series
 
-_GAPS = (AssumptionKind.SCRIPT, AssumptionKind.PERMISSION)
+_GAPS = (DifferenceKind.SCRIPT, DifferenceKind.PERMISSION)
 _SERVER = (
     "The balancers' servers have the ordinary programs, systemctl, the accounts and folders that the files name, and "
     "neighbours that answer a ping."
@@ -35,7 +35,7 @@ def describe_changes(files: Configuration, image: str) -> list[str]:
         assumptions += list_balancer_assumptions(scripts, image)
 
     notes = []
-    for kind in (AssumptionKind.TRANSLATION, AssumptionKind.LIMIT):
+    for kind in (DifferenceKind.TRANSLATION, DifferenceKind.LIMIT):
         notes += [Note(ASSUMPTION, change.text, (change.position,)) for change in assumptions if change.kind is kind]
     sentences = [f"{format_list(note.names)}: {note.text}." for note in merge_notes(notes)]
     return sentences + list(_describe_ulimits(files))
@@ -74,16 +74,16 @@ def describe_reporters(files: Configuration) -> list[str]:
     notes = []
     for scripts in list_balancer_scripts(files):
         notes += [Note(NOT_TESTED, reporter.text, (reporter.position,)) for reporter in list_reporters(scripts)]
-    return [UntestedPart(f"{format_list(note.names)}: {note.text}.") for note in merge_notes(notes)]
+    return [f"{format_list(note.names)}: {note.text}." for note in merge_notes(notes)]
 
 
-def _is_own_account(assumption: Assumption) -> bool:
-    if assumption.kind not in (AssumptionKind.USER, AssumptionKind.GROUP):
+def _is_own_account(assumption: Difference) -> bool:
+    if assumption.kind not in (DifferenceKind.USER, DifferenceKind.GROUP):
         return False
-    return Account(assumption.subject, assumption.kind is AssumptionKind.GROUP) not in PACKAGED_ACCOUNTS
+    return Account(assumption.subject, assumption.kind is DifferenceKind.GROUP) not in PACKAGED_ACCOUNTS
 
 
-def _describe_gap(gap: Assumption) -> str:
+def _describe_gap(gap: Difference) -> str:
     effect = "so a failure of HAProxy cannot be judged, and the run is INCOMPLETE at best"
     return f"{gap.position}: {gap.text}, {effect}. {gap.remedy or 'Copy it from the server.'}"
 

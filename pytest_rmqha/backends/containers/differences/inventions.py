@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import StandIn
 from pytest_rmqha.formats.config_file import ConfigFile, find_file
@@ -20,7 +21,7 @@ from pytest_rmqha.formats.haproxy.removed_keywords import (
 )
 from pytest_rmqha.importers.common.generated import MANAGEMENT_PLUGIN, PLUGINS_FILE
 from pytest_rmqha.importers.compose.images.broker_image import is_official
-from pytest_rmqha.model.findings.assumptions import Assumption, AssumptionKind
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect, choose_effect
 from pytest_rmqha.model.haproxy_series import NEWEST_PACKAGED
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec
@@ -40,7 +41,7 @@ _STATE_VERSION = "State haproxy_version in rmqha.yaml, as 'haproxy -v' prints it
 _UPDATE_SYNTAX = "Change the line as the plan says, because a configuration folder cannot state haproxy_version."
 
 
-def list_inventions(files: Configuration, image: str) -> list[Assumption]:
+def list_inventions(files: Configuration, image: str) -> list[Difference]:
     """Return them for a copy whose balancers run this image."""
     inventions = []
     for balancer, context in _read_balancers(files):
@@ -49,14 +50,14 @@ def list_inventions(files: Configuration, image: str) -> list[Assumption]:
             inventions += [*_list_variables(balancer, context), *_list_versions(balancer, context)]
     if files.deployment.uses_reference_files:
         inventions = [_move_to_reference_hosts(invention) for invention in inventions]
-    return [replace(invention, is_invented=True) for invention in dict.fromkeys(inventions)]
+    return list(dict.fromkeys(inventions))
 
 
-def _move_to_reference_hosts(invention: Assumption) -> Assumption:
+def _move_to_reference_hosts(invention: Difference) -> Difference:
     """No real host can lack what the reference supplies. Old syntax is in the user's file, so it still decides."""
-    if invention.kind is AssumptionKind.VERSION:
+    if invention.kind is DifferenceKind.VERSION:
         return replace(invention, remedy=_UPDATE_SYNTAX)
-    return replace(invention, is_essential=False)
+    return replace(invention, effect=Effect.NAMED)
 
 
 def list_invented_logins(files: Configuration) -> list[CheckLogin]:
@@ -73,17 +74,17 @@ def _read_balancers(files: Configuration) -> Iterator[tuple[BalancerSpec, Contex
             yield balancer, context
 
 
-def locate_assumption(assumption: Assumption, file: ConfigFile, line: int) -> Assumption:
+def locate_assumption(assumption: Difference, file: ConfigFile, line: int) -> Difference:
     source, number = file.place(line)
-    return replace(assumption, file=str(source.origin), line=number, position=file.position(line))
+    return replace(assumption, location=Location(source.shown_path, number or None), path=str(source.origin))
 
 
-def _locate(assumption: Assumption, balancer: Context, line: int) -> Assumption:
+def _locate(assumption: Difference, balancer: Context, line: int) -> Difference:
     assert balancer.haproxy is not None
     return locate_assumption(assumption, balancer.haproxy, line)
 
 
-def _list_users(files: Configuration, balancer: Context) -> Iterator[Assumption]:
+def _list_users(files: Configuration, balancer: Context) -> Iterator[Difference]:
     """Yield the users that no file declares. If an export shows that one is missing, a rule reports that instead."""
     if find_export_of_users(balancer.stack):
         return
@@ -94,36 +95,36 @@ def _list_users(files: Configuration, balancer: Context) -> Iterator[Assumption]
         yield _locate(_assume_user(files, other_login.user, "management|monitoring|policymaker"), balancer, line)
 
 
-def _assume_user(files: Configuration, user: str, tags: str) -> Assumption:
+def _assume_user(files: Configuration, user: str, tags: str) -> Difference:
     pattern = shlex.quote(f"^{user}\\s.*({tags}|administrator)")
-    return Assumption(
-        kind=AssumptionKind.USER,
+    return Difference(
+        kind=DifferenceKind.USER,
         subject=user,
         host=files.topology.brokers[0].service,
         text=f"no file declares the health check's user {user}, so the run creates it. {_HARM}",
-        is_essential=True,
+        effect=Effect.UNDECIDED,
         command=f"rabbitmqctl -q list_users | grep -E {pattern}",
         precondition="as root",
     )
 
 
-def _list_variables(spec: BalancerSpec, balancer: Context) -> Iterator[Assumption]:
+def _list_variables(spec: BalancerSpec, balancer: Context) -> Iterator[Difference]:
     for login in list_supplied_logins(balancer):
         if login.lacks_variable:
             name = WRITING_LOGIN_VARIABLE
-            assumption = Assumption(
-                kind=AssumptionKind.VARIABLE,
+            assumption = Difference(
+                kind=DifferenceKind.VARIABLE,
                 subject=name,
                 host=spec.own_name,
                 text=f"no file sets {name}, so the run makes up the health check's login. {_HARM}",
-                is_essential=True,
+                effect=Effect.UNDECIDED,
                 command=f"grep -cz ^{name}= /proc/$(pgrep -o -x haproxy)/environ",
                 precondition="as root",
             )
             yield _locate(assumption, balancer, login.line)
 
 
-def _list_plugins(files: Configuration, balancer: Context) -> Iterator[Assumption]:
+def _list_plugins(files: Configuration, balancer: Context) -> Iterator[Difference]:
     """Yield the management plugin of each broker that only the copy gives it, if a health check asks its API.
 
     On servers it is only named: a folder without ``enabled_plugins`` shows nothing, and a rule judges one with it.
@@ -133,12 +134,12 @@ def _list_plugins(files: Configuration, balancer: Context) -> Iterator[Assumptio
         return
     for broker in files.topology.brokers:
         if _is_given_management(files, broker.service):
-            assumption = Assumption(
-                kind=AssumptionKind.PLUGIN,
+            assumption = Difference(
+                kind=DifferenceKind.PLUGIN,
                 subject=MANAGEMENT_PLUGIN,
                 host=broker.service,
                 text=f"the health check needs the plugin {MANAGEMENT_PLUGIN}, which the run enables. {_HARM}",
-                is_essential=broker.service in files.deployment.containers,
+                effect=choose_effect(is_essential=broker.service in files.deployment.containers, is_invented=True),
                 command=f"rabbitmq-plugins is_enabled {MANAGEMENT_PLUGIN}",
                 precondition="as root",
             )
@@ -153,7 +154,7 @@ def _is_given_management(files: Configuration, broker: str) -> bool:
     return plugins is not None and plugins.is_generated
 
 
-def _list_versions(spec: BalancerSpec, balancer: Context) -> Iterator[Assumption]:
+def _list_versions(spec: BalancerSpec, balancer: Context) -> Iterator[Difference]:
     """Yield the version of an HAProxy whose file needs an old one. A stated version decides whether it starts."""
     if spec.haproxy_version:
         return
@@ -163,12 +164,12 @@ def _list_versions(spec: BalancerSpec, balancer: Context) -> Iterator[Assumption
         return
     since, line = min(removals, key=lambda removal: parse_version(removal[0]))
     if parse_version(since) <= parse_version(NEWEST_PACKAGED):
-        assumption = Assumption(
-            kind=AssumptionKind.VERSION,
+        assumption = Difference(
+            kind=DifferenceKind.VERSION,
             subject="HAProxy",
             host=spec.own_name,
             text=f"the run assumes an HAProxy before {since}, because a later one does not start with this line",
-            is_essential=True,
+            effect=Effect.UNDECIDED,
             remedy=_STATE_VERSION,
         )
         yield _locate(assumption, balancer, line)

@@ -18,18 +18,20 @@ from pytest_rmqha.backends.containers.members.project import reads_log_file
 from pytest_rmqha.backends.containers.members.restart_loop import MAX_RESTARTS, is_start_script
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.variable_gaps import describe_variable_gaps, list_variable_gaps
-from pytest_rmqha.deployment.deployment import (
-    BalancerImageNote,
-    BrokerImageNote,
-    Deployment,
-    FeatureFlagNote,
-    UntestedPart,
-    UsualSubstitution,
-)
+from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.formats.definitions.definitions import read_definitions
 from pytest_rmqha.importers.compose.images.broker_image import is_official
 from pytest_rmqha.importers.describe import Description, describe
-from pytest_rmqha.model.findings.assumptions import Assumption
+from pytest_rmqha.model.findings.difference import (
+    BALANCER_IMAGE,
+    BROKER_IMAGE,
+    FEATURE_FLAGS,
+    Difference,
+    DifferenceKind,
+    Effect,
+    make_guess,
+    make_substitution,
+)
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.releases.series import parse_version
 from pytest_rmqha.model.topology import BY_SCRIPT, HAPROXY
@@ -38,45 +40,52 @@ from pytest_rmqha.settings.settings import Settings, list_image_specs
 
 MAX_LEFTOVERS = 10
 OPTIONS = {"broker": "--rmq-image", "balancer": "--rmq-balancer-image"}
-IMAGE_NOTES: dict[str, type[str]] = {"broker": BrokerImageNote, "balancer": BalancerImageNote}
+IMAGE_SUBJECTS = {"broker": BROKER_IMAGE, "balancer": BALANCER_IMAGE}
 
 
 def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
-    """Describe the deployment as it runs with these settings, whose release series must be resolved."""
-    description = describe(deployment)
-    obsolete_kinds = _list_obsolete_kinds(deployment, settings)
-    assumptions = [note for note in description.assumptions if not isinstance(note, obsolete_kinds)]
-    substitutions = [note for note in description.substitutions if not isinstance(note, obsolete_kinds)]
+    return describe(apply_settings(deployment, settings))
+
+
+def apply_settings(deployment: Deployment, settings: Settings) -> Deployment:
+    """Return the deployment with the differences of a copy that runs with these settings.
+
+    Their release series must be resolved. The result has no ``version`` if they replace that of the files.
+    """
+    obsolete = _list_obsolete_subjects(deployment, settings)
+    differences = [difference for difference in deployment.differences if difference.subject not in obsolete]
 
     series = settings.broker_series
     stated_images = dict(deployment.topology.images)
     is_other_series = parse_version(deployment.version) != parse_version(series)
     if is_other_series and "broker" in stated_images and not settings.image:
-        assumptions = [note for note in assumptions if not isinstance(note, BrokerImageNote)]
-        assumptions.append(f"{stated_images['broker']} is RabbitMQ {series}. The run stops if it is not.")
+        differences = [difference for difference in differences if not _is_guess_about_brokers(difference)]
+        differences.append(make_guess(f"{stated_images['broker']} is RabbitMQ {series}. The run stops if it is not."))
     elif is_other_series and deployment.version:
-        substitutions.append(f"RabbitMQ {series} replaces the deployment's version, {deployment.version}.")
+        text = f"RabbitMQ {series} replaces the deployment's version, {deployment.version}."
+        differences.append(make_substitution(text))
 
     files = Configuration.of_deployment(deployment)
     balancer = _specify_balancer(deployment, settings)
-    assumptions += describe_hosts(files, balancer.tag)
-    substitutions += _describe_leftovers(files, series)
-    substitutions += _describe_images(deployment, settings)
+    differences += map(make_guess, describe_hosts(files, balancer.tag))
+    differences += map(make_substitution, _describe_leftovers(files, series))
+    differences += _describe_images(deployment, settings)
     if deployment.topology.balancers and balancer.override is None:
-        substitutions.append(describe_programs(deployment.topology, balancer.tag))
-    substitutions += describe_changes(files, balancer.tag)
-    substitutions += describe_reporters(files)
-    substitutions += map(UsualSubstitution, _list_additions(deployment))
-    assumptions += describe_variable_gaps(list_variable_gaps(files))
-    return replace(
-        description,
-        version="" if settings.image or is_other_series else description.version,
-        assumptions=tuple(assumptions),
-        substitutions=tuple(substitutions),
-    )
+        differences.append(make_substitution(describe_programs(deployment.topology, balancer.tag)))
+    differences += map(make_substitution, describe_changes(files, balancer.tag))
+    differences += [make_substitution(text, effect=Effect.UNTESTED) for text in describe_reporters(files)]
+    differences += [make_substitution(text, effect=Effect.ROUTINE) for text in _list_additions(deployment)]
+    differences += map(make_guess, describe_variable_gaps(list_variable_gaps(files)))
+
+    version = "" if settings.image or is_other_series else deployment.version
+    return replace(deployment, version=version, differences=tuple(differences))
 
 
-def list_assumptions_as_run(files: Configuration, settings: Settings) -> list[Assumption]:
+def _is_guess_about_brokers(difference: Difference) -> bool:
+    return difference.kind is DifferenceKind.GUESS and difference.subject == BROKER_IMAGE
+
+
+def list_assumptions_as_run(files: Configuration, settings: Settings) -> list[Difference]:
     return list_assumptions(files, _specify_balancer(files.deployment, settings).tag)
 
 
@@ -91,12 +100,12 @@ def _describe_leftovers(files: Configuration, series: str) -> Iterator[str]:
             yield f"The copy lacks what RabbitMQ {series} cannot import from {file.origin.name}: {listed}."
 
 
-def _list_obsolete_kinds(deployment: Deployment, settings: Settings) -> tuple[type[str], ...]:
-    """Return the kinds of the importer's notes that do not hold with these settings."""
-    kinds = [IMAGE_NOTES[role] for role in _get_option_images(deployment, settings)]
+def _list_obsolete_subjects(deployment: Deployment, settings: Settings) -> list[str]:
+    """Return the subjects of the importer's differences that do not hold with these settings."""
+    subjects = [IMAGE_SUBJECTS[role] for role in _get_option_images(deployment, settings)]
     if settings.upgrade_first:  # the rehearsal starts with the deployment's own flags
-        kinds.append(FeatureFlagNote)
-    return tuple(kinds)
+        subjects.append(FEATURE_FLAGS)
+    return subjects
 
 
 def _get_option_images(deployment: Deployment, settings: Settings) -> dict[str, str]:
@@ -109,19 +118,20 @@ def _get_option_images(deployment: Deployment, settings: Settings) -> dict[str, 
     return images
 
 
-def _describe_images(deployment: Deployment, settings: Settings) -> Iterator[str]:
-    """Yield a sentence for each image that the deployment does not name itself."""
+def _describe_images(deployment: Deployment, settings: Settings) -> Iterator[Difference]:
+    """Yield a substitution for each image that the deployment does not name itself."""
     topology = deployment.topology
     stated_images = dict(topology.images)
     for role, image in _get_option_images(deployment, settings).items():
         if role not in stated_images:
-            yield f"{image} is the image of the {role}s ({OPTIONS[role]})."
+            yield make_substitution(f"{image} is the image of the {role}s ({OPTIONS[role]}).")
         elif image != stated_images[role]:
-            yield f"{image} replaces {stated_images[role]} ({OPTIONS[role]})."
+            yield make_substitution(f"{image} replaces {stated_images[role]} ({OPTIONS[role]}).")
 
     own_image = stated_images.get("broker")
     if own_image and settings.image not in (None, own_image) and not is_official(own_image):
-        yield UntestedPart(f"The settings, plugins and scripts that are built into {own_image} are NOT TESTED.")
+        text = f"The settings, plugins and scripts that are built into {own_image} are NOT TESTED."
+        yield make_substitution(text, effect=Effect.UNTESTED)
 
     yield from describe_broker_image(settings, topology, deployment)
 

@@ -10,7 +10,7 @@ from pytest_rmqha.deployment.copy.variable_gaps import VariableGap, find_blamed_
 from pytest_rmqha.errors import GapInCopy, StackNotUp
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.findings import ERROR, UNCHECKED, Finding
-from pytest_rmqha.model.findings.missing_part import MissingPart
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, make_missing_part
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.topology import BalancerSpec
 from pytest_rmqha.rules.preflight.checker_output import is_about_syntax
@@ -57,12 +57,12 @@ def excusing_start(gaps: Sequence[VariableGap]) -> Iterator[None]:
         raise
 
 
-def list_missing_variables(gaps: Iterable[VariableGap]) -> list[MissingPart]:
+def list_missing_variables(gaps: Iterable[VariableGap]) -> list[Difference]:
     """Return the variables on which a promise depends."""
     parts = []
     for gap in gaps:
         if gap.affects_promises:
-            parts.append(MissingPart(kind="variable", name=gap.variable.name, version="", location=gap.location))
+            parts.append(make_missing_part(DifferenceKind.VARIABLE, gap.variable.name, gap.location))
     return list(dict.fromkeys(parts))
 
 

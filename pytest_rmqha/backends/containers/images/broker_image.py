@@ -9,10 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.backends.containers.images import store
-from pytest_rmqha.deployment.deployment import BrokerSoftware, Deployment, UsualSubstitution
+from pytest_rmqha.deployment.deployment import BrokerSoftware, Deployment
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model import releases
+from pytest_rmqha.model.findings.difference import Difference, Effect, make_substitution
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.image_spec import PACKAGED, find_packaged_series, official_image
 from pytest_rmqha.settings.settings import Settings, image_overrides, list_image_specs
@@ -49,7 +50,7 @@ def _permits_transient_queues(image: str) -> bool:
     return series is not None and PACKAGED[series].permits_transient_queues
 
 
-def describe_broker_image(settings: Settings, topology: Topology, deployment: Deployment) -> Iterator[str]:
+def describe_broker_image(settings: Settings, topology: Topology, deployment: Deployment) -> Iterator[Difference]:
     """Yield a sentence for the choice of the image, and for each of its defaults that the run undoes."""
     spec = next(spec for spec in list_image_specs(settings, topology) if spec.role == "broker")
     packaged_series = find_packaged_series(spec.tag)
@@ -71,9 +72,10 @@ def describe_broker_image(settings: Settings, topology: Topology, deployment: De
         elif packaged_series:
             choice += " It is Debian's build."
         is_other_build = runs_debian_build and not packaged_series
-        yield choice if is_other_build else UsualSubstitution(choice)
+        yield make_substitution(choice, effect=Effect.NAMED if is_other_build else Effect.ROUTINE)
     if packaged_series and _permits_transient_queues(spec.tag) and not runs_debian_build:
-        yield UsualSubstitution(f"Unless your files set it, upstream's default replaces Debian's: {UPSTREAM_DEFAULT}.")
+        text = f"Unless your files set it, upstream's default replaces Debian's: {UPSTREAM_DEFAULT}."
+        yield make_substitution(text, effect=Effect.ROUTINE)
     if not packaged_series and hides_image_settings(settings, topology, deployment):
         text = "The image's own files in /etc/rabbitmq/conf.d are hidden; the official ones open guest to the network."
-        yield UsualSubstitution(text)
+        yield make_substitution(text, effect=Effect.ROUTINE)

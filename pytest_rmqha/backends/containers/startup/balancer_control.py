@@ -14,11 +14,11 @@ from pytest_rmqha.backends.containers.network.hosts import SWITCH
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.base.waiting import await_match, matches_in_time, seconds
 from pytest_rmqha.errors import HarnessError, StackNotUp
-from pytest_rmqha.model.findings.missing_part import MissingPart
+from pytest_rmqha.model.findings.stored_differences import StoredAsMissingPart
 
 GAPS_FILE = "/run/rmqha/gaps.json"
 """The switch keeps the gaps here, for a run that reuses the stack."""
-_GAPS = TypeAdapter(list[MissingPart])
+_GAPS = TypeAdapter(list[StoredAsMissingPart])
 
 
 def confirm_scripts(stack: Parts, check: Callable[[], None]) -> None:
@@ -47,7 +47,7 @@ def confirm_scripts(stack: Parts, check: Callable[[], None]) -> None:
         if stack.replaced_checks != replaced_before:
             _restart_with_replaced_checks(stack)
 
-    gaps = [part for part in stack.missing_parts if part.is_on_balancer]
+    gaps = [part for part in stack.missing_parts if not part.broker_version]
     if gaps:
         stack.engine.put(SWITCH, [FileToPut(GAPS_FILE, _GAPS.dump_json(gaps))])
 

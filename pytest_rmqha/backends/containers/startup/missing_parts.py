@@ -24,7 +24,7 @@ from pytest_rmqha.formats.references import (
     find_erlang_strings,
     find_paths_in_value,
 )
-from pytest_rmqha.model.findings.missing_part import MissingPart
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, make_missing_part
 from pytest_rmqha.stack.node import Node
 
 ADD_PLUGIN = (
@@ -76,7 +76,7 @@ def record_missing_parts(stack: Parts) -> None:
                 stack.missing_parts.append(part)
 
 
-def find_missing_parts(node: Node, files: Sequence[ConfigFile]) -> Iterator[MissingPart]:
+def find_missing_parts(node: Node, files: Sequence[ConfigFile]) -> Iterator[Difference]:
     """Yield the enabled plugins that do not run on a broker, and the absent files that its settings name."""
     references = _list_named_files(files)
     answers = _inspect(node, [reference.path for reference in references])
@@ -85,12 +85,12 @@ def find_missing_parts(node: Node, files: Sequence[ConfigFile]) -> Iterator[Miss
     stated_plugins, _ = read_enabled_plugins(files) or (set(), "")
     enabled = {name.strip("'") for name in stated_plugins}.union(answers["enabled"]) - {"", "ALL"}
     for plugin in sorted(enabled.difference(answers["running"])):
-        yield MissingPart(kind="plugin", name=plugin, version=version, location=_locate_plugin(plugin, files))
+        yield make_missing_part(DifferenceKind.PLUGIN, plugin, _locate_plugin(plugin, files), broker_version=version)
 
     for position in answers["absent"]:
         file, line, path = references[int(position)]
         location = locate_line(file, line, f"the copy does not have {path}", fix=ADD_FILE)
-        yield MissingPart(kind="file", name=path, version=version, location=location)
+        yield make_missing_part(DifferenceKind.FILE, path, location, broker_version=version)
 
 
 def _list_named_files(files: Sequence[ConfigFile]) -> list[PathReference]:

@@ -17,7 +17,6 @@ from typing import Any
 
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.text.advice import Command, advise, quote_path, quote_word
-from pytest_rmqha.deployment.deployment import UntestedPart
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import BROKER_TARGETS
 from pytest_rmqha.formats.rabbitmq.broker_environment import BROKER_HOME
@@ -37,6 +36,7 @@ from pytest_rmqha.importers.kubernetes.pod.bitnami import (
     SUBSTITUTION,
     format_plugins,
 )
+from pytest_rmqha.model.findings.difference import Effect
 
 GENERATED_SETTINGS = f"{INSTALLATION}/etc/rabbitmq/rabbitmq.conf"
 LAST_PUBLIC_SERIES = "4.1"
@@ -174,17 +174,17 @@ def _translate(context: ImportContext, broker: Candidate) -> Candidate:
     variables = {name: value for name, value in broker.environment.items() if value}
     for name in _ACTION_VARIABLES:
         if _is_set(variables, name):
-            context.notes.substitute(UntestedPart(f"{name} has no effect in the copy, and is NOT TESTED."), broker.name)
+            context.notes.substitute(
+                f"{name} has no effect in the copy, and is NOT TESTED.", broker.name, effect=Effect.UNTESTED
+            )
 
     if any(is_within(target, [_UNREAD_FOLDER]) for target in broker.targets):
         sentence = f"the files in {_UNREAD_FOLDER} have no effect, because the image reads {MOUNTED_SETTINGS}."
         context.notes.assume(sentence, broker.name)
 
     if any(is_within(target, [_INIT_SCRIPTS_FOLDER]) for target in broker.targets):
-        sentence = UntestedPart(
-            f"the scripts in {_INIT_SCRIPTS_FOLDER} do not run, so any settings that they write are NOT TESTED."
-        )
-        context.notes.substitute(sentence, broker.name)
+        sentence = f"the scripts in {_INIT_SCRIPTS_FOLDER} do not run, so any settings that they write are NOT TESTED."
+        context.notes.substitute(sentence, broker.name, effect=Effect.UNTESTED)
 
     moved = _move_mounts(context, broker)
     if BROKER_TARGETS["rabbitmq.conf"] not in moved.targets:

@@ -15,11 +15,11 @@ from pytest_rmqha.base.text.advice import (
     Draft,
     advise,
 )
-from pytest_rmqha.deployment.deployment import BrokerImageNote
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.compose.candidate import Candidate, split_image
 from pytest_rmqha.importers.compose.container_settings import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.importers.notes import Notes
+from pytest_rmqha.model.findings.difference import BROKER_IMAGE
 from pytest_rmqha.model.releases import parse_release
 from pytest_rmqha.model.releases.series import SERIES, is_patch_release, parse_version
 
@@ -67,10 +67,10 @@ def choose_broker_image(brokers: Sequence[Candidate], stated_version: str, notes
     image, version = choose_management_image(image, stated_version, notes)
     for broker in brokers:
         if broker.replaced_image:
-            notes.substitute(BrokerImageNote(f"{image} replaces {broker.replaced_image}."), broker.name)
+            notes.substitute(f"{image} replaces {broker.replaced_image}.", broker.name, subject=BROKER_IMAGE)
         elif broker.image != image:
             reason = "" if "management" in broker.image else ", because the checks read the management API"
-            notes.substitute(BrokerImageNote(f"{image} replaces {broker.image}{reason}."), broker.name)
+            notes.substitute(f"{image} replaces {broker.image}{reason}.", broker.name, subject=BROKER_IMAGE)
     return BrokerImageChoice(image, version)
 
 
@@ -118,7 +118,7 @@ def choose_management_image(official_image: str, stated_version: str, notes: Not
         version = stated_version
     elif is_floating_tag:
         text = f"{official_image} is RabbitMQ {version}. The tag floats; state 'version:' in rmqha.yaml to pin it."
-        notes.assume(BrokerImageNote(text))
+        notes.assume(text, subject=BROKER_IMAGE)
 
     image = name_management_image(official_image, number)
     if image == f"{repository}:{tag}":

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.deployment.deployment import ImageFile, UntestedPart
+from pytest_rmqha.deployment.deployment import ImageFile
 from pytest_rmqha.importers.common.listing import read_head
 from pytest_rmqha.importers.common.versions import NamedVersion, find_named_version, is_too_old
 from pytest_rmqha.importers.compose.candidate import Candidate, mentions, split_image
@@ -17,6 +17,7 @@ from pytest_rmqha.importers.compose.context import ImportContext
 from pytest_rmqha.importers.compose.images.broker_image import is_official, read_version
 from pytest_rmqha.importers.compose.members.mounts import is_within
 from pytest_rmqha.importers.compose.roles import is_broker
+from pytest_rmqha.model.findings.difference import Effect
 from pytest_rmqha.model.releases.series import parse_version
 
 _OFFICIAL_IMAGES = ("haproxy", "nginx", "rabbitmq")
@@ -134,11 +135,11 @@ def replace_old_image(context: ImportContext, broker: Candidate) -> Candidate:
             mounts.append({"type": "bind", "source": str(file.origin), "target": file.target})
     lost_parts = "scripts, variables and plugins" if broker.stage else "settings, scripts and plugins"
     context.notes.substitute(
-        UntestedPart(f"The {lost_parts} that are built into the brokers' old image are NOT TESTED.")
+        f"The {lost_parts} that are built into the brokers' old image are NOT TESTED.", effect=Effect.UNTESTED
     )
     if broker.stage:
         context.notes.substitute(
-            UntestedPart("Any settings that a RUN step or the base of that image writes are NOT TESTED.")
+            "Any settings that a RUN step or the base of that image writes are NOT TESTED.", effect=Effect.UNTESTED
         )
     if broker.body.keys() & {"command", "entrypoint"}:
         context.notes.substitute("the copy runs without the service's command and entrypoint.", broker.name)

@@ -15,7 +15,7 @@ from pytest_rmqha.base.text.advice import (
     advise,
     quote_path,
 )
-from pytest_rmqha.deployment.deployment import BrokerImageNote, Service
+from pytest_rmqha.deployment.deployment import Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.importers.common.discovery import HostReference
@@ -51,6 +51,7 @@ from pytest_rmqha.importers.compose.roles import (
 from pytest_rmqha.importers.compose.selection.files import UNSET
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import StatedRole
+from pytest_rmqha.model.findings.difference import BROKER_IMAGE
 from pytest_rmqha.model.topology import HAPROXY
 
 
@@ -133,7 +134,7 @@ def _read_own_version(context: ImportContext, broker: Candidate, notes: Notes) -
     installed = find_installed_version(context, broker)
     if installed is None:
         return read_version(broker.image)
-    notes.assume(BrokerImageNote(f"The brokers run RabbitMQ {installed.version}, which {installed.place} names."))
+    notes.assume(f"The brokers run RabbitMQ {installed.version}, which {installed.place} names.", subject=BROKER_IMAGE)
     return installed.version
 
 

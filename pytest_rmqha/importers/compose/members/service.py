@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.base.masking.known import learn
-from pytest_rmqha.deployment.deployment import ImageFile, Service, UsualSubstitution
+from pytest_rmqha.deployment.deployment import ImageFile, Service
 from pytest_rmqha.deployment.files.passwords import extract_secrets
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile
@@ -30,6 +30,7 @@ from pytest_rmqha.importers.compose.members.mounts import (
 )
 from pytest_rmqha.importers.compose.selection.files import EXAMPLES, FOLDER, MISSING
 from pytest_rmqha.importers.notes import Notes
+from pytest_rmqha.model.findings.difference import Effect
 
 KEPT_KEYS = (
     "command",
@@ -198,7 +199,7 @@ def _note_differences(name: str, body: Mapping[str, Any], notes: Notes) -> None:
     if platform := body.get("platform"):
         notes.substitute(f"the copy runs on the engine's own platform, whether or not that is {platform}.", name)
     if body.get("ports"):
-        notes.substitute(UsualSubstitution("no port is published."), name)
+        notes.substitute("no port is published.", name, effect=Effect.ROUTINE)
 
 
 def _read_restart(body: Mapping[str, Any]) -> str:

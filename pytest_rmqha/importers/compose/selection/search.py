@@ -13,7 +13,6 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from pytest_rmqha.base.masking.known import exempt_path
-from pytest_rmqha.deployment.deployment import UntestedPart
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.compose.env_files import load_variables
 from pytest_rmqha.formats.compose.syntax import load_file
@@ -25,6 +24,7 @@ from pytest_rmqha.importers.compose.selection.outline import ProjectOutline, rea
 from pytest_rmqha.importers.compose.selection.related_files import add_related_files
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import FILE_NAME, Overrides
+from pytest_rmqha.model.findings.difference import Effect
 from pytest_rmqha.model.findings.notes import format_list
 
 _PATH_SEPARATOR = re.compile("[:;]")
@@ -97,7 +97,9 @@ def _search_for_files(folder: Path, overrides: Overrides, notes: Notes) -> tuple
 
     untested = [project.describe(folder) for project in projects if project is not chosen]
     if untested:
-        notes.assume(UntestedPart(f"The project is {chosen.format_name(folder)}. Not tested: {format_list(untested)}."))
+        notes.assume(
+            f"The project is {chosen.format_name(folder)}. Not tested: {format_list(untested)}.", effect=Effect.UNTESTED
+        )
     elif not is_standard:
         notes.assume(f"The project is {chosen.format_name(folder)}.")
     return chosen.files

@@ -59,7 +59,7 @@ def test_other_faults_are_judged_despite_a_gap_which_is_recorded_once(running):
     running.upkeep.before_fault(fault)
     running.upkeep.after_fault(fault)
 
-    assert [part.name for part in running.upkeep.missing_parts] == ["hand-over"]
+    assert [part.subject for part in running.upkeep.missing_parts] == ["hand-over"]
 
 
 def test_repair_starts_keepalived_and_reports_that_nothing_else_would(running, clock):

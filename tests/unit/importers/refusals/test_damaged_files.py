@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.backends.common.files import load_configuration
-from pytest_rmqha.deployment.deployment import UntestedPart
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.findings.difference import Effect
 from pytest_rmqha.settings.inputs import read_topology
 from pytest_rmqha.settings.settings import resolve_without_ini
 from tests.support.inputs.fix_folders import EXAMPLES
@@ -165,9 +165,9 @@ def test_refusal_of_a_folder_names_its_damaged_yaml(load):
     ],
 )
 def test_file_that_may_be_an_input_is_named(load, example, name, text):
-    [assumption] = [sentence for sentence in load(example, {name: text}).assumptions if name in sentence]
+    [assumption] = [each for each in load(example, {name: text}).differences if name in each.text]
 
-    assert isinstance(assumption, UntestedPart)
+    assert assumption.effect is Effect.UNTESTED
 
 
 @pytest.mark.parametrize("example", [SERVERS, COMPOSE, KUBERNETES])

@@ -11,7 +11,7 @@ import pytest
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.cli.output.json_document import describe_result
 from pytest_rmqha.importers.describe import Description
-from pytest_rmqha.model.findings.missing_part import MissingPart
+from pytest_rmqha.model.findings.difference import DifferenceKind, make_missing_part
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
 from pytest_rmqha.report.ci.annotations import Checkout, build_annotations, format_github, format_gitlab
 from pytest_rmqha.report.ci.markdown import format_markdown
@@ -65,7 +65,11 @@ SAMPLES = {
     "gaps": make_manifest(
         replace(make_record("N1"), notes=(PORTS,)),
         deployment=DEPLOYMENT,
-        missing_parts=[MissingPart("plugin", "my_plugin", "4.3.6", Location("enabled_plugins", 1))],
+        missing_parts=[
+            make_missing_part(
+                DifferenceKind.PLUGIN, "my_plugin", Location("enabled_plugins", 1), broker_version="4.3.6"
+            )
+        ],
         not_reached=["t.py::test_last"],
         left_out=[
             leave_out("N2", Reason("not chosen", "not_selected")),

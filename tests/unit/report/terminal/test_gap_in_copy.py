@@ -1,7 +1,7 @@
 """The terminal names a gap as the copy's, with its lines and the way to fill it."""
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.model.findings.missing_part import MissingPart
+from pytest_rmqha.model.findings.difference import DifferenceKind, make_missing_part
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.model import Error
 from pytest_rmqha.results.verdict.assessment import assess
@@ -13,7 +13,7 @@ PASSED = record("G6", check("delivery", "passed"))
 
 def make_gap(file, program="nmap"):
     location = Location(file, 2, why=f"the copy does not have {program}", fix="Add it.")
-    return MissingPart(kind="program", name=program, version="", location=location)
+    return make_missing_part(DifferenceKind.PROGRAM, program, location)
 
 
 EAST = make_gap("east/probe.sh")

@@ -15,8 +15,8 @@ import pytest_rmqha
 from pytest_rmqha import cli
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS
+from pytest_rmqha.model.findings.difference import DifferenceKind, make_missing_part
 from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN, Extent
-from pytest_rmqha.model.findings.missing_part import MissingPart
 from pytest_rmqha.model.findings.notes import KNOWN_RISK, Note
 from pytest_rmqha.model.findings.verdict import FINISHES, SAFETY_IS_CHECKED
 from pytest_rmqha.report.terminal.comparison import format_comparison
@@ -92,7 +92,13 @@ LIMITS = {
     "killed at its end": {"unfinished": True, "exit_status": None},
     "crashed": {"exit_status": 3},
     "gap of a worker": {"gaps": [Gap("worker 2 has not answered")], "exit_status": 1},
-    "missing part": {"missing_parts": [MissingPart("plugin", "rabbitmq_shovel", "3.10", Location("enabled_plugins"))]},
+    "missing part": {
+        "missing_parts": [
+            make_missing_part(
+                DifferenceKind.PLUGIN, "rabbitmq_shovel", Location("enabled_plugins"), broker_version="3.10"
+            )
+        ]
+    },
 }
 """What else can keep a run from being SAFE."""
 

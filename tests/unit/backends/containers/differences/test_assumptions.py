@@ -86,7 +86,7 @@ def name_blocking(assumptions):
     ],
 )
 def test_what_the_start_or_a_check_newly_needs_blocks(change, name, position, command, find_new):
-    (assumption,) = [each for each in find_new(change) if each.host == "east" and not each.is_invented]
+    (assumption,) = [each for each in find_new(change) if each.host == "east" and not each.is_always_named]
 
     assert assumption.is_blocking
     assert assumption.name == f"{name} on east"

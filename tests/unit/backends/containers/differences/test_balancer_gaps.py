@@ -43,7 +43,7 @@ COPY_OR_BUILD = (
 
 
 def list_gaps(running):
-    return [(gap.kind, gap.name, gap.location.position, gap.location.fix) for gap in find_gaps(running.finders)]
+    return [(gap.kind, gap.subject, gap.location.position, gap.location.fix) for gap in find_gaps(running.finders)]
 
 
 def test_passing_checks_have_no_gap(tmp_path):
@@ -146,7 +146,7 @@ def test_program_that_the_compose_image_lacks_too_is_no_gap(changes, own_image_l
     running.write_error("east", NO_NMAP)
     running.absent.add("/usr/bin/nmap")
 
-    assert [gap.name for gap in find_gaps(running.finders)] == ([] if own_image_lacks_it else ["probe"])
+    assert [gap.subject for gap in find_gaps(running.finders)] == ([] if own_image_lacks_it else ["probe"])
 
 
 def test_check_of_a_container_that_has_its_programs_and_fails_is_no_gap(tmp_path):
@@ -207,7 +207,7 @@ def test_advice_depends_on_the_kind_of_the_missing_program(program, advice, tmp_
 
     (gap,) = running.finders[0].find_missing_programs()
 
-    assert (gap.name, gap.location.fix) == (program, advice)
+    assert (gap.subject, gap.location.fix) == (program, advice)
 
 
 def test_advice_for_a_container_mentions_no_folder_of_a_host(tmp_path, monkeypatch):
@@ -224,7 +224,7 @@ def test_compiled_program_is_a_gap_even_in_a_collected_folder(tmp_path):
 
     (gap,) = find_gaps(running.finders)
 
-    assert (gap.name, gap.location.position) == ("probe", f"{EAST}:2")
+    assert (gap.subject, gap.location.position) == ("probe", f"{EAST}:2")
 
 
 def test_absent_user_of_a_notify_command_does_not_hide_the_gap_of_a_check(tmp_path):
@@ -261,7 +261,7 @@ def test_real_shell_reports_a_missing_program_at_its_line(shell, line, tmp_path,
     status, (gap,) = run_redirected(shell, line, tmp_path, monkeypatch)
 
     assert status == 127
-    assert (gap.name, gap.location.position) == ("nmap", f"{SCRIPT}:2")
+    assert (gap.subject, gap.location.position) == ("nmap", f"{SCRIPT}:2")
 
 
 @pytest.mark.parametrize("shell", ["bash", "dash"])
@@ -276,5 +276,5 @@ def test_tail_of_an_unquoted_password_is_not_named_as_a_program(tmp_path):
 
     (gap,) = running.finders[0].find_missing_programs()
 
-    assert (gap.name, gap.location.why) == ("a program", "the copy does not have a program")
+    assert (gap.subject, gap.location.why) == ("a program", "the copy does not have a program")
     assert "Tail77q" not in gap.location.fix

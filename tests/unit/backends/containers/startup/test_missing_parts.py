@@ -29,7 +29,7 @@ PLUGIN = {
 def find(answer, name, text):
     node = SimpleNamespace(evaluate=lambda _: f"[{answer}]")
     parts = find_missing_parts(node, [make_config_file(name, text)])
-    return [(part.kind, part.name, part.location.line) for part in parts]
+    return [(part.kind, part.subject, part.location.line) for part in parts]
 
 
 def test_enabled_plugin_that_does_not_run_is_missing_at_its_line():
@@ -53,7 +53,7 @@ def test_named_file_is_missing_but_a_log_folder_is_not_asked_for():
 
     (part,) = find_missing_parts(node, [settings])
 
-    assert (part.kind, part.name, part.location.line) == ("file", "/etc/key.pem", 2)
+    assert (part.kind, part.subject, part.location.line) == ("file", "/etc/key.pem", 2)
     assert base64.b64encode(b"/srv/out").decode() not in questions[0]
 
 
@@ -83,7 +83,7 @@ def test_merge_keeps_the_missing_part_of_any_run():
     merged = parse(merge(runs, "both"))
     merged_workers = merge_workers([parse(run) for run in runs])
 
-    assert ([part.name for part in merged.missing_parts], merged.exit_status) == (["my_plugin"], 1)
+    assert ([part.subject for part in merged.missing_parts], merged.exit_status) == (["my_plugin"], 1)
     assert [part["name"] for part in merged_workers.facts["missing_parts"]] == ["my_plugin"]
 
 
@@ -101,7 +101,7 @@ def list_missing(name, text):
         return RUNNING + "".join(f",{{absent,{position}}}" for position in range(len(paths)))
 
     parts = find_missing_parts(SimpleNamespace(evaluate=evaluate), [make_config_file(name, text)])
-    return [(part.name, part.location.line) for part in parts]
+    return [(part.subject, part.location.line) for part in parts]
 
 
 @pytest.mark.parametrize("folder", ["/run/secrets", "/data", "/certs", "/var/lib/rabbitmq", "/etc/log-keys"])

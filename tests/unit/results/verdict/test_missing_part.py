@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.model.findings.missing_part import MissingPart, format_parts
+from pytest_rmqha.model.findings.difference import DifferenceKind, format_parts, make_missing_part
 from pytest_rmqha.results.known.comparison import has_new
 from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
@@ -14,7 +14,8 @@ PASSED = record("G6", check("delivery", "passed"))
 
 
 def make_part(kind, name, file, version=""):
-    return MissingPart(kind, name, version, Location(file, 2, "the copy lacks it", fix="Add it."))
+    location = Location(file, 2, "the copy lacks it", fix="Add it.")
+    return make_missing_part(DifferenceKind(kind), name, location, broker_version=version)
 
 
 GAP = make_part("check", "probe", "east/keepalived.conf")

@@ -2,52 +2,35 @@
 
 from dataclasses import replace
 from importlib import import_module
+from pkgutil import iter_modules
 
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.rules.engine.rule import DECLARED, MAIN_FILES, Certainty, Rule
 
-TOPICS = (
+FOLDERS = ("definitions", "deployment", "haproxy", "keepalived", "rabbitmq", "text")
+"""Every module in these folders is imported, and so declares its rules. None may import names from the catalogue."""
+LEADING_TOPICS = (
     "text.characters",
     "definitions.queues",
-    "definitions.dead_lettering",
-    "definitions.dropping",
-    "definitions.importing",
-    "definitions.policies",
-    "definitions.routes",
-    "definitions.streams",
-    "definitions.users",
-    "deployment.compose",
-    "deployment.pods",
-    "deployment.redundancy",
-    "deployment.replication",
-    "deployment.start",
     "haproxy.empty_disk",
     "haproxy.checks",
     "haproxy.httpchk",
     "haproxy.start",
-    "haproxy.stats",
-    "haproxy.traffic",
     "text.ignored_text",
-    "keepalived.addresses",
-    "keepalived.commands",
-    "keepalived.failing_checks",
-    "keepalived.notify",
-    "keepalived.stopping",
-    "keepalived.takeover",
-    "keepalived.vrrp",
-    "rabbitmq.known_losses",
     "rabbitmq.quorum_size",
     "rabbitmq.settings",
-    "rabbitmq.boot",
-    "rabbitmq.default_user",
-    "rabbitmq.formation",
-    "rabbitmq.listeners",
-    "rabbitmq.partitions",
-    "rabbitmq.peers",
-    "rabbitmq.streams",
-    "text.structure",
 )
-"""The modules that declare rules. Their order decides between rules of the same rank and program."""
+"""Of rules with the same rank and program, those of these modules come first. The others follow by module name."""
+
+
+def _import_topics() -> list[str]:
+    """Import the modules that may declare rules, and return their full names in the order of their rules."""
+    topics = list(LEADING_TOPICS)
+    for folder in FOLDERS:
+        for module in iter_modules(import_module(f"{__package__}.{folder}").__path__, prefix=f"{folder}."):
+            if module.name not in topics:
+                topics.append(module.name)
+    return [import_module(f"{__package__}.{topic}").__name__ for topic in topics]
 
 
 def _share_titles_and_fixes() -> list[Rule]:
@@ -61,7 +44,7 @@ def _share_titles_and_fixes() -> list[Rule]:
 
 def _sort_rules() -> list[Rule]:
     programs = list(MAIN_FILES)
-    modules = [import_module(f"{__package__}.{topic}").__name__ for topic in TOPICS]
+    modules = _import_topics()
 
     def get_position(rule: Rule) -> tuple[int, int, int]:
         return rule.rank, programs.index(rule.program), modules.index(rule.module)

@@ -16,12 +16,12 @@ from pytest_rmqha.formats.definitions.definitions import (
     matches_queue,
     read_definitions,
 )
+from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.rules.catalogue import RULES_BY_ID
+from pytest_rmqha.rules import catalogue
 from pytest_rmqha.rules.definitions.dropping import DROPS_MESSAGES
 from pytest_rmqha.rules.definitions.replication import UNMIRRORED_QUEUE
 from pytest_rmqha.rules.engine.entries import DefinedEntry
-from pytest_rmqha.rules.engine.suspects import locate
 
 DROPPING_LIMITS = ("message-ttl", "expires", "max-length", "max-length-bytes")
 """A location of one of these names the rule for them, so that ``rmqha fix`` finds its edit."""
@@ -93,7 +93,8 @@ def omit_other_queues(
 
 
 def is_about_missing_policy(suspect: Location) -> bool:
-    return suspect.rule in RULES_BY_ID and RULES_BY_ID[suspect.rule].cause == UNMIRRORED_QUEUE
+    rule = catalogue.RULES_BY_ID.get(suspect.rule)
+    return rule is not None and rule.cause == UNMIRRORED_QUEUE
 
 
 def omit_working_policies(suspects: Sequence[Location], files: Sequence[ConfigFile]) -> list[Location]:

@@ -17,7 +17,8 @@ from pytest_rmqha.base.text.location import REJECTED_DEFINITION, Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.definitions import Entry, find_entry_line, read_definitions
-from pytest_rmqha.rules.engine.suspects import WHOLE_FILE, locate
+from pytest_rmqha.formats.findings import locate
+from pytest_rmqha.rules.engine.rule import WHOLE_FILE
 
 MAX_REASON = 300
 CORRECT_ENTRY = "Correct or remove the entry, or state the RabbitMQ series that you run with --rmq-version."

@@ -13,10 +13,10 @@ from dataclasses import dataclass, replace
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.definitions import Entry, find_entry_line, matches_queue, read_definitions
+from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.rules.engine.remedies import SET_POLICY
 from pytest_rmqha.rules.engine.subjects import name_entry
-from pytest_rmqha.rules.engine.suspects import locate
 
 HIDDEN_POLICY = "definitions.hidden-policy"
 """The ``rule`` of the line that names the applied policy, or the hidden one if no file defines the applied one."""

@@ -233,7 +233,7 @@ class Rule:
     edit: Edit | None = None  # how ``rmqha fix`` carries that out
     example: Example
     severity: Severity = Severity.OTHER  # the harm, which orders the plan; with LOSS, a run lists its fix first too
-    rank: int = 0  # suspects are listed by rank, then by ``MAIN_FILES``, then by ``catalogue.TOPICS``
+    rank: int = 0  # suspects are listed by rank, then by ``MAIN_FILES``, then by module, as ``catalogue`` says
     module: str = ""  # the module that declares it, which is filled in
 
     # To report the defect before anything has failed.

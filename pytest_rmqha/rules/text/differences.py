@@ -12,8 +12,8 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.deployment.files.passwords import extract_secrets
 from pytest_rmqha.formats.config_file import ConfigFile, get_member
+from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.formats.keepalived.parser import read
-from pytest_rmqha.rules.engine.suspects import locate
 from pytest_rmqha.rules.text.line_diff import MissingLine, NumberedLine, diff_lines
 
 Members = Mapping[str, Sequence[ConfigFile]]

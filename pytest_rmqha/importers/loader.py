@@ -31,14 +31,8 @@ from pytest_rmqha.importers.compose.project import import_compose_project
 from pytest_rmqha.importers.declared import import_config_folder, import_reference
 from pytest_rmqha.importers.importer import Importer, ImportRefused, Source
 from pytest_rmqha.importers.kubernetes.search import import_manifest_file, import_manifests, names_resource
-from pytest_rmqha.importers.overrides import (
-    FILE_NAME,
-    HAPROXY_VERSION,
-    Overrides,
-    StatedRole,
-    draft_roles,
-    read_overrides,
-)
+from pytest_rmqha.importers.overrides import FILE_NAME, HAPROXY_VERSION, Overrides, StatedRole, draft_roles
+from pytest_rmqha.importers.overrides_reader import read_overrides
 from pytest_rmqha.importers.refusals.completion import complete_advice
 from pytest_rmqha.importers.refusals.damaged_files import import_undamaged
 from pytest_rmqha.importers.refusals.unsupported import explain_cluster

@@ -26,7 +26,7 @@ from pytest_rmqha.importers.common.versions import advise_unknown_version, choos
 from pytest_rmqha.importers.compose.images.broker_image import read_version
 from pytest_rmqha.importers.importer import ImportRefused
 from pytest_rmqha.importers.kubernetes.search import explain_other_cluster
-from pytest_rmqha.importers.overrides import read_overrides
+from pytest_rmqha.importers.overrides_reader import read_overrides
 from pytest_rmqha.importers.refusals.damaged_files import reject_damaged_members
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.limit import refuse_too_many_queues

@@ -30,7 +30,7 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.importers.collected import require_collected
-from pytest_rmqha.importers.overrides import read_overrides
+from pytest_rmqha.importers.overrides_reader import read_overrides
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.releases.series import find_series
 from pytest_rmqha.model.topology import HAPROXY, Topology

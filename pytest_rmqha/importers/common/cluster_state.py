@@ -9,7 +9,8 @@ from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.importers.collected import read_collected
 from pytest_rmqha.importers.compose.images.broker_image import is_official
-from pytest_rmqha.importers.overrides import Overrides, read_overrides
+from pytest_rmqha.importers.overrides import Overrides
+from pytest_rmqha.importers.overrides_reader import read_overrides
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.difference import FEATURE_FLAGS, Difference, make_substitution
 from pytest_rmqha.model.releases.feature_flags import KNOWN_FLAGS, is_known_flag

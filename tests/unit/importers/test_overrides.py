@@ -11,7 +11,8 @@ from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.cli import main
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.loader import load_deployment
-from pytest_rmqha.importers.overrides import FILE_NAME, HostOverride, Overrides, read_overrides
+from pytest_rmqha.importers.overrides import FILE_NAME, HostOverride, Overrides
+from pytest_rmqha.importers.overrides_reader import read_overrides
 
 TEXT = (
     "version:\t3.10\ncompose:\xa0a.yaml\nvip:\nentry_port: 5000\nroles: {no: ignore}\nhosts:\n  a: {interface: ens3}\n"

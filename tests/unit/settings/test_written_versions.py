@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.backends.containers.images.store import default_series
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.importers.overrides import read_overrides
+from pytest_rmqha.importers.overrides_reader import read_overrides
 from pytest_rmqha.plugin.runtest import notes
 from pytest_rmqha.plugin.stash import RUN, SETTINGS
 from pytest_rmqha.settings.image_spec import image_specs

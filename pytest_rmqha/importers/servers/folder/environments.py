@@ -18,7 +18,7 @@ from pytest_rmqha.formats.config_file import MemberFiles, read_file
 from pytest_rmqha.importers.common.discovery import find_peers, strip_domain
 from pytest_rmqha.importers.common.listing import list_folder
 from pytest_rmqha.importers.importer import ImportRefused, Source
-from pytest_rmqha.importers.overrides import read_overrides
+from pytest_rmqha.importers.overrides_reader import read_overrides
 from pytest_rmqha.importers.servers.folder.main_files import BROKER_KINDS, MAIN_FILES, MainFile, recognise_main_file
 from pytest_rmqha.importers.servers.importer import import_servers
 from pytest_rmqha.model.findings.notes import format_list

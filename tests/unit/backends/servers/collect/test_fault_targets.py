@@ -16,7 +16,7 @@ from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.execution.lifecycle import load_files, read_settings
 from pytest_rmqha.importers.collected_model import Collected, SshAccess
 from pytest_rmqha.importers.loader import load_deployment
-from pytest_rmqha.importers.overrides import read_overrides
+from pytest_rmqha.importers.overrides_reader import read_overrides
 from tests.support.advice import User
 from tests.support.doubles.fake_servers import RECORD, install_program, make_broker
 from tests.support.doubles.fake_site import OTHER_VIP, VIP, format_instance

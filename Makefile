@@ -131,7 +131,6 @@ lint: environment  ## run ruff, import-linter and mypy
 	.venv/bin/ruff format --check .
 	.venv/bin/lint-imports --no-cache
 	.venv/bin/mypy
-	.venv/bin/mypy suites/conftest.py
 
 docs: environment  ## build the manual as a site with search, in build/site
 	.venv/bin/zensical build --strict --clean

@@ -55,7 +55,7 @@ rm -f .venv/.stamp
 .venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile -r requirements.lock
 # pip would compile on one core. mypy runs as native code. Like pip, this ignores a file that does not compile.
 # Warnings about the syntax of a dependency, such as future, are of no use here. ruff reports those about our own.
-.venv/bin/python -W ignore::SyntaxWarning -m compileall -qq -j 0 -x '/site-packages/mypyc?/' .venv/lib pytest_rmqha suites/experiments || true
+.venv/bin/python -W ignore::SyntaxWarning -m compileall -qq -j 0 -x '/site-packages/mypyc?/' .venv/lib pytest_rmqha suites || true
 .venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --no-build-isolation -e .
 echo "$stamp" >.venv/.stamp
 say ".venv is ready"

@@ -21,9 +21,9 @@ from pytest_rmqha.scenarios.stage import Stage
 def measure(stage: Stage, *, everywhere: bool) -> str:
     """Cut the power of one host, or of all, under load. Return a line with the losses of each queue."""
     # These can be imported only after main() has added suites/ to the path.
-    from experiments.restart.power_cut import cut_power_under_load
-    from experiments.restart.power_cut_loss import measure_age
-    from experiments.workloads.queue_load import to_target
+    from pytest_rmqha.scenarios.user_queues.queue_load import to_target
+    from suites.restart.power_cut import cut_power_under_load
+    from suites.restart.power_cut_loss import measure_age
 
     cluster = stage.cluster
     home = stage.cluster.nodes[0]

@@ -50,7 +50,7 @@ conditions; `--scenario=ID --plan -v` lists those tests.
 TABLE_HEADER = """| id | title | kind | profile | topology | RabbitMQ | servers |
 |---|---|---|---|---|---|---|"""
 
-CHAPTER_OF_FILE = re.compile(r"test_(\d+)_")  # test_3_partitions.py
+CHAPTER_OF_FILE = re.compile(r"test_(\d+)_")  # partitions/test_isolated_broker.py
 ON_REQUEST = ("campaign", "replay", "rollout")
 """Requirements that an option meets, whatever the stack."""
 REQUESTED_BY = {

@@ -6,32 +6,25 @@ A ``Backend`` creates a stack, and ``ManagedStack`` is the life cycle of that st
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol, cast
+from typing import Protocol
 
-from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.checkers.audit.logs import AllowedLog, BrokerBugs
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.findings import Finding
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.runs.records import Facts
-from pytest_rmqha.rollout.state import State
-from pytest_rmqha.rollout.steps import RolloutStep
+from pytest_rmqha.rollout.control import RolloutControl
 from pytest_rmqha.scenarios.leased_stack import Disposable, LeasedStack
-from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.settings.settings import Settings
-from pytest_rmqha.stack.node import Node
-from pytest_rmqha.upgrade.backup import RejectedEntry
-from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule
-from pytest_rmqha.upgrade.steps import UpgradeStep
+from pytest_rmqha.upgrade.control import UpgradeControl
 
 OPTIONAL_CAPABILITIES = {
     "disposable": "a disposable stack or Toxiproxy",
@@ -43,124 +36,12 @@ OPTIONAL_CAPABILITIES = {
 
 
 @dataclass(frozen=True)
-class Release:
-    """A configuration, and the images that were built from it, by service."""
-
-    configuration: Configuration
-    built_images: Mapping[str, str]
-
-
-@dataclass(frozen=True)
 class MachineSize:
     """The machine on which a back end starts stacks. ``memory`` is its total, in bytes."""
 
     cores: int
     memory: int
     kernel: str
-
-
-@dataclass(frozen=True)
-class FileCheck:
-    """What a version of RabbitMQ rejects in the files, and whether it accepts them without the rejected lines."""
-
-    rejected: tuple[Finding, ...]
-    can_continue: bool
-    premature: tuple[Finding, ...] = ()
-    """The rejected lines of ``--rmq-new-config`` that the target accepts. They are not among ``rejected``."""
-
-
-class ChangeControl(Protocol):
-    """Takes a stack that runs the ``deployed`` release to the ``tested`` one. It is ``Stage.rollout``."""
-
-    @property
-    def deployed(self) -> Release:
-        """The release from which the change starts."""
-
-    @property
-    def tested(self) -> Release:
-        """The release to which the change leads."""
-
-    def import_definitions(self, release: Release) -> str:
-        """Copy the release's definitions to the brokers and import them. Return what was rejected, if anything."""
-
-    def install(self, step: RolloutStep) -> None:
-        """Put the step's files on the running member. Its programs read them when they reload or start."""
-
-    def prepare_start(self, step: RolloutStep, release: Release, *, is_installed: bool = True) -> None:
-        """Complete the change of a stopped member, and leave it stopped.
-
-        ``is_installed`` says whether ``install`` has already given it the step's files.
-        """
-
-
-class RolloutControl(ChangeControl, Protocol):
-    """Controls the rollout of new files, and their rollback."""
-
-    @property
-    def deployed_state(self) -> State:
-        """The state of the stack after a fresh boot of the deployed release."""
-
-    @property
-    def tested_state(self) -> State:
-        """The state of the stack after a fresh boot of the tested release."""
-
-    @property
-    def booted_at(self) -> float:
-        """The time at which the rebuild with the deployed release began."""
-
-
-class UpgradeControl(ChangeControl, Protocol):
-    """Controls an upgrade. Only ``complete`` accepts a step that installs no version."""
-
-    @property
-    def steps(self) -> tuple[UpgradeStep, ...]: ...
-
-    @property
-    def precedes_gate(self) -> bool:
-        """Whether the other scenarios are to run on the upgraded cluster."""
-
-    @property
-    def alert_rules(self) -> tuple[AlertRule, ...]:
-        """The rules of ``--rmq-alerts``."""
-
-    def get_image(self, step: UpgradeStep) -> str: ...
-    def get_files(self, step: UpgradeStep) -> Configuration: ...
-    def admit_harness(self) -> None:
-        """Give the run's own user access to the vhosts that an import has added."""
-
-    def read_versions(self, step: UpgradeStep) -> tuple[str, str]:
-        """Return the exact versions of RabbitMQ and Erlang that the step installs."""
-
-    def check_files(self, step: UpgradeStep) -> FileCheck:
-        """Let the step's version check its files, and leave out of them what it rejects."""
-
-    def omit_rejected_definitions(self, node: Node) -> Location | None:
-        """If the broker has failed to boot on its definitions, empty them from now on, and return the entry."""
-
-    def reinstall(self, step: UpgradeStep, node: Node) -> None:
-        """Stop a broker that has failed to boot, and give it the step's version and files again."""
-
-    def restore_export(self, node: Node) -> list[RejectedEntry]:
-        """Import the broker's export into a new broker of its version, and return what that one rejects."""
-
-    def complete(self, step: UpgradeStep) -> None:
-        """Record that the cluster has the step's release series and metadata store."""
-
-    def adopt_target(self) -> None:
-        """Make the upgraded cluster the one under test, so that a rebuild has the new version too."""
-
-
-def get_change(stage: Stage) -> ChangeControl:
-    """Return the control of the scenario's rollout or upgrade. The scenario's markers decide which it has."""
-    return cast(ChangeControl, stage.rollout)
-
-
-def get_rollout(stage: Stage) -> RolloutControl:
-    return cast(RolloutControl, stage.rollout)
-
-
-def get_upgrade(stage: Stage) -> UpgradeControl:
-    return cast(UpgradeControl, stage.rollout)
 
 
 class Rebuildable(Disposable, Protocol):

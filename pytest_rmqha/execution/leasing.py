@@ -32,23 +32,19 @@ from pytest_rmqha.errors import (
     keep_unexplained_error,
 )
 from pytest_rmqha.execution.experiments.abnormal_state import find_single_copies
-from pytest_rmqha.execution.experiments.failure_causes import (
-    add_diagnosis,
-    blame_version,
-    explain_by_known_bugs,
-    explain_unsteady_state,
-)
+from pytest_rmqha.execution.experiments.failure_causes import explain_by_known_bugs, explain_unsteady_state
 from pytest_rmqha.execution.overload import raise_if_out_of_memory
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.verdict import LOGS, RECOVERS, Outcome
+from pytest_rmqha.scenarios.checks import add_diagnosis
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
 from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.stack.steady import ORDINARY_SUFFIX, VHOST_PREFIX
 from pytest_rmqha.workload.session_wire import SessionWire
 
-__all__ = ["ENDS_THE_SESSION", "LOGS", "Withdrawn", "add_diagnosis", "blame_version", "explain_by_known_bugs", "lease"]
+__all__ = ["ENDS_THE_SESSION", "LOGS", "Withdrawn", "explain_by_known_bugs", "lease"]
 
 STEADY_BEFORE = seconds(60)
 STEADY_AFTER = seconds(60)

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import replace
 from typing import NamedTuple
 
 from pytest_rmqha.backends import machine
@@ -19,6 +18,7 @@ from pytest_rmqha.backends.cpu import CpuTimes as CpuTimes
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import is_timeout
+from pytest_rmqha.checkers.time_limits import excuse_time_limit, explain_overload
 from pytest_rmqha.checkers.verdict import HOOKS, install_hook
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
@@ -176,34 +176,6 @@ def describe_overload_so_far(stage: Stage) -> str:
 
 def has_lost(histories: Iterable[History]) -> bool:
     return any(stream.lost.count() for history in histories for stream in history.streams)
-
-
-def is_timed(verdict: Verdict) -> bool:
-    """Return whether a slow machine could make this check fail."""
-    if verdict.is_safety:
-        return False
-    has_time_limit = verdict.unit == "s" and bool(verdict.budget)
-    return verdict.depends_on_timing or has_time_limit
-
-
-def excuse_time_limit(verdict: Verdict, overload: str) -> Verdict:
-    """Make a missed time limit undecided. A check that does not depend on timing fails regardless."""
-    if not overload or verdict.outcome is not Outcome.BROKEN or not is_timed(verdict):
-        return verdict
-    reason = explain_overload(overload, verdict.reason)
-    return replace(
-        verdict,
-        outcome=Outcome.UNDECIDED,
-        reason=reason,
-        measured=None,
-        excused_value=verdict.measured,
-        locations=(),
-        blames_machine=True,
-    )
-
-
-def explain_overload(overload: str, observed: str) -> str:
-    return f"{overload}. Observed: {observed}"
 
 
 class MemoryKillWatch:

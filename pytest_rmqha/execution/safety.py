@@ -35,6 +35,7 @@ from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.model.findings.notes import format_count, format_list
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
+from pytest_rmqha.scenarios.oracle import choose_loss_symptom
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.steady import is_of_ordinary_clients
 from pytest_rmqha.workload.history import History
@@ -229,12 +230,6 @@ def _list_expected_splits(stage: Stage) -> Iterator[Window]:
         later_heals = [heal for heal in heals if heal.subject == injection.subject and heal.at > injection.at]
         ends = [heal.ended for heal in later_heals]
         yield injection.at, min(ends, default=math.inf)  # a fault that was never healed has no end
-
-
-def choose_loss_symptom(stage: Stage) -> Symptom:
-    """Return a symptom that includes the partition strategy only if the scenario has cut links between brokers."""
-    has_partition = any(Symptom.HEALED in fault.measures for fault in stage.chaos.confirmed)
-    return Symptom.LOSS if has_partition else Symptom.FAILOVER_LOSS
 
 
 def _diagnose(stage: Stage, verdict: Verdict, symptom: Symptom) -> Verdict:

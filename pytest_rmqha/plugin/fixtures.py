@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from pytest_rmqha.model.budgets import Budgets
     from pytest_rmqha.model.releases.series import Series
     from pytest_rmqha.model.topology import Topology
+    from pytest_rmqha.scenarios.checks import Diagnoser
     from pytest_rmqha.scenarios.stage import Stage
     from pytest_rmqha.settings.settings import Settings
     from pytest_rmqha.stack.applications.application import Application
@@ -32,7 +33,6 @@ if TYPE_CHECKING:
     from pytest_rmqha.stack.cluster import Cluster
     from pytest_rmqha.stack.links import Links
     from pytest_rmqha.stack.vip import Vip
-    from pytest_rmqha.testing.checks import Diagnoser
 
 TEST_USER = "rmqha-test"
 _STAGE_WITH_URL: pytest.StashKey[Stage] = pytest.StashKey()
@@ -261,7 +261,7 @@ def rmq_series(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Serie
 @pytest.fixture
 def rmq_diagnose(rmq_stack: ManagedStack) -> Diagnoser:
     """A function that finds the configuration lines which can cause a symptom."""
-    from pytest_rmqha.testing.checks import make_diagnoser
+    from pytest_rmqha.scenarios.checks import make_diagnoser
 
     return make_diagnoser(rmq_stack)
 

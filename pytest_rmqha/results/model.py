@@ -25,7 +25,9 @@ from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption, StoredAsMissingPart
 from pytest_rmqha.model.findings.subjects import NO_SUBJECTS, Subjects
 from pytest_rmqha.model.load import Load
+from pytest_rmqha.model.stored_number import Number
 from pytest_rmqha.model.waits import WaitLength
+from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.upgrade.findings import UpgradeStepReport
 
@@ -63,8 +65,6 @@ IMPLIED_SETTINGS = {"disks": "off", "campaign_disks": False, "upgrade_first": Fa
 DERIVED_LISTS = ("problems", "untested", "known_failures")
 """The keys of a manifest that follow from its other keys. Older manifests lack them."""
 
-Number = Annotated[float, WithJsonSchema({"anyOf": [{"type": "number"}, {"enum": ["Infinity", "-Infinity", "NaN"]}]})]
-"""JSON has no literals for non-finite numbers, so they are stored as strings."""
 Kind = Annotated[
     str, Field(pattern="^(promise|demonstration)$"), WithJsonSchema({"enum": ["promise", "demonstration"]})
 ]
@@ -242,29 +242,6 @@ class Measured:
     def experiment(self) -> str:
         """The name of the experiment, or "" if the test ran its own faults. It is stored as ``play``."""
         return self.play
-
-
-@dataclass(frozen=True)
-class RunbookStep:
-    """One step of a rollout, a rollback or an upgrade: the ``files`` to copy, then the ``commands`` to run."""
-
-    action: str
-    files: tuple[str, ...] = ()
-    commands: tuple[str, ...] = ()
-    held: Number = 0.0
-    """The seconds for which the result was watched."""
-    outage: Number = 0.0
-    """The longest stall of any client, in seconds."""
-    dropped: int = 0
-    """The number of clients that had to reconnect."""
-    problem: str = ""
-    """Why the step failed, or "" if it did not."""
-    host: str = ""
-    """The host on which the commands of an upgrade run."""
-    seconds: Number = 0.0
-    """How long the step of an upgrade took."""
-    is_point_of_no_return: bool = False
-    """Whether this is the first step of an upgrade after which the old version cannot be restored in place."""
 
 
 @dataclass(frozen=True)

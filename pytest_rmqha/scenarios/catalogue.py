@@ -146,6 +146,24 @@ CHAPTERS: Mapping[int, str] = {
 }
 USER_CHAPTER = max(CHAPTERS) + 1
 
+SUBJECTS: Mapping[str, int] = {
+    "general": 0,
+    "application": 10,
+    "node_failure": 1,
+    "replication": 2,
+    "partitions": 3,
+    "restart": 4,
+    "membership": 5,
+    "maintenance": 6,
+    "servers": 6,
+    "upgrade": 6,
+    "balancers": 7,
+    "clients": 8,
+    "campaign": 9,
+    "resources": 9,
+}
+"""The chapter of each folder of the suites. Scenarios that run with the same chapter take turns in this order."""
+
 
 def _read_records(file: Path) -> Iterator[Scenario]:
     for line in file.read_text(encoding="utf-8").splitlines():
@@ -195,6 +213,13 @@ def order(name: str) -> tuple[str, int]:
         return name, 0
     prefix, number = match.groups()
     return prefix, int(number or 0)
+
+
+def rank_subject(nodeid: str) -> int:
+    """Return the position in ``SUBJECTS`` of the folder that holds a test. Any other folder comes after them."""
+    file, _, _ = nodeid.partition("::")
+    folder = Path(file).parent.name
+    return list(SUBJECTS).index(folder) if folder in SUBJECTS else len(SUBJECTS)
 
 
 def place(name: str) -> tuple[int, tuple[str, int]]:

@@ -22,6 +22,7 @@ from pytest_rmqha.stack.client_link import ClientLink
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.links import Detour, Links
 from pytest_rmqha.stack.member import ClientHost
+from pytest_rmqha.stack.node import Node
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip
 
@@ -110,3 +111,12 @@ def require_disposable(disposable: T | None) -> T:
     if disposable is None:
         raise HarnessError("servers are never rebuilt, reconfigured or upgraded, so no further scenario can run")
     return disposable
+
+
+def list_host_names(nodes: Iterable[Node], proxies: Iterable[Balancer], vip: Vip | None) -> set[str]:
+    names = {vip.address} if vip else set()
+    for node in nodes:
+        names |= {node.service, node.hostname, node.name.partition("@")[2], node.address}
+    for proxy in proxies:
+        names |= {str(proxy), proxy.address}
+    return names

@@ -1,5 +1,7 @@
 """The one import for scenario authors: it re-exports the public API, and adds helpers for their assertions."""
 
+import pytest
+
 from pytest_rmqha.base import clock, dialling
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.text.location import Diagnosis, Location
@@ -59,6 +61,7 @@ from pytest_rmqha.faults.vip import (
     vrrp_dropped,
 )
 from pytest_rmqha.faults.vip import host_killed as balancer_host_killed
+from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.findings.notes import (
     ASSUMPTION,
@@ -94,14 +97,7 @@ from pytest_rmqha.model.releases import KHEPRI
 from pytest_rmqha.model.releases.series import Line, Series
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.scenarios.catalogue import Scenario
-from pytest_rmqha.scenarios.experiment import experiment, observes
-from pytest_rmqha.scenarios.stage import LOAD_USER, LeasedStack, Stage
-from pytest_rmqha.stack.applications.application import Application
-from pytest_rmqha.stack.balancers import Balancer
-from pytest_rmqha.stack.client_link import ClientLink
-from pytest_rmqha.stack.cluster import Cluster, Node
-from pytest_rmqha.stack.vip import Vip
-from pytest_rmqha.testing.checks import (
+from pytest_rmqha.scenarios.checks import (
     Count,
     Diagnoser,
     attach_diagnosis,
@@ -115,7 +111,8 @@ from pytest_rmqha.testing.checks import (
     rule_out,
     skip_diagnosis,
 )
-from pytest_rmqha.testing.lookups import (
+from pytest_rmqha.scenarios.experiment import experiment, observes
+from pytest_rmqha.scenarios.lookups import (
     count_confirmed,
     find_clients,
     find_event,
@@ -123,8 +120,7 @@ from pytest_rmqha.testing.lookups import (
     list_client_events,
     read_end_time,
 )
-from pytest_rmqha.testing.oracle import (
-    ALLOW_FAILED_BOOT,
+from pytest_rmqha.scenarios.oracle import (
     INTEGRITY_CHECKERS,
     PROXY_CHECKS,
     STALL_SYMPTOMS,
@@ -136,8 +132,17 @@ from pytest_rmqha.testing.oracle import (
     require_confirmed,
     require_testable,
 )
+from pytest_rmqha.scenarios.stage import LOAD_USER, LeasedStack, Stage
+from pytest_rmqha.stack.applications.application import Application
+from pytest_rmqha.stack.balancers import Balancer
+from pytest_rmqha.stack.client_link import ClientLink
+from pytest_rmqha.stack.cluster import Cluster, Node
+from pytest_rmqha.stack.vip import Vip
 from pytest_rmqha.workload.history import PROBER, Connect, History, Stream
 from pytest_rmqha.workload.workload import Workload
+
+ALLOW_FAILED_BOOT = pytest.mark.rmq_allows_log(BOOT_RACE.pattern.pattern, reason=BOOT_RACE.reason)
+"""Allows a first failed boot, such as "the broker ended with 1 by itself (boot failed: mnesia_check, time 1)"."""
 
 __all__ = [
     "ALLOW_FAILED_BOOT",

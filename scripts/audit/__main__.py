@@ -32,7 +32,7 @@ STAGES = {
     "entry": ["suites", NEWEST, "--rmq-config={mqtt}", "--rmq-agreement={agreement}", ENTRY_POINT],
     "rollout": ["suites", NEWEST, "--rmq-config={new}", "--rmq-config-base={deployed}", "--rmq-rollout"],
     "replay": ["suites", NEWEST, "--rmq-replay=examples/schedules/second-cut.yaml"],
-    "upgrade": ["suites/test_6_upgrade.py", "--rmq-version=4.2", "--rmq-upgrade-to=4.3"],
+    "upgrade": ["suites/upgrade/test_rolling_upgrade.py", "--rmq-version=4.2", "--rmq-upgrade-to=4.3"],
     "1node": ["suites", WEEKLY, "--rmq-topology=1node"],
     "3node-ram": ["suites", WEEKLY, "--rmq-topology=3node-ram"],
     "2disc1ram": ["suites", WEEKLY, "--rmq-topology=2disc1ram"],

@@ -24,11 +24,11 @@ from pytest_rmqha.backends.containers.images import haproxy_image
 from pytest_rmqha.backends.containers.maintenance.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.startup.definitions import import_file
-from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.formats.compose.env_files import load_variables
 from pytest_rmqha.formats.compose.interpolation import interpolate_tree
 from pytest_rmqha.formats.findings import ERROR, WARNING, Finding
+from pytest_rmqha.rollout.control import Release
 
 SAYS = "TEST_SAYS"
 UP = "TEST_UP"

@@ -15,7 +15,11 @@ from pathlib import Path
 from packaging.requirements import Requirement
 
 ROOT = Path(__file__).resolve().parents[2]
-COPIED_SCENARIOS = {"N19": "test_1_streams.py", "R8": "test_6_migration.py", "K7": "test_8_dead_lettering.py"}
+COPIED_SCENARIOS = {
+    "N19": "node_failure/test_streams.py",
+    "R8": "maintenance/test_migration_to_quorum.py",
+    "K7": "clients/test_dead_lettering.py",
+}
 WARNING = re.compile(r"\wWarning: ")  # "plugin.py:7: PytestAssertRewriteWarning: Module already imported"
 PYTEST_LINE = re.compile(
     r"""

@@ -44,7 +44,6 @@ from pytest_rmqha.backends.containers.network.hosts import SWITCH
 from pytest_rmqha.backends.containers.network.netfilter import NetworkRedirect, PacketFilter
 from pytest_rmqha.backends.containers.network.toxiproxy import Proxies
 from pytest_rmqha.backends.containers.upkeep import BalancerUpkeep
-from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.client.amqp.proxy_header import ENDPOINTS_FILE
@@ -62,6 +61,7 @@ from pytest_rmqha.model.preemption import DelayedPreemption
 from pytest_rmqha.model.protocols import ArpCache
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.rollout.control import Release
 from pytest_rmqha.rules.keepalived.scripts.balancer_scripts import BalancerScripts, list_balancer_scripts
 from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.settings.image_spec import find_haproxy_series

@@ -38,7 +38,6 @@ from pytest_rmqha.backends.containers.startup.initial_flags import (
 )
 from pytest_rmqha.backends.containers.startup.missing_parts import record_missing_parts
 from pytest_rmqha.backends.containers.startup.versions import check_running_version, image_tags, read_versions
-from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.base.clock import RemoteClock, now
 from pytest_rmqha.base.timeline import BRING_UP, EventKind
 from pytest_rmqha.base.waiting import seconds
@@ -49,6 +48,7 @@ from pytest_rmqha.formats.findings import format_each_once, refuse
 from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.results.runs.records import Facts
+from pytest_rmqha.rollout.control import Release
 from pytest_rmqha.rollout.state import State
 from pytest_rmqha.rules.engine.stack_check import check_importable
 from pytest_rmqha.settings.settings import Settings

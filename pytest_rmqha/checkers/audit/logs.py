@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
+from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.allowed_logs import AllowedLog as AllowedLog
 from pytest_rmqha.model.findings.notes import format_list
 
@@ -327,3 +328,11 @@ def _annotate_if_exit(line: str, known_exit: _KnownExit) -> _AnnotatedLine:
 def format_log_lines(member: str, lines: Sequence[str]) -> str:
     """Format the first few unexpected lines of a member's log."""
     return f"{member}'s log: {format_list(lines, LINES_SHOWN, ' | ')}"
+
+
+def blame_version(error: InvariantNotUpheld, defects: tuple[str, ...]) -> InvariantNotUpheld:
+    """Return the same failure, attributed to known RabbitMQ bugs."""
+    failure = InvariantNotUpheld(blamed_on_the_version(defects, error.args[0] if error.args else ""))
+    vars(failure).update(vars(error))  # its verdicts, diagnosis and notes
+    failure.known_defects = defects
+    return failure

@@ -7,10 +7,11 @@ from dataclasses import dataclass, field
 from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.campaign.analysis import Injection
 from pytest_rmqha.campaign.schedule import Schedule
+from pytest_rmqha.checkers.time_limits import excuse_time_limit, is_timed
 from pytest_rmqha.checkers.verdict import is_accepted
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld
 from pytest_rmqha.execution.experiments.observation import Observed
-from pytest_rmqha.execution.overload import excuse_time_limit, has_lost, is_timed
+from pytest_rmqha.execution.overload import has_lost
 from pytest_rmqha.execution.safety import find_unreported
 from pytest_rmqha.execution.stated_load import check_load
 from pytest_rmqha.model.findings.notes import Note

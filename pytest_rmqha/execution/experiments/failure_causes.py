@@ -6,37 +6,15 @@ import contextlib
 
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.checkers.audit.logs import BrokerBugs, blamed_on_the_version
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, StackNotUp
+from pytest_rmqha.checkers.audit.logs import BrokerBugs, blame_version
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.experiments.divergence import find_divergence
 from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.scenarios.checks import add_diagnosis
 from pytest_rmqha.scenarios.stage import LeasedStack, Stage
 
 LEAD_TO_BUGS = (Symptom.HEALED, Symptom.PARTITION, Symptom.CLUSTER_FORMATION, Symptom.SYNCHRONISED, Symptom.LOSS)
 """The symptoms of the settings that can bring a cluster into the states in which the known bugs occur."""
-
-
-def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
-    """Add a diagnosis to the error, unless it already has suspect lines."""
-    if error.locations:
-        return
-    try:
-        if stage and stage.chaos.stayed_down and not error.hosts:
-            _add_unhealthy_hosts(stack, error)
-        diagnosis = stack.diagnose(error.symptoms, error.hosts, stage.started if stage else 0.0)
-        error.locations = diagnosis.locations
-        error.findings = error.findings + diagnosis.findings
-    except Exception as failure:  # the verdict stands, and the stack still has to be healed
-        error.add_note(f"The diagnosis failed: {type(failure).__name__}: {failure}")
-
-
-def _add_unhealthy_hosts(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld) -> None:
-    """Give the error the hosts that are not in steady state and, unless it has symptoms already, their symptoms."""
-    problems = stack.steady.problems()
-    error.hosts = tuple(stack.steady.find_hosts(problems))
-    if not error.symptoms:
-        symptoms = [problem.symptom for problem in problems if problem.symptom]
-        error.symptoms = tuple(dict.fromkeys(symptoms))
 
 
 def explain_unsteady_state(stack: ManagedStack, stage: Stage, error: InvariantNotUpheld) -> InvariantNotUpheld:
@@ -89,11 +67,3 @@ def _find_suspects(stack: LeasedStack, error: InvariantNotUpheld) -> tuple[Locat
     for verdict in error.verdicts:
         verdict_locations += verdict.locations
     return tuple(verdict_locations or stack.suspects(LEAD_TO_BUGS))
-
-
-def blame_version(error: InvariantNotUpheld, defects: tuple[str, ...]) -> InvariantNotUpheld:
-    """Return the same failure, attributed to known RabbitMQ bugs."""
-    failure = InvariantNotUpheld(blamed_on_the_version(defects, error.args[0] if error.args else ""))
-    vars(failure).update(vars(error))  # its verdicts, diagnosis and notes
-    failure.known_defects = defects
-    return failure

@@ -13,7 +13,7 @@ from pytest_rmqha.plugin.collection.order import sort_by_chapter
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.results.model import Reason
 from pytest_rmqha.results.runs import shards
-from pytest_rmqha.scenarios.catalogue import PARTITIONS, Trait
+from pytest_rmqha.scenarios.catalogue import PARTITIONS, Trait, rank_subject
 from pytest_rmqha.settings.parsers import ShardSelection
 
 
@@ -91,7 +91,7 @@ def _group_with_idle_clients(experiments: Sequence[ExperimentGroup], count: int)
         return []
 
     seconds_to_fill = max(shards.IDLE_SECONDS, _sum_seconds(experiments) / count)
-    longest_first = sorted(experiments, key=lambda experiment: (-experiment.estimate.seconds, experiment.nodeids))
+    longest_first = sorted(experiments, key=_rank_longest_first)
     for experiment in longest_first:
         fits = _sum_seconds([experiment, *chosen]) <= seconds_to_fill
         if fits and _keeps_clients_connected(experiment):
@@ -102,6 +102,10 @@ def _group_with_idle_clients(experiments: Sequence[ExperimentGroup], count: int)
     if other_experiments < other_shards:  # the group would leave a shard empty
         return []
     return [experiment.nodeids[0] for experiment in chosen]
+
+
+def _rank_longest_first(experiment: ExperimentGroup) -> tuple[float, int, tuple[str, ...]]:
+    return -experiment.estimate.seconds, rank_subject(experiment.nodeids[0]), experiment.nodeids
 
 
 def _only_waits(experiment: ExperimentGroup) -> bool:

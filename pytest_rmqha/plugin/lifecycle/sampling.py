@@ -16,7 +16,6 @@ from pytest_rmqha.backends.choice import is_disposable
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import BudgetSpent, HarnessError
-from pytest_rmqha.execution.host_names import list_host_names
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note, format_count
 from pytest_rmqha.model.protocols import BrokerApi
 from pytest_rmqha.model.queues.passages import ShovelRouter
@@ -27,6 +26,7 @@ from pytest_rmqha.model.queues.shovel import read_shovels
 from pytest_rmqha.model.queues.size import MANY_QUEUES
 from pytest_rmqha.plugin.runtest.notes import add_notes
 from pytest_rmqha.plugin.stash import AGREEMENT, SETTINGS
+from pytest_rmqha.scenarios.leased_stack import list_host_names
 from pytest_rmqha.settings.settings import Settings
 
 QUEUES_PER_BATCH = 50

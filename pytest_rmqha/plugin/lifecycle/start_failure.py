@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.text.location import Diagnosis, Location
+from pytest_rmqha.checkers.time_limits import explain_overload
 from pytest_rmqha.errors import (
     BudgetSpent,
     DefinitionsRejected,
@@ -14,10 +15,10 @@ from pytest_rmqha.errors import (
     NoVerdict,
     StackNotUp,
 )
-from pytest_rmqha.execution.leasing import add_diagnosis
-from pytest_rmqha.execution.overload import CpuMonitor, explain_overload, raise_if_out_of_memory
+from pytest_rmqha.execution.overload import CpuMonitor, raise_if_out_of_memory
 from pytest_rmqha.formats.findings import Finding
 from pytest_rmqha.rules.engine.stack_check import check_stack
+from pytest_rmqha.scenarios.checks import add_diagnosis
 from pytest_rmqha.settings.settings import Settings
 
 MAX_LINT_FINDINGS = 2

@@ -28,7 +28,8 @@ from pytest_rmqha.plugin.planning.config_base import list_rollout_notes
 from pytest_rmqha.plugin.planning.empty_disk_notes import gate_tests_empty_disk, list_empty_disk_risks
 from pytest_rmqha.plugin.planning.upgrade import derive_gate_settings, load_gate_files
 from pytest_rmqha.plugin.stash import CHOSEN, CONFIGURATION, DESELECTED, RUN, SETTINGS
-from pytest_rmqha.results.model import CampaignResult, RunbookStep
+from pytest_rmqha.results.model import CampaignResult
+from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.upgrade.findings import UpgradeStepReport

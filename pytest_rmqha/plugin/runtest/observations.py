@@ -10,11 +10,11 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.checkers.audit.forced_stops import list_forced_stop_notes
+from pytest_rmqha.checkers.time_limits import excuse_time_limit
 from pytest_rmqha.errors import FaultWithheld, NoVerdict
 from pytest_rmqha.execution.experiments.measurement import find_outages, measure, to_fault_outages
 from pytest_rmqha.execution.experiments.observation import Observed
 from pytest_rmqha.execution.experiments.presentation import list_performance_rows, list_properties, present
-from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.execution.stated_load import judge_load
 from pytest_rmqha.model.findings.notes import CONDITION, Note
 from pytest_rmqha.model.findings.verdict import Verdict

@@ -19,7 +19,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.protocol import ChangeControl, ManagedStack, Rebuildable, RolloutControl
+from pytest_rmqha.backends.protocol import ManagedStack, Rebuildable
 from pytest_rmqha.checkers.deferral import raise_at_once
 from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, UnsupportedSetting, UserInputError
 from pytest_rmqha.execution.client_access import set_default_queue_type
@@ -64,6 +64,7 @@ from pytest_rmqha.plugin.stash import AGREEMENT, CHOSEN, MEASURED, RUN, SETTINGS
 from pytest_rmqha.plugin.unavailable import StackUnavailable
 from pytest_rmqha.results.model import NO_DISKS, WITHHELD, Reason
 from pytest_rmqha.results.runs.records import Measured
+from pytest_rmqha.rollout.control import ChangeControl, RolloutControl
 from pytest_rmqha.rules.definitions.missing_policies import find_unjudged_queues
 from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.scenarios.experiment import get_declaration

@@ -20,15 +20,10 @@ from pytest_rmqha.report.wording.known_failures import ComparedCause, describe_g
 from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
-from pytest_rmqha.results.model import (
-    ACCEPTED,
-    FAILED,
-    UNDECIDED,
-    FileChange,
-    RunbookStep,
-)
+from pytest_rmqha.results.model import ACCEPTED, FAILED, UNDECIDED, FileChange
 from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.results.verdict.exit_code import SAFE, UNSAFE
+from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.upgrade.findings import ReleaseNote
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~&@])")

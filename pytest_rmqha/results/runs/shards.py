@@ -10,6 +10,7 @@ import hashlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from pytest_rmqha.results.model import Reason, Shard
+from pytest_rmqha.scenarios.catalogue import rank_subject
 
 IDLE_SECONDS = 90.0
 """How long the clients of a scenario with ``Trait.IDLE_CLIENTS`` must stay connected."""
@@ -26,7 +27,7 @@ def assign_shards(costs: Mapping[str, float], count: int, in_first: Collection[s
     loads = dict.fromkeys(range(1, count + 1), 0.0)
     loads[1] = sum(costs[name] for name in sorted(in_first))
 
-    longest_first = sorted(costs.keys() - in_first, key=lambda name: (-costs[name], name))
+    longest_first = sorted(costs.keys() - in_first, key=lambda name: (-costs[name], rank_subject(name), name))
     for name in longest_first:
         least_loaded = min(loads, key=lambda shard: (loads[shard], shard))
         loads[least_loaded] += costs[name]

@@ -6,8 +6,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.checkers.messages.delivery import LOSS
-from pytest_rmqha.results.model import FAILED, PASSED, UNDECIDED, Check, RunbookStep, ScenarioRecord, name_outcome
+from pytest_rmqha.results.model import FAILED, PASSED, UNDECIDED, Check, ScenarioRecord, name_outcome
 from pytest_rmqha.results.verdict.ranking import list_problems
+from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.upgrade.findings import (
     CHECK_NAMES,
     STEP_RAN,

@@ -3,7 +3,8 @@
 import re
 from pathlib import Path
 
-from experiments.membership.empty_disk import (
+from pytest_rmqha.faults.membership import grow_replicas, running_by_itself
+from suites.membership.empty_disk import (
     BACKLOG,
     BACKLOG_SIZE,
     Arrival,
@@ -13,8 +14,6 @@ from experiments.membership.empty_disk import (
     count_replicas,
     returned_empty,
 )
-
-from pytest_rmqha.faults.membership import grow_replicas, running_by_itself
 
 MANUAL = Path(__file__).resolve().parents[3] / "docs/empty-disk.md"
 STRAY_QUEUE_TYPES = ("classic", "quorum", "stream")

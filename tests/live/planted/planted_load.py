@@ -11,7 +11,7 @@ from tests.live.planted.planted_maintenance import ask_queue
 
 
 def purge_the_backlog_after_the_restart(patch):
-    import test_9_load as backlog
+    from suites.resources import test_heavy_load as backlog
 
     await_confirm = backlog.await_confirm
 
@@ -25,7 +25,7 @@ def purge_the_backlog_after_the_restart(patch):
 
 
 def refuse_half_of_the_returning_clients(patch):
-    from experiments.clients import storm
+    from suites.resources import storm
 
     count_sessions = storm.count_sessions
 

@@ -20,7 +20,7 @@ def ask_queue(cluster, method, queue, action, body=None):
 
 
 def purge_the_backlog(patch):
-    import test_6_routine as routine
+    from suites.maintenance import test_routine_operations as routine
 
     await_healthy = routine.await_healthy
 
@@ -41,14 +41,14 @@ def skip_the_rebalance(patch):
 
 
 def leave_a_majority(patch):
-    import test_1_long_failures as scenarios
+    from suites.node_failure import test_long_failures as scenarios
 
     kill = scenarios.killed_at_once
     patch.setattr(scenarios, "killed_at_once", lambda cluster, nodes: kill(cluster, nodes[-1:]))
 
 
 def clear_the_alarm_early(patch):
-    import test_9_resources as disk_alarm
+    from suites.resources import test_resource_alarms as disk_alarm
 
     find = disk_alarm.find_unblocked
 
@@ -61,7 +61,7 @@ def clear_the_alarm_early(patch):
 
 
 def take_messages_before_they_expire(patch):
-    import test_8_dead_lettering as dead_lettering
+    from suites.clients import test_dead_lettering as dead_lettering
 
     isolated = dead_lettering.isolated
 
@@ -74,7 +74,7 @@ def take_messages_before_they_expire(patch):
 
 
 def skip_the_first_offsets(patch):
-    patch.setattr("test_1_streams.START", {"x-stream-offset": "next"})
+    patch.setattr("suites.node_failure.test_streams.START", {"x-stream-offset": "next"})
     consume = Workload.consume
 
     def publish_and_consume(workload, queue, **options):
@@ -85,7 +85,7 @@ def skip_the_first_offsets(patch):
 
 
 def cut_off_the_resumed_broker(patch):
-    import test_1_long_failures as scenarios
+    from suites.node_failure import test_long_failures as scenarios
 
     time_rejoin = scenarios.time_rejoin
 
@@ -98,7 +98,7 @@ def cut_off_the_resumed_broker(patch):
 
 
 def cut_the_returning_proxy_off_from_the_brokers(patch):
-    import test_7_reload_and_outage as outage
+    from suites.balancers import test_reload_and_outage as outage
 
     start = Balancer.start
 
@@ -116,14 +116,14 @@ def cut_the_returning_proxy_off_from_the_brokers(patch):
 
 
 def grow_the_replicas_late(patch):
-    import test_5_replacement as replacement
+    from suites.membership import test_replacement as replacement
 
     grow = replacement.grow_replicas
     patch.setattr(replacement, "grow_replicas", lambda *nodes: threading.Timer(32, grow, nodes).start())
 
 
 def raise_an_alarm_during_the_rollback(patch):
-    from experiments.maintenance import rollout
+    from suites.maintenance import rollout
 
     apply = rollout._apply
 

@@ -9,7 +9,7 @@ from pytest_rmqha.backends.containers.docker.archives import FileToPut
 
 @pytest.fixture(autouse=True)
 def _plant(monkeypatch):
-    from experiments.maintenance import rollout
+    from suites.maintenance import rollout
 
     apply = rollout._apply
 

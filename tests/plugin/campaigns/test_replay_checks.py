@@ -16,7 +16,9 @@ def test_replay(): holds()
 def test_the_shipped_replay_refuses_a_check_that_it_does_not_make(pytester):
     (pytester.path / "s.yaml").write_text(SCHEDULE)
 
-    result = in_session(str(shipped.suites_folder() / "test_9_campaign.py"), "--rmq-replay=s.yaml", "--rmq-plan")
+    result = in_session(
+        str(shipped.suites_folder() / "campaign/test_combined_faults.py"), "--rmq-replay=s.yaml", "--rmq-plan"
+    )
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["*s.yaml:2: check: got 'orders_arrive'*"])

@@ -12,7 +12,7 @@ from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.client_limits import write_agreement, write_limited_folder
 from tests.support.inputs.small_deployments import run_in_checkout
 
-WITHOUT_STACK = ("suites/test_0_capacity.py", "suites/test_0_redundancy.py")
+WITHOUT_STACK = ("suites/general/test_client_limit.py", "suites/general/test_redundancy.py")
 
 
 def run(tmp_path, maxconn, *options):

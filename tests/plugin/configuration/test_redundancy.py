@@ -19,7 +19,7 @@ from tests.support.allure_results import read_test_results
 from tests.support.inputs.small_deployments import MINORITY, run_in_checkout, write_deployment
 
 AUTOHEAL = "cluster_partition_handling = autoheal\n"
-COUNT_BROKERS = "suites/test_0_redundancy.py::test_enough_brokers_remain_when_one_is_lost"
+COUNT_BROKERS = "suites/general/test_redundancy.py::test_enough_brokers_remain_when_one_is_lost"
 REMEDY = "Run at least three brokers, each on its own host"
 
 
@@ -171,7 +171,7 @@ def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
 @pytest.mark.slow
 def test_two_brokers_that_mirror_nothing_fail(tmp_path):
     result = run_in_checkout(
-        tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={write_deployment(tmp_path, 2, AUTOHEAL)}"
+        tmp_path, "suites/general/test_redundancy.py", f"--rmq-deployment={write_deployment(tmp_path, 2, AUTOHEAL)}"
     )
 
     assert result.code == 1

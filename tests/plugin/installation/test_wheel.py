@@ -87,7 +87,9 @@ def test_the_installed_command_plans_from_an_empty_folder(fresh: Path, tmp_path:
 @pytest.mark.slow
 def test_installed_command_prints_no_warning_when_pytest_rewrites_assertions(fresh: Path, tmp_path: Path) -> None:
     """A plan turns the rewriting off. A list of tests starts pytest as a run does."""
-    assert "test_0_promises.py::" in run_installed(fresh / "rmqha", "verify", "--collect-only", "-q", cwd=tmp_path)
+    assert "general/test_healthy_stack.py::" in run_installed(
+        fresh / "rmqha", "verify", "--collect-only", "-q", cwd=tmp_path
+    )
 
 
 @pytest.mark.slow
@@ -139,10 +141,10 @@ def test_no_path_leads_from_the_current_folder_into_the_installation(
     output = run_installed(fresh / "python", "-c", script, *arguments, cwd=tmp_path)
 
     assert "\n 1. Undecided: " in output
-    assert ("\nsuites/test_0_promises.py::" in output) is ("-vv" in options)
+    assert ("\nsuites/general/test_healthy_stack.py::" in output) is ("-vv" in options)
     assert "../" not in output
     (manifest,) = tmp_path.glob("reports/*/manifest.json")
-    assert '"nodeid": "suites/test_0_promises.py::' in manifest.read_text()
+    assert '"nodeid": "suites/general/test_healthy_stack.py::' in manifest.read_text()
 
 
 @pytest.mark.slow

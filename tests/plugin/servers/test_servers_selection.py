@@ -103,13 +103,13 @@ def test_plain_test_may_not_use_the_servers(session):
 @pytest.mark.slow
 @pytest.mark.parametrize(("option", "count"), [(SERVERS, 3), ("--rmq-deployment=stack", 0)])
 def test_promises_of_servers_do_not_run_on_a_copy(option, count):
-    result = in_session(str(shipped.suites_folder() / "test_6_servers.py"), option, "--collect-only", "-q")
+    result = in_session(str(shipped.suites_folder() / "servers/test_hosts.py"), option, "--collect-only", "-q")
     assert sum("::test_" in line for line in result.outlines) == count
     assert ("3 deselected" in result.stdout.str()) == (count == 0)
 
 
 def test_reboots_come_first_so_that_units_and_firewalls_are_those_of_a_boot():
-    result = in_session(str(shipped.suites_folder() / "test_6_servers.py"), SERVERS, "--collect-only", "-q")
+    result = in_session(str(shipped.suites_folder() / "servers/test_hosts.py"), SERVERS, "--collect-only", "-q")
 
     result.stdout.fnmatch_lines(["*after_a_reboot", "*each_killed_program", "*through_its_firewall"])
 
@@ -124,7 +124,7 @@ def test_run_continues_after_a_scenario_that_passed_without_the_stack(session, f
 
 
 def test_declining_reboots_deselects_only_the_reboot_promise():
-    suite = str(shipped.suites_folder() / "test_6_servers.py")
+    suite = str(shipped.suites_folder() / "servers/test_hosts.py")
 
     plan = in_session(suite, SERVERS, "--rmq-no-reboot", "--rmq-plan", "-v")
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import pytest
-import test_10_application as shipped
 
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.messages.delivery import APPLICATION_LOSS
 from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.scenarios.stage import Stage
+from suites.application import test_recovery as shipped
 from tests.support.applications import PIKA, PLANTED, build_pika_image, consumers_broker_killed
 
 

@@ -17,10 +17,10 @@ from pytest_rmqha.checkers.availability.vip import (
     vip_is_not_held_twice,
 )
 from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS, PHANTOM
+from pytest_rmqha.checkers.time_limits import excuse_time_limit
 from pytest_rmqha.client import sabotage
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.execution.leasing import explain_by_known_bugs, lease
-from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.findings.problems import Symptom

@@ -13,7 +13,6 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.execution.safety import choose_loss_symptom
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model import objectives
 from pytest_rmqha.model.findings.problems import Symptom
@@ -24,8 +23,8 @@ from pytest_rmqha.rules.deployment.single_points import check_redundancy
 from pytest_rmqha.rules.engine.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.rules.engine.stack_findings import list_findings
 from pytest_rmqha.rules.engine.suspects import find_suspects
-from pytest_rmqha.testing.checks import diagnose_all
-from pytest_rmqha.testing.oracle import STALL_SYMPTOMS
+from pytest_rmqha.scenarios.checks import diagnose_all
+from pytest_rmqha.scenarios.oracle import STALL_SYMPTOMS, choose_loss_symptom
 from tests.mutation.scenarios import SUITES
 from tests.support.stages import make_stage
 
@@ -89,30 +88,30 @@ def lose_messages(symptoms_of_fault, stack):
 
 
 def fail_to_pause(stack):
-    suite = importlib.import_module("test_3_partitions")
+    suite = importlib.import_module("suites.partitions.test_isolated_broker")
     with recording() as verdicts, pytest.raises(InvariantNotUpheld):
         suite.judge_minority_pause(math.inf, True, seconds(90), stack.diagnose, tick_time=60)
     return verdicts[0]
 
 
 def keep_clients(stack, *, stayed_up):
-    suite = importlib.import_module("test_7_balancers")
+    suite = importlib.import_module("suites.balancers.test_failover")
     return suite.check_clients_move("mq1", {"client"}, ["lb1"], stack.diagnose, stayed_up=stayed_up)
 
 
 def refuse_connections(stack):
-    detection = importlib.import_module("experiments.balancers.detection")
+    detection = importlib.import_module("suites.balancers.detection")
     return detection.check_misrouted([Mock(seconds=3)], {"lb1": 15}, seconds(15), stack.diagnose)[0]
 
 
 def keep_vip(how, stack):
-    suite = importlib.import_module("test_0_promises")
+    suite = importlib.import_module("suites.general.test_healthy_stack")
     takeover = Mock(how=suite.TakeoverCause(how), successors=["lb2"], taken_after=None)
     return next(suite.check_takeover(takeover, seconds(10), stack.diagnose))
 
 
 def stall_without_leader(name, stack):
-    suite = importlib.import_module("test_0_promises")
+    suite = importlib.import_module("suites.general.test_healthy_stack")
     queue = stack.queues[name]
     kill = SimpleNamespace(leaderless=[queue], led_after={queue: None}, messages=())
     return suite.choose_diagnoser(kill, suite.QueueChecks(stack), stack.diagnose)(Symptom.DEAD_BROKER)
@@ -166,7 +165,7 @@ def test_unreplicated_queue_is_blamed_at_its_own_line_only(stacks, name, queue):
 @pytest.mark.parametrize(("queue", "lines"), [("ha.letters", [3]), ("receipts", [])])
 def test_policy_is_blamed_only_for_its_own_queues(stacks, queue, lines):
     stack = stacks["legacy-pair"]
-    loss = importlib.import_module("experiments.workloads.queue_loss").QueueLoss(stack)
+    loss = importlib.import_module("pytest_rmqha.scenarios.user_queues.queue_loss").QueueLoss(stack)
 
     locations = loss.select_suspects(stack.suspects([Symptom.SYNCHRONISED]), [stack.queues[queue]])
 
@@ -183,7 +182,7 @@ def test_policy_is_blamed_only_for_its_own_queues(stacks, queue, lines):
     ],
 )
 def test_loss_in_a_power_cut_has_a_rule_only_if_its_remedy_helps(stacks, monkeypatch, name, queue, has_survivors, rule):
-    module = importlib.import_module("experiments.restart.power_cut_loss")
+    module = importlib.import_module("suites.restart.power_cut_loss")
     monkeypatch.setattr(module, "describe_loss", lambda *_: "")
     monkeypatch.setattr(module, "find_agreed_point", lambda *_: None)
     cut = Mock(targets={"live": Mock(queue=stacks[name].queues[queue], kind=())})
@@ -196,23 +195,22 @@ def test_loss_in_a_power_cut_has_a_rule_only_if_its_remedy_helps(stacks, monkeyp
     assert [location.rule for location in verdict.locations] == [rule]
 
 
-def test_too_few_brokers_fail_at_the_line_that_the_plan_names(tmp_path, monkeypatch):
-    module = importlib.import_module("experiments.baseline.redundancy")
+def test_too_few_brokers_fail_at_the_line_that_the_plan_names(tmp_path):
+    module = importlib.import_module("suites.general.redundancy")
     (tmp_path / "compose.yaml").write_text("services:\n  mq:\n    image: rabbitmq:4.3-management\n")
     files = Configuration.of_deployment(load_deployment(tmp_path))
-    monkeypatch.setattr(module, "load_gate_files", lambda *_: files)
-    monkeypatch.setattr(module, "derive_gate_settings", lambda _: Mock(series=Series("4.3")))
-    monkeypatch.setattr(module, "check_session", lambda _: check_redundancy(files, Series("4.3")))
+    run = MagicMock(gate_files=files, gate_series=Series("4.3"))
+    run.check_brokers.return_value = check_redundancy(files, Series("4.3"))
 
     with recording() as verdicts, pytest.raises(InvariantNotUpheld):
-        module.judge_brokers(MagicMock(), Mock())
+        module.judge_brokers(run, Mock())
 
     assert [(line.rule, line.line) for line in verdicts[0].locations] == [("deployment.too-few-brokers", 2)]
 
 
 @pytest.mark.parametrize(("stream", "is_explained"), [("client", True), ("another", False)])
 def test_loss_of_a_client_on_a_frozen_broker_blames_the_lines_that_kept_it_there(stacks, stream, is_explained):
-    suite = importlib.import_module("test_7_balancers")
+    suite = importlib.import_module("suites.balancers.test_failover")
     clients_move = keep_clients(stacks["legacy-pair"], stayed_up=True)
     policy = Location("definitions.json", 7)
     loss = Verdict(Outcome.BROKEN, "loss", "lost", locations=(policy,), lost_streams=frozenset({(stream, "ha.load")}))
@@ -223,7 +221,7 @@ def test_loss_of_a_client_on_a_frozen_broker_blames_the_lines_that_kept_it_there
 
 
 def test_stale_arp_cache_blames_a_difference_between_the_balancers_only_if_no_rule_explains_it():
-    suite = importlib.import_module("test_7_balancers")
+    suite = importlib.import_module("suites.balancers.test_failover")
     split = Mock(neighbour_is_holder=False, after=frozenset({"lb1"}))
     difference = Location("lb1/keepalived.conf", 6, "vrrp_startup_delay 10")
     no_refresh = Location("lb1/keepalived.conf", rule="keepalived.no-garp-refresh")

@@ -12,8 +12,8 @@ from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.availability.patience import SILENT_CHECK, Wait
+from pytest_rmqha.checkers.time_limits import is_timed
 from pytest_rmqha.execution import scenario
-from pytest_rmqha.execution.overload import is_timed
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.testing import InvariantNotUpheld

@@ -44,7 +44,7 @@ def name_causes(diagnosis):
 
 @pytest.mark.parametrize(("drained_after", "is_blamed"), [(None, False), (30.0, True)])
 def test_check_that_never_failed_on_an_isolated_broker_is_not_too_slow(monkeypatch, drained_after, is_blamed):
-    suite = importlib.import_module("test_3_partitions")
+    suite = importlib.import_module("suites.partitions.test_isolated_broker")
     for name in ("judge", "verify", "build_checkers"):
         monkeypatch.setattr(suite, name, Mock(return_value=()))
     isolation = Mock(drained_after=drained_after, victim="mq1", waiting=(), others=())
@@ -66,7 +66,7 @@ def test_check_that_never_failed_on_an_isolated_broker_is_not_too_slow(monkeypat
     ],
 )
 def test_advert_int_is_blamed_only_if_the_standby_waits_for_it(tmp_path, how, track, version, is_blamed):
-    suite = importlib.import_module("test_0_promises")
+    suite = importlib.import_module("suites.general.test_healthy_stack")
     file = tmp_path / "keepalived.conf"
     file.write_text(on_both_balancers("advert_int 2", f"version {version}", track=track)["lb1/keepalived.conf"])
     member = MemberFiles([read_file(file, "/etc/keepalived/keepalived.conf")], "lb1")
@@ -89,7 +89,7 @@ def test_advert_int_is_blamed_only_if_the_standby_waits_for_it(tmp_path, how, tr
     ],
 )
 def test_second_move_of_the_vip_is_blamed_on_who_made_it(monkeypatch, taken_at, has_preempted, cause):
-    moves = importlib.import_module("experiments.balancers.vip_moves")
+    moves = importlib.import_module("suites.balancers.vip_moves")
     monkeypatch.setattr(moves, "takeover_time", lambda _stage, balancer, _since: taken_at[balancer.service])
     monkeypatch.setattr(moves, "has_preempted", lambda *_: has_preempted)
     monkeypatch.setattr(moves, "find_event", lambda *_: Mock(at=0.0))
@@ -100,13 +100,15 @@ def test_second_move_of_the_vip_is_blamed_on_who_made_it(monkeypatch, taken_at, 
     stage.count_vip_moves.return_value = 3 if has_preempted else 2
 
     failover = moves.measure_failover(stage, balancers[0])
-    verdict = importlib.import_module("test_7_balancers").check_vip_moves_once(failover, None, blame_every_rule)
+    verdict = importlib.import_module("suites.balancers.test_failover").check_vip_moves_once(
+        failover, None, blame_every_rule
+    )
 
     assert name_causes(verdict) & {"keepalived.equal-standbys", "keepalived.preemption"} == {cause}
 
 
 def test_open_page_and_default_login_each_have_their_own_evidence():
-    suite = importlib.import_module("test_0_promises")
+    suite = importlib.import_module("suites.general.test_healthy_stack")
     logins = (f"{VIP}:5672", f"http://{VIP}:15672/api/whoami")
     page = f"http://{VIP}:8404/stats"
     baseline = Mock(open_endpoints={address: address for address in (page, *logins)}, endpoints_answered=3)
@@ -157,7 +159,7 @@ def test_auto_delete_queue_is_one_cause_in_the_plan_and_in_the_run(tmp_path):
     stack = StackContext(list(files.members.values()))
     (declared,) = stack.queues
     target = Target(declared.queue, Route("", "commands"), stack.routers["/"])
-    module = importlib.import_module("experiments.workloads.queue_loss")
+    module = importlib.import_module("pytest_rmqha.scenarios.user_queues.queue_loss")
     loss = module.QueueLoss(SimpleNamespace(configuration=files, series=Series("4.3")))
 
     (location,) = loss.locate_limits([target], absence=20)

@@ -42,7 +42,7 @@ def restart_cluster(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[...
 
     def run(name: str, world: World, version: str, error: BaseException | None = None) -> tuple[list[str], str]:
         is_test = name.startswith("test_")
-        experiments = suite("test_4_whole_cluster" if is_test else "experiments.restart.whole_cluster")
+        experiments = suite("suites.restart.test_start_order" if is_test else "suites.restart.whole_cluster")
         actions = world.containers.done
         errors = [error] if error else []
         load = MagicMock(confirm_late_messages=lambda: actions.append("confirm"))
@@ -55,7 +55,7 @@ def restart_cluster(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[...
                 raise errors.pop()
             return MagicMock()
 
-        monkeypatch.setattr(suite("experiments.restart.whole_cluster"), "watch_solo_start", watch)
+        monkeypatch.setattr(suite("suites.restart.whole_cluster"), "watch_solo_start", watch)
         if is_test:
             monkeypatch.setattr(experiments, "watch_waiting", watch)
             for checking in (
@@ -161,7 +161,7 @@ def test_five_brokers_and_the_vip_report_the_same_cluster_name(suite: Any) -> No
         observation = SimpleNamespace(
             set_to="n", reported=("n",) * (names - 1), configured=(), management_at_the_vip=True, brokers=5
         )
-        return suite("test_5_membership").check_cluster_name(observation).outcome
+        return suite("suites.membership.test_members_and_metadata").check_cluster_name(observation).outcome
 
     assert (outcome(1 + 5 + 1), outcome(1 + 4)) == (Outcome.HELD, Outcome.BROKEN)
 
@@ -201,7 +201,7 @@ def test_search_for_a_mirror_is_longer_in_a_larger_cluster(
     monkeypatch.setattr(Cluster, "replicas", lambda *_: Replicas(home.name, pair, pair, "running", 0))
 
     with pytest.raises(NoVerdict, match=f"none of {tries} queues .* its mirror placed on rmq2"):
-        suite("experiments.node_failure.leader_killed")._declare_with_mirror_on(victim, home, stage)
+        suite("suites.node_failure.leader_killed")._declare_with_mirror_on(victim, home, stage)
     assert declare.call_count == tries
 
 
@@ -209,9 +209,9 @@ def test_search_for_a_mirror_is_longer_in_a_larger_cluster(
 def test_consumer_queue_has_the_default_three_quorum_members(
     suite: Any, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
-    experiments, waited = suite("experiments.node_failure.unacknowledged_messages"), []
+    experiments, waited = suite("suites.node_failure.unacknowledged_messages"), []
     monkeypatch.setattr(Cluster, "await_synced", lambda _self, queue, copies: waited.append((queue, copies)))
-    monkeypatch.setattr("experiments.waits.await_match", lambda *_, **__: 20)
+    monkeypatch.setattr("suites.shared.waits.await_match", lambda *_, **__: 20)
     world = World(size=size)
     stage = make_stage(world)
 

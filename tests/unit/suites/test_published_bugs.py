@@ -20,14 +20,14 @@ from tests.support.stages import make_stage
     ],
 )
 def test_silently_deleted_queue_is_a_known_risk_before_its_fix(series, observed, is_known):
-    module = importlib.import_module("experiments.partitions.exclusive_queue")
+    module = importlib.import_module("suites.partitions.exclusive_queue")
     consumer = module.ExclusiveConsumer(**{"has_queue": False, "is_served": False, "was_told": False} | observed)
 
     assert bool(consumer.list_known_risks(Series(series))) is is_known
 
 
 def test_peers_monitor_a_broker_again_before_it_is_isolated(monkeypatch):
-    module = importlib.import_module("experiments.partitions.exclusive_queue")
+    module = importlib.import_module("suites.partitions.exclusive_queue")
     stage = make_stage(version="4.0")
     victim = stage.cluster.nodes[1]
     announced = []
@@ -45,7 +45,7 @@ def test_peers_monitor_a_broker_again_before_it_is_isolated(monkeypatch):
 
 
 def test_isolation_that_one_peer_would_ignore_has_no_verdict(monkeypatch):
-    module = importlib.import_module("experiments.partitions.exclusive_queue")
+    module = importlib.import_module("suites.partitions.exclusive_queue")
     stage = make_stage(version="4.0")
     keeper, victim, _ = stage.cluster.nodes
     monkeypatch.setattr(module, "NOTICED_WITHIN", seconds(0.1))
@@ -57,7 +57,7 @@ def test_isolation_that_one_peer_would_ignore_has_no_verdict(monkeypatch):
 
 @pytest.mark.parametrize(("version", "is_advised"), [("3.8.9", True), ("3.8.12", False), ("3.10.8", False)])
 def test_upgrade_is_advised_only_before_the_fix(version, is_advised):
-    module = importlib.import_module("experiments.published_bugs")
+    module = importlib.import_module("suites.replication.published_bugs")
 
     verdict = module.advise_upgrade(check("kept", False, "lost"), version, fixed_in="3.8.12", issue=2749)
 

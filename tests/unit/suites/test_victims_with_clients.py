@@ -30,7 +30,7 @@ def stage():
 
 
 def test_stopped_leader_is_the_broker_with_clients(stage, monkeypatch):
-    chapter = importlib.import_module("test_1_node_failure")
+    chapter = importlib.import_module("suites.node_failure.test_one_broker_lost")
     monkeypatch.setattr(type(stage.cluster), "replicas", MagicMock())
     monkeypatch.setattr(chapter, "LeaderBacklog", MagicMock())
 
@@ -39,7 +39,7 @@ def test_stopped_leader_is_the_broker_with_clients(stage, monkeypatch):
 
 
 def test_power_cut_prefers_the_broker_with_clients(stage, monkeypatch):
-    chapter = importlib.import_module("test_4_power_cut")
+    chapter = importlib.import_module("suites.restart.test_power_cut")
     monkeypatch.setattr(chapter, "user_queues", MagicMock())
     monkeypatch.setattr(chapter, "choose_kinds", lambda *_: [])
     monkeypatch.setattr(chapter, "choose_victim", lambda *_, preferred: (preferred, ["a queue"]))

@@ -13,13 +13,14 @@ import pytest
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
+from pytest_rmqha.checkers.time_limits import excuse_time_limit
 from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.scenarios.checks import make_diagnoser
 from pytest_rmqha.testing import (
     Count,
     History,
@@ -33,7 +34,6 @@ from pytest_rmqha.testing import (
     seconds,
     skip_diagnosis,
 )
-from pytest_rmqha.testing.checks import make_diagnoser
 from tests.mutation.mutant import write_reference
 from tests.support.doubles.fakes import FakeStack, World
 from tests.support.doubles.scripted_engine import run_engine
@@ -143,8 +143,8 @@ def list_failures(function: Callable[..., None], *arguments: object) -> list[tup
 
 
 def test_unserved_connections_depend_on_timing_and_an_open_login_does_not() -> None:
-    experiment = importlib.import_module("experiments.baseline.healthy_stack")
-    promises = importlib.import_module("test_0_promises")
+    experiment = importlib.import_module("suites.general.healthy_stack")
+    promises = importlib.import_module("suites.general.test_healthy_stack")
     baseline = experiment.HealthyStack(
         queues=(),
         nodes=("rmq1", "rmq2", "rmq3"),
@@ -165,7 +165,7 @@ def test_unserved_connections_depend_on_timing_and_an_open_login_does_not() -> N
 
 
 def test_late_clients_and_a_healthy_broker_marked_down_depend_on_timing() -> None:
-    isolation = importlib.import_module("experiments.partitions.isolated_backend").IsolatedBackend(
+    isolation = importlib.import_module("suites.partitions.isolated_backend").IsolatedBackend(
         history=History(()),
         victim="rmq3",
         led_the_metadata=False,
@@ -177,7 +177,9 @@ def test_late_clients_and_a_healthy_broker_marked_down_depend_on_timing() -> Non
         confirmed_while_cut=0,
     )
 
-    failures = list_failures(importlib.import_module("test_3_partitions").judge_isolated_broker, isolation, None)
+    failures = list_failures(
+        importlib.import_module("suites.partitions.test_isolated_broker").judge_isolated_broker, isolation, None
+    )
 
     assert failures == [("new_clients_are_served", True), ("nobody_else_is_drained", True)]
 
@@ -189,7 +191,7 @@ def test_a_lagging_replica_depends_on_timing_and_an_undeclared_one_does_not(memb
     stack = FakeStack(World())
     stack.series = Series("4.3")
 
-    verdict = importlib.import_module("queue_checks").QueueChecks(stack).check_replicas(queues, 3)
+    verdict = importlib.import_module("suites.shared.queue_checks").QueueChecks(stack).check_replicas(queues, 3)
 
     assert (verdict.outcome, verdict.depends_on_timing) == (Outcome.BROKEN, is_timed)
 
@@ -198,11 +200,11 @@ def test_a_lagging_replica_depends_on_timing_and_an_undeclared_one_does_not(memb
 def test_a_missing_cluster_name_depends_on_timing_and_a_wrong_one_does_not(
     names: tuple[str, ...], is_timed: bool
 ) -> None:
-    renaming = importlib.import_module("experiments.restart.whole_cluster").ClusterName(
+    renaming = importlib.import_module("suites.restart.whole_cluster").ClusterName(
         set_to="new", configured=frozenset(), reported=names, brokers=2, management_at_the_vip=True
     )
 
-    verdict = importlib.import_module("test_5_membership").check_cluster_name(renaming)
+    verdict = importlib.import_module("suites.membership.test_members_and_metadata").check_cluster_name(renaming)
 
     assert (verdict.outcome, verdict.depends_on_timing) == (Outcome.BROKEN, is_timed)
 

@@ -18,7 +18,7 @@ from pytest_rmqha.workload.history import History, Sample, Stream, TrafficGap
 
 @pytest.fixture
 def oracle() -> Any:
-    return importlib.import_module("pytest_rmqha.testing.oracle")
+    return importlib.import_module("pytest_rmqha.scenarios.oracle")
 
 
 def list_names(checkers: Any) -> list[str]:

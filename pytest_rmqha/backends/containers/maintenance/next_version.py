@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 
 from pytest_rmqha.backends.common.upgrade_files import find_software_at, load_files_for
 from pytest_rmqha.backends.containers.images import store as image_store
-from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import BrokerSoftware
 from pytest_rmqha.errors import UserInputError
@@ -15,6 +14,7 @@ from pytest_rmqha.importers.compose.images.broker_image import is_official, name
 from pytest_rmqha.importers.kubernetes.pod.workload import is_private_build
 from pytest_rmqha.model.releases import upgrades
 from pytest_rmqha.model.releases.series import SERIES, Series
+from pytest_rmqha.rollout.control import Release
 from pytest_rmqha.settings.image_spec import PACKAGED, ImageSpec, image_specs, official_image
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule, read_alert_rules

@@ -13,10 +13,10 @@ from pytest_rmqha.backends.containers.members.member_setup import read_owner
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.backends.containers.startup.definitions import import_file
-from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, UnsupportedSetting
 from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.rollout.control import Release
 from pytest_rmqha.rollout.state import State
 from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, list_obstacles
 

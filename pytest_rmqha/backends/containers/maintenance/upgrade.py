@@ -16,16 +16,17 @@ from pytest_rmqha.backends.containers.members.member_setup import PreflightConta
 from pytest_rmqha.backends.containers.preflight.preflight import check_in_images
 from pytest_rmqha.backends.containers.startup import bring_up, listening
 from pytest_rmqha.backends.containers.startup.missing_parts import record_missing_parts
-from pytest_rmqha.backends.protocol import FileCheck, Release
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.formats.findings import UNCHECKED, Finding, select_errors
+from pytest_rmqha.rollout.control import Release
 from pytest_rmqha.rollout.state import omit_harness
 from pytest_rmqha.rollout.steps import plan_replacement
 from pytest_rmqha.stack.node import Node
 from pytest_rmqha.upgrade.backup import RejectedEntry
+from pytest_rmqha.upgrade.control import FileCheck
 from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule
 from pytest_rmqha.upgrade.omissions import omit_boot_definitions, omit_lines
 from pytest_rmqha.upgrade.script.rendering import PRINT_VERSIONS

@@ -9,9 +9,9 @@ import pytest
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.checkers.deferral import defer_failures, raise_at_once
+from pytest_rmqha.checkers.time_limits import excuse_time_limit
 from pytest_rmqha.checkers.verdict import judge, recording
 from pytest_rmqha.errors import InvariantNotUpheld, NotHealed, NoVerdict, add_further_error
-from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.model.findings.known_failures import (
     WAITS,
     Extent,

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.checkers.audit.logs import blame_version
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.execution.leasing import blame_version
 from pytest_rmqha.plugin.output.failure_evidence import (
     MAX_CHARACTERS,
     MAX_LINES,

@@ -73,7 +73,7 @@ def test_first_contradicted_line_is_named(commands, output, contradicted):
         "!!!!!!!!!!! KeyboardInterrupt !!!!!!!!!!!",
         "platform linux -- Python 3.11.2, pytest-9.2.0",
         "collected 39 items",
-        "suites/test_0_promises.py .   [100%]",
+        "suites/general/test_healthy_stack.py .   [100%]",
         "1 passed, 38 deselected in 20.12s",
     ],
 )

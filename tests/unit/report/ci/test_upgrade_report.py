@@ -15,7 +15,7 @@ from pytest_rmqha.report.ci.annotations import Checkout, build_annotations
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.summary import format_summary
-from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, RunbookStep, Setting
+from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, Setting
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT

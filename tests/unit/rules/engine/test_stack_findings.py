@@ -13,7 +13,7 @@ from pytest_rmqha.model.queues.plan import Target
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.model.queues.routing import Route
 from pytest_rmqha.rules.engine.stack_findings import list_findings
-from suites.experiments.workloads.queue_loss import QueueLoss
+from pytest_rmqha.scenarios.user_queues.queue_loss import QueueLoss
 
 BROKERS = ("mq1", "mq2", "mq3")
 SOUND_SETTINGS = [

@@ -36,7 +36,7 @@ class BalancedClients:
 
 @pytest.fixture
 def sample():
-    experiment = importlib.import_module("experiments.baseline.healthy_stack")
+    experiment = importlib.import_module("suites.general.healthy_stack")
 
     def take(choose):
         clients = BalancedClients(choose)

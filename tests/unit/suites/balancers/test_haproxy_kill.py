@@ -16,7 +16,7 @@ def test_kill_of_a_responding_haproxy_is_confirmed_only_by_a_new_process(pid_aft
     stage = make_stage(is_disposable=False)
     unit = stage.manager.describe_unit.return_value
     unit.main_pid = 42
-    kill = importlib.import_module("experiments.balancers.failover").HaproxyKill(stage, haproxy_killed)
+    kill = importlib.import_module("suites.balancers.failover").HaproxyKill(stage, haproxy_killed)
     fault = kill.make_fault(Mock(service="edge1"), Vip("198.18.0.9", ()))
     assert not fault.in_effect()
 
@@ -31,7 +31,7 @@ def test_kill_of_a_responding_haproxy_is_confirmed_only_by_a_new_process(pid_aft
 @pytest.mark.parametrize("is_restarted", [True, False])
 def test_kill_in_a_copy_notices_a_restart_by_a_script(is_restarted, monkeypatch):
     world = World()
-    kill = importlib.import_module("experiments.balancers.failover").HaproxyKill(make_stage(world), haproxy_killed)
+    kill = importlib.import_module("suites.balancers.failover").HaproxyKill(make_stage(world), haproxy_killed)
     fault = kill.make_fault(world.balancers[0], world.vip)
 
     fault.inject()

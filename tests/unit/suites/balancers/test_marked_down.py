@@ -46,7 +46,7 @@ def balancers(world: World, amqp: str, web: str) -> list[Any]:
 
 
 def test_a_frozen_broker_counts_as_down_by_its_amqp_servers_alone(experiment: Any) -> None:
-    world, experiments = World(), experiment("test_7_balancers")
+    world, experiments = World(), experiment("suites.balancers.test_failover")
     both = balancers(world, "DOWN", "UP")
     servers = {b: experiments.amqp_servers(b, world.nodes[2]) for b in both}
 
@@ -55,7 +55,7 @@ def test_a_frozen_broker_counts_as_down_by_its_amqp_servers_alone(experiment: An
 
 
 def test_management_down_does_not_count_while_amqp_is_up(experiment: Any) -> None:
-    world, experiments = World(), experiment("test_7_balancers")
+    world, experiments = World(), experiment("suites.balancers.test_failover")
     both = balancers(world, "UP", "DOWN")
 
     down_after = experiments.await_down({b: experiments.amqp_servers(b, world.nodes[2]) for b in both}, since=98.0)
@@ -67,7 +67,7 @@ def test_broker_without_a_haproxy_server_is_undecided(experiment: Any) -> None:
     world = World()
 
     with pytest.raises(NoVerdict, match=r"lb1 has no server at 198\.18\.2\.1"):
-        experiment("test_7_balancers").amqp_servers(balancers(world, "UP", "UP")[0], world.nodes[0])
+        experiment("suites.balancers.test_failover").amqp_servers(balancers(world, "UP", "UP")[0], world.nodes[0])
 
 
 def mark_down(stage: Stage, server: str, at: float) -> None:
@@ -91,7 +91,7 @@ def test_a_killed_broker_is_down_when_the_last_of_its_servers_is(
     for server, at in down_at.items():
         mark_down(stage, server, at)
 
-    down_after = experiment("experiments.node_failure.leader_killed").await_marked_down(
+    down_after = experiment("suites.node_failure.leader_killed").await_marked_down(
         stage, {"lb1": frozenset({"rabbit/n3", "web/n3"})}
     )
 
@@ -101,7 +101,7 @@ def test_a_killed_broker_is_down_when_the_last_of_its_servers_is(
 @pytest.mark.parametrize(("server", "expected"), [("lb1/rabbit/n3", True), ("lb1/rabbit/n1", False)])
 def test_only_the_victims_own_servers_may_be_down(experiment: Any, server: str, expected: bool) -> None:
     victim_servers = {"lb1": frozenset({"rabbit/n3"})}
-    experiments = experiment("experiments.node_failure.leader_killed")
+    experiments = experiment("suites.node_failure.leader_killed")
     stage = make_stage()
     mark_down(stage, server, at=1)
 
@@ -109,7 +109,7 @@ def test_only_the_victims_own_servers_may_be_down(experiment: Any, server: str, 
 
 
 def test_slow_check_of_another_port_is_a_known_risk(experiment: Any) -> None:
-    suite = experiment("test_7_balancers")
+    suite = experiment("suites.balancers.test_failover")
 
     (note,) = suite.describe_late_ports({"lb1": 24.0, "lb2": 2.0}, waiting.seconds(15))
 
@@ -127,7 +127,7 @@ def test_slow_check_of_a_messaging_port_fails_and_is_blamed(experiment: Any, amq
     )
     symptoms = []
 
-    verdict = experiment("test_7_balancers").check_killed_broker_is_down(
+    verdict = experiment("suites.balancers.test_failover").check_killed_broker_is_down(
         kill, waiting.seconds(15), lambda symptom, host: symptoms.append(symptom)
     )
 
@@ -137,7 +137,7 @@ def test_slow_check_of_a_messaging_port_fails_and_is_blamed(experiment: Any, amq
 
 @pytest.mark.parametrize("is_late", [False, True])
 def test_late_takeover_keeps_haproxy_from_being_blamed_for_the_wait(experiment: Any, monkeypatch, is_late) -> None:
-    balancers = experiment("test_7_balancers")
+    balancers = experiment("suites.balancers.test_failover")
     blamed = []
     monkeypatch.setattr(balancers, "build_connection_checker", lambda *_, symptoms: blamed.extend(symptoms))
     monkeypatch.setattr(balancers, "build_checkers", lambda *_, symptoms: ())

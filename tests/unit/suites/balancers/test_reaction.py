@@ -120,7 +120,7 @@ def test_detection_of_a_freeze_includes_the_timeout_of_each_check(experiments, s
 
 
 def test_freeze_that_was_noticed_in_time_by_chance_fails(stage):
-    check_down = importlib.import_module("test_7_balancers").check_frozen_broker_is_down
+    check_down = importlib.import_module("suites.balancers.test_failover").check_frozen_broker_is_down
 
     verdict = check_down(stage.cluster.nodes[0], {"lb1": 13.5}, {"lb1": 16.0}, {}, seconds(15), lambda *_, **__: None)
 

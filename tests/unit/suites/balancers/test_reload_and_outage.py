@@ -22,12 +22,12 @@ PROBES = (Connect(PROBER, 1, 0.1, True), Connect(PROBER, 11, 0.1, True))
 
 @pytest.fixture
 def suite():
-    return importlib.import_module("test_7_reload_and_outage")
+    return importlib.import_module("suites.balancers.test_reload_and_outage")
 
 
 @pytest.fixture
 def experiment(suite):
-    return importlib.import_module("experiments.balancers.reload")
+    return importlib.import_module("suites.balancers.reload")
 
 
 def build_reload(experiment, *, ended=(), cutting_lines=()):

@@ -43,14 +43,18 @@ class OrderedBackends:
 
 @pytest.fixture
 def judge_spares(suite, monkeypatch):
-    experiment = suite("experiments.baseline.spare_brokers")
+    experiment = suite("suites.general.spare_brokers")
 
     def try_and_judge(backends, is_noticed=True):
         monkeypatch.setattr(experiment, "await_health_checks", lambda *_: is_noticed)
         spares = experiment.try_spare_brokers(backends.stage)
         if not spares.is_conclusive:
             return None
-        judge(suite("test_0_promises").check_spare_brokers(spares, SimpleNamespace(holders=()), skip_diagnosis))
+        judge(
+            suite("suites.general.test_healthy_stack").check_spare_brokers(
+                spares, SimpleNamespace(holders=()), skip_diagnosis
+            )
+        )
         return [str(node) for node in spares.closed]
 
     return try_and_judge
@@ -78,7 +82,7 @@ def test_sample_without_clients_is_no_evidence(judge_spares):
 
 
 def test_broker_without_clients_must_be_up_on_the_standby_too(suite, monkeypatch):
-    experiment = suite("experiments.baseline.healthy_stack")
+    experiment = suite("suites.general.healthy_stack")
     world = World()
     monkeypatch.setattr(experiment, "list_listeners", lambda _stack: [world.nodes[0].services.amqp])
     world.pages["lb1"].servers["amqp/rmq3"] = "UP"

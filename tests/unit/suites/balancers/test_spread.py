@@ -15,7 +15,7 @@ Deal = Callable[[int, Mapping[str, int]], str]
 
 @pytest.fixture
 def views() -> Any:
-    return importlib.import_module("experiments.balancers.monitoring")
+    return importlib.import_module("suites.balancers.monitoring")
 
 
 def roundrobin(number: int, _: Mapping[str, int]) -> str:

@@ -111,7 +111,7 @@ def suite(clock):
 @pytest.fixture
 def start_round(suite):
     workload = Mock(spec=Workload)
-    return lambda stage: suite("experiments.baseline.balancer_failover").VipRound(stage, stage.vip, workload)
+    return lambda stage: suite("suites.general.balancer_failover").VipRound(stage, stage.vip, workload)
 
 
 def test_balancer_with_the_lowest_priority_gets_the_vip_too(start_round):
@@ -213,14 +213,14 @@ def test_takeover_is_not_timed_by_another_vip(suite, clock):
     stage.timeline.add(EventKind.VIP, SECOND, "held", 101.0, member="lb2", held=True)
     stage.timeline.add(EventKind.VIP, MAIN, "held", 109.0, member="lb2", held=True)
 
-    assert suite("experiments.balancers.failover").takeover_time(stage, stage.balancers[1], since=100) == 109
+    assert suite("suites.balancers.failover").takeover_time(stage, stage.balancers[1], since=100) == 109
 
 
 def test_ipv6_vip_is_listed_as_not_tested(suite):
     stage = ThreeBalancers().stage
     stage.stack.config_files["lb1"] = [file("keepalived.conf", format_instance("::1", 1, router_id=6))]
 
-    notes = suite("experiments.balancers.vip_members").list_unwatched_vips(stage)
+    notes = suite("suites.balancers.vip_members").list_unwatched_vips(stage)
 
     assert [note.names for note in notes] == [("::1",)]
 
@@ -258,7 +258,7 @@ def test_further_vip_carries_amqp_unless_it_has_another_purpose(suite, amqp_bind
     for member in stage.stack.topology.members:
         stage.stack.config_files[member.service] = [file("haproxy.cfg", amqp + web), file("keepalived.conf", instances)]
 
-    port = suite("experiments.balancers.vip_members").find_amqp_port(stage, stage.other_vips[0])
+    port = suite("suites.balancers.vip_members").find_amqp_port(stage, stage.other_vips[0])
 
     assert (port is not None) == carries_amqp
 
@@ -270,7 +270,7 @@ def test_failed_round_has_the_same_subjects_whoever_holds_the_vip_first(suite, s
     vip_round = start_round(balancers.stage)
     vip_round.try_each_balancer()
 
-    check_takeover = suite("test_0_promises").check_takeover
+    check_takeover = suite("suites.general.test_healthy_stack").check_takeover
     failed = set()
     for turn in vip_round.turns:
         for verdict in check_takeover(turn, seconds(10), lambda *_, host=None: None):

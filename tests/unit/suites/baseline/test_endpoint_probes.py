@@ -48,7 +48,7 @@ def closed_port() -> Iterator[int]:
 
 
 def test_unanswered_path_does_not_hide_an_open_page(port: int, closed_port: int) -> None:
-    script = importlib.import_module("experiments.baseline.healthy_stack").PROBE_HTTP
+    script = importlib.import_module("suites.general.healthy_stack").PROBE_HTTP
     doors = [
         [f"{scheme}://127.0.0.1:{at}{path}", ""]
         for at in (port, closed_port)

@@ -80,7 +80,9 @@ class ProxiedLoad:
 
 
 def judge_kill(suite: Any, load: ProxiedLoad) -> Any:
-    return suite("test_0_promises").kill_proxy_and_check(load.stage, load, load.stage.entry_proxies[0])
+    return suite("suites.general.test_healthy_stack").kill_proxy_and_check(
+        load.stage, load, load.stage.entry_proxies[0]
+    )
 
 
 def test_an_only_proxy_fails_with_its_name_and_a_deviation_that_accepts_it(suite: Any) -> None:
@@ -128,7 +130,7 @@ def probe_brokers(suite: Any, logins: tuple[str, ...], open_api: str = "") -> An
     stage.stack.vip = None
     stage.stack.front = ",".join(BROKERS)
     stub(stage.stack.client, "run", side_effect=run)
-    return suite("experiments.baseline.healthy_stack")._probe_endpoints(stage)
+    return suite("suites.general.healthy_stack")._probe_endpoints(stage)
 
 
 def test_guest_is_tried_on_every_broker_of_a_list(suite: Any) -> None:
@@ -151,7 +153,7 @@ def test_guest_is_locked_out_only_if_every_broker_refuses_it(suite: Any, last: s
 
 
 def test_pass_claims_a_login_only_where_one_was_demanded(suite: Any) -> None:
-    experiment = suite("experiments.baseline.healthy_stack")
+    experiment = suite("suites.general.healthy_stack")
     codes = {"/stats": 401, "/haproxy-stats": 503, "/metrics": 200}
     answers = [experiment.ProbeAnswer(f"http://198.18.2.9:8404{path}", "", codes[path], False) for path in codes]
 
@@ -169,7 +171,7 @@ def test_down_state_is_not_awaited_without_haproxy(suite: Any) -> None:
     stage = make_stage(balancers=())
     stage.timeline.add(EventKind.FAULT_INJECTED, "kill")
 
-    assert suite("experiments.node_failure.leader_killed").await_marked_down(stage, {}) == {}
+    assert suite("suites.node_failure.leader_killed").await_marked_down(stage, {}) == {}
 
 
 def test_vip_check_gives_no_verdict_without_a_vip(suite: Any) -> None:

@@ -105,22 +105,24 @@ class Simulation:
 
 
 def survey_no_ports(_stage, within):
-    module = importlib.import_module("experiments.probes.port_survey")
+    module = importlib.import_module("suites.general.ports.port_survey")
     brokers = dict.fromkeys(BROKERS, SimpleNamespace(messaging_listeners={}))
     return module.PortSurvey(brokers=brokers, within=within, advertised=module.AdvertisedAddresses(), notes=[])
 
 
 @pytest.fixture
 def checks(monkeypatch):
-    monkeypatch.setattr("experiments.baseline.entry_ports.seconds", lambda _: seconds(0))
-    monkeypatch.setattr("experiments.baseline.entry_ports.WATCH_SELECTIVE_PORT", seconds(0))
-    monkeypatch.setattr("experiments.baseline.entry_ports.survey_ports", survey_no_ports)
-    monkeypatch.setattr("experiments.probes.amqp_ports.NOTICED_WITHIN", seconds(0))
-    return importlib.import_module("experiments.probes.certificates")
+    monkeypatch.setattr("suites.general.ports.entry_ports.seconds", lambda _: seconds(0))
+    monkeypatch.setattr("suites.general.ports.entry_ports.WATCH_SELECTIVE_PORT", seconds(0))
+    monkeypatch.setattr("suites.general.ports.entry_ports.survey_ports", survey_no_ports)
+    monkeypatch.setattr("suites.shared.amqp_ports.NOTICED_WITHIN", seconds(0))
+    return importlib.import_module("suites.general.ports.certificates")
 
 
 def run(checks, stack):
-    scenario = importlib.import_module("test_0_promises").test_every_amqp_port_serves_clients_while_each_broker_is_down
+    scenario = importlib.import_module(
+        "suites.general.test_healthy_stack"
+    ).test_every_amqp_port_serves_clients_while_each_broker_is_down
     notes = []
     with recording() as verdicts, contextlib.suppress(InvariantNotUpheld):
         scenario(lambda experiment: experiment(stack.lease()), lambda *new_notes: notes.extend(new_notes))
@@ -226,7 +228,7 @@ def serve(tmp_path, monkeypatch):
 
 
 def judge_certificates(checks, stack):
-    ports = importlib.import_module("experiments.probes.certificates").read_tls_ports(stack)
+    ports = importlib.import_module("suites.general.ports.certificates").read_tls_ports(stack)
     return checks.check_certificates(ports, NOW), list(checks.list_certificate_notes(ports, NOW))
 
 
@@ -270,7 +272,7 @@ def test_brokers_file_stands_in_for_a_failed_handshake(checks, serve):
 
 @pytest.mark.parametrize(("haproxy", "applies"), [(MAIN, False), (MAIN + TLS.format(""), True)])
 def test_certificate_check_applies_only_with_a_tls_port(checks, serve, haproxy, applies):
-    certificates = importlib.import_module("experiments.probes.certificates")
+    certificates = importlib.import_module("suites.general.ports.certificates")
     ports = certificates.read_tls_ports(Simulation(haproxy))
 
     assert bool(certificates.explain_nothing_to_check(ports)) is not applies

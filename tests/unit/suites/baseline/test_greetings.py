@@ -35,7 +35,7 @@ ANSWERS = {
 
 @pytest.fixture
 def greetings():
-    return importlib.import_module("experiments.probes.greetings")
+    return importlib.import_module("suites.general.ports.greetings")
 
 
 @pytest.fixture

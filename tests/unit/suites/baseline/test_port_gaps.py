@@ -35,11 +35,11 @@ def gaps(tmp_path):
 def test_only_a_copy_has_gaps(is_disposable, count, tmp_path):
     stage = stage_with(tmp_path, IN_MANAGEMENT_CHECK, is_disposable=is_disposable)
 
-    assert len(suite("experiments.probes.port_gaps").find_management_gaps(stage)) == count
+    assert len(suite("suites.shared.port_gaps").find_management_gaps(stage)) == count
 
 
 def test_port_with_a_gap_is_not_probed_for_open_pages(tmp_path, monkeypatch):
-    experiment = suite("experiments.baseline.healthy_stack")
+    experiment = suite("suites.general.healthy_stack")
     requests = [(f"http://{VIP}:15672/api/overview", ""), (f"http://{VIP}:8404/", "")]
     monkeypatch.setattr(experiment, "_list_requests", lambda *_: requests)
     stage = stage_with(tmp_path, IN_MANAGEMENT_CHECK)
@@ -56,14 +56,14 @@ def test_port_with_a_gap_is_not_probed_for_open_pages(tmp_path, monkeypatch):
 def test_logins_are_undecided_unless_another_endpoint_is_open(exposed, expected, gaps):
     baseline = SimpleNamespace(
         endpoints_answered=1,
-        access=suite("experiments.baseline.healthy_stack").LoginAnswers(),
+        access=suite("suites.general.healthy_stack").LoginAnswers(),
         guest_by_amqp="out",
         open_endpoints=exposed,
         unread=(),
         endpoint_gaps=gaps,
         omitted_rules=(),
     )
-    promise = suite("test_0_promises").test_no_default_login_and_no_open_page_through_the_vip
+    promise = suite("suites.general.test_healthy_stack").test_no_default_login_and_no_open_page_through_the_vip
 
     with pytest.raises(expected):
         promise(lambda _: baseline, lambda *_: None)
@@ -81,7 +81,7 @@ def test_logins_are_undecided_unless_another_endpoint_is_open(exposed, expected,
 def test_open_page_is_undecided_if_the_copy_lacks_its_access_rule(
     rule, open_port, is_disposable, expected, tmp_path, monkeypatch
 ):
-    experiment = suite("experiments.baseline.healthy_stack")
+    experiment = suite("suites.general.healthy_stack")
     page = (HAPROXY, "", f"listen page\n    mode http\n    bind :8404\n    stats uri /\n    {rule}\n")
     answer = SimpleNamespace(url=f"http://{VIP}:{open_port}/", user="", code=200, is_statistics=True)
     monkeypatch.setattr(experiment, "_probe_http", lambda _: [answer])
@@ -97,7 +97,7 @@ def test_open_page_is_undecided_if_the_copy_lacks_its_access_rule(
         endpoint_gaps=(),
         omitted_rules=rules,
     )
-    promise = suite("test_0_promises").test_no_default_login_and_no_open_page_through_the_vip
+    promise = suite("suites.general.test_healthy_stack").test_no_default_login_and_no_open_page_through_the_vip
 
     with pytest.raises(expected):
         promise(lambda _: baseline, lambda *_: None)
@@ -106,8 +106,8 @@ def test_open_page_is_undecided_if_the_copy_lacks_its_access_rule(
 def test_no_login_is_tried_through_a_backend_with_a_gap(tmp_path):
     stage = stage_with(tmp_path, IN_MANAGEMENT_CHECK)
     ask = stub(stage, "name_through_the_vip")
-    login = suite("experiments.probes.logins").probe_login(stage, 0.0)
-    onlookers = suite("test_7_onlookers")
+    login = suite("suites.shared.logins").probe_login(stage, 0.0)
+    onlookers = suite("suites.balancers.test_monitoring")
     monitoring = SimpleNamespace(snapshots={onlookers.DEAD: SimpleNamespace(login=login)})
 
     with pytest.raises(GapInCopy, match="does not set LOGIN"):
@@ -117,10 +117,12 @@ def test_no_login_is_tried_through_a_backend_with_a_gap(tmp_path):
 
 @pytest.mark.parametrize(("last", "expected"), [("new", GapInCopy), ("old", InvariantNotUpheld)])
 def test_cluster_name_is_undecided_unless_the_brokers_disagree(last, expected, gaps):
-    name = suite("experiments.restart.whole_cluster").ClusterName(
+    name = suite("suites.restart.whole_cluster").ClusterName(
         set_to="new", configured=frozenset(), reported=("new", last), brokers=2, management_at_the_vip=False, gaps=gaps
     )
-    promise = suite("test_5_membership").test_every_node_reports_the_same_cluster_name_after_restart
+    promise = suite(
+        "suites.membership.test_members_and_metadata"
+    ).test_every_node_reports_the_same_cluster_name_after_restart
 
     with pytest.raises(expected):
         promise(lambda _: SimpleNamespace(name=name))
@@ -128,11 +130,11 @@ def test_cluster_name_is_undecided_unless_the_brokers_disagree(last, expected, g
 
 def try_ports(stage, monkeypatch, protocol, number):
     """Run the experiment with AMQP on 5672 and 5673, and a dead port of a plugin."""
-    experiment = suite("experiments.baseline.entry_ports")
-    survey_module = suite("experiments.probes.port_survey")
+    experiment = suite("suites.general.ports.entry_ports")
+    survey_module = suite("suites.general.ports.port_survey")
     amqp = stage.services.amqp
     ports = [experiment.AmqpPort("the entry point", VIP, replace(amqp, port=port)) for port in (5672, 5673)]
-    greeting = suite("experiments.probes.greetings").Greeting(protocol=protocol)
+    greeting = suite("suites.general.ports.greetings").Greeting(protocol=protocol)
     dead_port = experiment.PluginPort(name="the entry point", addresses=(VIP,), number=number, greeting=greeting)
     survey = survey_module.PortSurvey(
         brokers={}, within=seconds(0), advertised=survey_module.AdvertisedAddresses(), notes=[], dead={dead_port: None}
@@ -156,7 +158,9 @@ def test_mqtt_port_with_a_gap_is_undecided(tmp_path, monkeypatch):
     ports = try_ports(stage, monkeypatch, ClientProtocol.MQTT, 1883)
 
     with pytest.raises(GapInCopy):
-        suite("test_0_ports").test_every_plugin_port_answers_while_each_broker_is_down(None, lambda _: ports, print)
+        suite("suites.general.test_entry_ports").test_every_plugin_port_answers_while_each_broker_is_down(
+            None, lambda _: ports, print
+        )
 
 
 def test_further_amqp_port_with_a_gap_is_undecided(tmp_path, monkeypatch):
@@ -164,7 +168,7 @@ def test_further_amqp_port_with_a_gap_is_undecided(tmp_path, monkeypatch):
     stage = stage_with(tmp_path, (file, "", text.replace("bind :5672", "bind :5673")))
     ports = try_ports(stage, monkeypatch, ClientProtocol.MQTT, 1883)
     ports.plugins.dead.clear()
-    promise = suite("test_0_promises").test_every_amqp_port_serves_clients_while_each_broker_is_down
+    promise = suite("suites.general.test_healthy_stack").test_every_amqp_port_serves_clients_while_each_broker_is_down
 
     with pytest.raises(GapInCopy):
         promise(lambda _: ports, lambda *_: None)
@@ -172,7 +176,7 @@ def test_further_amqp_port_with_a_gap_is_undecided(tmp_path, monkeypatch):
 
 
 def test_ignored_server_may_go_down_with_the_victim(monkeypatch):
-    experiment = suite("experiments.node_failure.leader_killed")
+    experiment = suite("suites.node_failure.leader_killed")
     balancer = make_stage().balancers[0]
     monkeypatch.setattr(experiment, "list_down_events", lambda _: [SimpleNamespace(subject=f"{balancer}/api/mq1")])
     ignoring = replace(balancer, elsewhere=frozenset({"api/mq1"}))

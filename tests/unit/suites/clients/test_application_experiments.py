@@ -19,7 +19,7 @@ ORDERS = ("vhost", "orders")
 
 @pytest.fixture
 def experiments():
-    return importlib.import_module("test_10_application")
+    return importlib.import_module("suites.application.test_recovery")
 
 
 @pytest.fixture

@@ -36,7 +36,7 @@ def suite(monkeypatch, fake_clock):
 
 
 def test_wait_for_a_temporary_name_ends_with_its_monitor(suite: Any, fake_clock: FakeClock) -> None:
-    reconnection, world = suite("experiments.clients.reconnection"), World()
+    reconnection, world = suite("suites.clients.reconnection"), World()
     stage = make_stage(world)
     began = fake_clock.at
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "DOWN"}
@@ -52,7 +52,7 @@ def test_wait_for_a_temporary_name_ends_with_its_monitor(suite: Any, fake_clock:
 
 
 def test_client_that_does_not_reconnect_has_no_recovery_time(suite: Any) -> None:
-    reconnection = suite("experiments.clients.reconnection")
+    reconnection = suite("suites.clients.reconnection")
     stage = make_stage()
     stage.timeline.add(EventKind.CLIENT, "a", "first_confirm", at=5.0)
 
@@ -63,7 +63,7 @@ def test_client_that_does_not_reconnect_has_no_recovery_time(suite: Any) -> None
 
 @pytest.mark.parametrize(("consumers", "expected"), [(3, 3), (4, 4)])
 def test_consumers_of_every_kind_are_counted(suite: Any, consumers: int, expected: int) -> None:
-    reconnection, world = suite("experiments.clients.reconnection"), World()
+    reconnection, world = suite("suites.clients.reconnection"), World()
     world.has_queue(reconnection.QUEUE, consumers=consumers)
 
     assert reconnection._await_consumers(world.cluster, 3) == expected
@@ -76,7 +76,7 @@ def test_consumers_of_every_kind_are_counted(suite: Any, consumers: int, expecte
 def test_stale_consumer_is_awaited_for_its_heartbeat_timeout(
     suite: Any, fake_clock: FakeClock, goes_after: float, count: int, took: float
 ) -> None:
-    left_behind, world = suite("experiments.clients.reconnection"), World()
+    left_behind, world = suite("suites.clients.reconnection"), World()
     queue, began = world.has_queue("ha.load", consumers=2), fake_clock.at
     world.has_queue("quorum.load")
 
@@ -91,7 +91,7 @@ def test_stale_consumer_is_awaited_for_its_heartbeat_timeout(
 
 
 def test_briefly_correct_count_does_not_end_the_wait_for_a_stale_consumer(suite: Any, fake_clock: FakeClock) -> None:
-    left_behind, world = suite("experiments.clients.reconnection"), World()
+    left_behind, world = suite("suites.clients.reconnection"), World()
     queue, began = world.has_queue("ha.load", consumers=1), fake_clock.at
     world.has_queue("quorum.load")
 

@@ -32,7 +32,7 @@ def test_each_api_response_is_described(answer: Any, refused: bool) -> None:
     exchanges: list[str] = []
     api = SimpleNamespace(ask=ask, put_exchange=lambda _vhost, name: exchanges.append(name))
     cluster = SimpleNamespace(vhost="s", any_answering=lambda: SimpleNamespace(api=api))
-    experiment = importlib.import_module("experiments.clients.unsafe_clients")
+    experiment = importlib.import_module("suites.clients.unsafe_clients")
 
     responses = experiment.publish_and_get(cluster)
 

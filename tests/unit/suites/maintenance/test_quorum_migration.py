@@ -32,7 +32,7 @@ def module() -> Callable[[str], Any]:
 
 def history(module: Callable[[str], Any], *, delivered: int = 2000) -> History:
     """The three streams; ``delivered``: how many of the backlog's messages came out of the new queue."""
-    experiment = module("test_6_migration")
+    experiment = module("suites.maintenance.test_migration_to_quorum")
 
     def stream(name: str, confirmed: int, arrived: int) -> Stream:
         return Stream(
@@ -49,7 +49,7 @@ def run_migration(module: Callable[[str], Any], **changed: Any) -> Any:
     usual |= {"before": REPLICATED, "after": REPLICATED, "remains": (), "holders": ("lb1", "lb1"), "vip_moves": 0}
     observed, suite, stage, steps = (
         SimpleNamespace(**usual | changed),
-        module("test_6_migration"),
+        module("suites.maintenance.test_migration_to_quorum"),
         MagicMock(),
         MagicMock(),
     )
@@ -113,7 +113,7 @@ def test_message_count_is_read_from_the_queue_itself(module: Any) -> None:
         return Answer(out=next(answers))
 
     world.containers.says = original
-    count = module("test_6_migration").count_messages
+    count = module("suites.maintenance.test_migration_to_quorum").count_messages
 
     assert count(world.cluster, "ab") == 12
     assert "queue, <<97,98>>" in requests[0]
@@ -150,7 +150,7 @@ def test_plugin_is_enabled_where_needed_and_disabled_again(module: Any) -> None:
     plugins = Plugins(world, "rmq2")
     file = "/etc/rabbitmq/enabled_plugins"
 
-    with module("test_6_migration").shovel_plugin_enabled(world.cluster) as switched_on:
+    with module("suites.maintenance.test_migration_to_quorum").shovel_plugin_enabled(world.cluster) as switched_on:
         assert switched_on == {"rmq1": True, "rmq3": True}
         assert plugins.requests == [
             f"{node}: {output}"
@@ -171,7 +171,7 @@ def test_failure_to_enable_the_plugin_is_rolled_back_on_all_brokers(module: Any)
 
     with (
         pytest.raises(ToolFailed, match="no"),
-        module("test_6_migration").shovel_plugin_enabled(world.cluster),
+        module("suites.maintenance.test_migration_to_quorum").shovel_plugin_enabled(world.cluster),
     ):
         pass
     assert not plugins.running
@@ -193,7 +193,7 @@ def test_the_old_queue_is_deleted_only_if_it_is_empty_and_its_policy_with_it(mod
     node = SimpleNamespace(api=SimpleNamespace(ask=ask, get=get))
     cluster = SimpleNamespace(vhost="my/shop", nodes=(node,), any_answering=lambda: node)
 
-    assert module("test_6_migration").delete_old_queue(cluster) == ()
+    assert module("suites.maintenance.test_migration_to_quorum").delete_old_queue(cluster) == ()
     assert requests == [
         "DELETE queues/my%2Fshop/orders.mirrored?if-empty=true",
         "DELETE policies/my%2Fshop/for-orders.mirrored",

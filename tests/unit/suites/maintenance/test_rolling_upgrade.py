@@ -26,15 +26,15 @@ def test_broker_that_a_majority_depends_on_is_not_stopped(module: Any) -> None:
     stage = make_stage(world, balancers=())
 
     with pytest.raises(InvariantNotUpheld, match="stopping rmq2 would leave a queue without a majority: q1"):
-        module("experiments.maintenance.rolling_upgrade").await_quorum_without(stage, world.nodes[1])
+        module("pytest_rmqha.rollout.rolling_restart").await_quorum_without(stage, world.nodes[1])
 
     world.containers.says = lambda *_: Answer(127)
-    module("experiments.maintenance.rolling_upgrade").await_quorum_without(stage, world.nodes[1])
+    module("pytest_rmqha.rollout.rolling_restart").await_quorum_without(stage, world.nodes[1])
     assert "rabbitmq-upgrade is not on the image's PATH" in world.timeline.events[-1].text
 
 
 def test_upgrade_does_not_continue_while_a_queue_lags(module: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    world, fake_clock, experiment = World(), FakeClock(stride=25), module("experiments.maintenance.rolling_upgrade")
+    world, fake_clock, experiment = World(), FakeClock(stride=25), module("pytest_rmqha.rollout.rolling_restart")
     names = world.names
     queue = world.has_queue("q", type="quorum", leader=names[0], members=names, online=names[:2], state="running")
     fake_clock.hold(monkeypatch, "steady")
@@ -59,7 +59,7 @@ def test_upgrade_does_not_continue_while_a_queue_lags(module: Any, monkeypatch: 
     ],
 )
 def test_all_brokers_must_change_to_one_version_of_the_target_series(module, first, second, outcome):
-    verdict = module("experiments.upgrade.procedure").check_versions({"rmq1": first, "rmq2": second}, "4.2")
+    verdict = module("pytest_rmqha.upgrade.rehearsal.procedure").check_versions({"rmq1": first, "rmq2": second}, "4.2")
 
     assert verdict.outcome is outcome
 
@@ -70,7 +70,7 @@ def test_upgrade_waits_for_policies_to_identify_mirrored_queues(module: Any) -> 
     stage = make_stage()
     stub(stage.cluster.nodes[0].api, "queues", side_effect=answers)
 
-    [queue] = module("experiments.upgrade.inspection").read_user_queues(stage)
+    [queue] = module("pytest_rmqha.upgrade.rehearsal.inspection").read_user_queues(stage)
 
     assert queue.effective_policy == {"ha-mode": "all"}
 
@@ -78,9 +78,9 @@ def test_upgrade_waits_for_policies_to_identify_mirrored_queues(module: Any) -> 
 def test_queue_with_unknown_policies_is_not_assumed_to_be_unmirrored(
     module: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(module("experiments.workloads.user_queues"), "REPORTED_WITHIN", seconds(0))
+    monkeypatch.setattr(module("pytest_rmqha.scenarios.user_queues.declared_queues"), "REPORTED_WITHIN", seconds(0))
     stage = make_stage()
     stub(stage.cluster.nodes[0].api, "queues", return_value=[{"vhost": "orders", "name": "ha.q", "durable": True}])
 
     with pytest.raises(NoVerdict, match=r"no broker reported the policies of ha\.q"):
-        module("experiments.upgrade.inspection").read_user_queues(stage)
+        module("pytest_rmqha.upgrade.rehearsal.inspection").read_user_queues(stage)

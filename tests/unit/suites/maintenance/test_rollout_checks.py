@@ -10,7 +10,6 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.backends.containers.maintenance.rollout import Rollout
-from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.checkers.messages.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.deployment import shipped
@@ -19,6 +18,7 @@ from pytest_rmqha.importers.compose.selection.files import read_project
 from pytest_rmqha.importers.compose.topology_file import from_compose
 from pytest_rmqha.model.queues.plan import Inventory, make_plan
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.rollout.control import Release
 from pytest_rmqha.rollout.state import compare_states
 from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
@@ -32,17 +32,17 @@ REJECTING = {"max-length": 10, "overflow": "reject-publish"}
 
 @pytest.fixture
 def experiment():
-    return importlib.import_module("experiments.maintenance.rollout")
+    return importlib.import_module("suites.maintenance.rollout")
 
 
 @pytest.fixture
 def traffic(experiment):
-    return importlib.import_module("experiments.maintenance.traffic")
+    return importlib.import_module("pytest_rmqha.rollout.traffic")
 
 
 @pytest.fixture
 def checks(experiment):
-    return importlib.import_module("experiments.maintenance.rollout_checks")
+    return importlib.import_module("suites.maintenance.rollout_checks")
 
 
 def queue(policy, name="orders"):
@@ -81,7 +81,7 @@ def assess(traffic):
 def test_a_queue_must_confirm_the_backlog_that_fits_into_it(assess, policy, confirmed, outcome):
     _, backlogs, _ = assess(policy, confirmed=confirmed)
 
-    step_checks = importlib.import_module("experiments.maintenance.step_checks")
+    step_checks = importlib.import_module("pytest_rmqha.rollout.step_checks")
     assert step_checks.check_backlogs(backlogs).word == outcome
 
 
@@ -126,7 +126,7 @@ def test_the_queues_that_can_keep_a_backlog_are_filled(traffic):
 
 
 def test_a_rejected_part_of_the_large_backlog_is_undecided(experiment):
-    backlog = importlib.import_module("test_9_load")
+    backlog = importlib.import_module("suites.resources.test_heavy_load")
 
     with pytest.raises(NoVerdict, match="confirmed 0 of the 2000"):
         backlog.require_all_confirmed(SimpleNamespace(progress=lambda: {"missed": (0, 0)}), "missed", 2000)

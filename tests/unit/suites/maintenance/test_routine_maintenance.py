@@ -13,7 +13,7 @@ from pytest_rmqha.model.findings.verdict import Outcome
 
 @pytest.fixture
 def suite():
-    return importlib.import_module("test_6_routine")
+    return importlib.import_module("suites.maintenance.test_routine_operations")
 
 
 @pytest.mark.parametrize(

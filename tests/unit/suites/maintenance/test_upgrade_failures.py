@@ -38,13 +38,13 @@ def test_health_check_is_blamed_only_if_the_broker_has_rejoined(symptoms, text):
     with pytest.raises(InvariantNotUpheld) as failure, blaming(symptoms):
         raise InvariantNotUpheld("the stack did not become healthy")
 
-    rehearsal = importlib.import_module("experiments.upgrade.rehearsal")
+    rehearsal = importlib.import_module("pytest_rmqha.upgrade.rehearsal.engine")
 
     assert rehearsal.locate_failure(failure.value, StepKind.BROKERS, sources).text == text
 
 
 def test_boot_error_of_several_lines_is_quoted_whole():
-    find_boot_error = importlib.import_module("experiments.upgrade.failed_boot").find_boot_error
+    find_boot_error = importlib.import_module("pytest_rmqha.upgrade.rehearsal.failed_boot").find_boot_error
 
     assert find_boot_error(FAILED_BOOT.splitlines()) == (
         "Error during startup: {error, {failed_to_deny_deprecated_features, [transient_nonexcl_queues]}}"

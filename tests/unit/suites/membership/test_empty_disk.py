@@ -59,12 +59,12 @@ class EmptiedBroker:
 
 @pytest.fixture
 def suite():
-    return importlib.import_module("test_5_empty_disk")
+    return importlib.import_module("suites.membership.test_empty_disk")
 
 
 @pytest.fixture
 def experiment(suite):
-    return importlib.import_module("experiments.membership.empty_disk")
+    return importlib.import_module("suites.membership.empty_disk")
 
 
 @pytest.fixture

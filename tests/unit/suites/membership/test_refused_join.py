@@ -32,4 +32,4 @@ Error:
     ],
 )
 def test_reason_for_a_refused_join_is_extracted(text: str, reason: str) -> None:
-    assert importlib.import_module("experiments.membership.refused_join").reason_of(text) == reason
+    assert importlib.import_module("suites.membership.refused_join").reason_of(text) == reason

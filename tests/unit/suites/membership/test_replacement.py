@@ -15,7 +15,7 @@ from pytest_rmqha.model.findings.verdict import Outcome
 def test_every_queue_needs_a_replica_on_the_new_broker(nodes, outcome, missing):
     in_sync = {"jobs": frozenset("abc"), "orders": frozenset(nodes)}
 
-    verdict = importlib.import_module("test_5_replacement").check_replicas(in_sync, frozenset("abc"))
+    verdict = importlib.import_module("suites.membership.test_replacement").check_replicas(in_sync, frozenset("abc"))
 
     assert verdict.outcome is outcome
     assert verdict.reason.endswith(f"missing: {missing}")

@@ -15,7 +15,7 @@ from tests.support.doubles.fakes import World
 
 @pytest.fixture
 def suite():
-    return importlib.import_module("test_1_long_failures")
+    return importlib.import_module("suites.node_failure.test_long_failures")
 
 
 def minority(attempted, confirmed, is_paused=False):

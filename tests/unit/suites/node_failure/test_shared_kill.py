@@ -16,7 +16,7 @@ SUMMARIES = ("omit_misrouted", "find_misrouted", "_find_disconnected", "read_exp
 @pytest.fixture
 def leader_killed(monkeypatch):
     """Return the experiment's module, without the steps that need a cluster."""
-    module = importlib.import_module("experiments.node_failure.leader_killed")
+    module = importlib.import_module("suites.node_failure.leader_killed")
     steps = (
         "_declare_queues",
         "LeaderBacklog",
@@ -69,7 +69,7 @@ def test_mirror_is_in_doubt_only_if_the_hand_over_may_have_helped(observe, hand_
 
 
 def test_mirror_in_doubt_leaves_its_scenario_undecided(leader_killed, monkeypatch):
-    suite = importlib.import_module("test_2_mirror_synchronisation")
+    suite = importlib.import_module("suites.replication.test_mirror_synchronisation")
     for name in ("judge", "verify"):
         monkeypatch.setattr(suite, name, MagicMock())
     kill = MagicMock(may_be_replaced_late=True)

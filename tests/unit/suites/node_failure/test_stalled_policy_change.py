@@ -15,7 +15,7 @@ from tests.support.stages import make_stage
 
 @pytest.fixture
 def module():
-    return importlib.import_module("test_2_mirror_synchronisation")
+    return importlib.import_module("suites.replication.test_mirror_synchronisation")
 
 
 @pytest.fixture

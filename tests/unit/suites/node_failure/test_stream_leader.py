@@ -14,7 +14,7 @@ CONFIRMED_AT = 10.4
 
 def run_scenario(monkeypatch, connected_at):
     """Run N19 on a stage whose consumer last connected at that time. Return the double of ``verify``."""
-    module = importlib.import_module("test_1_streams")
+    module = importlib.import_module("suites.node_failure.test_streams")
     for name in ("killed", "declare_streams", "consume_on", "build_checkers", "verify"):
         monkeypatch.setattr(module, name, MagicMock())
     stage = MagicMock()

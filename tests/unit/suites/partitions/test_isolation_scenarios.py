@@ -39,7 +39,7 @@ def _without_backlogs(suite, monkeypatch):
         return SimpleNamespace(queues=queues, at_risk=contextlib.nullcontext)
 
     experiments = [suite(f"experiments.partitions.{name}") for name in ("cuts", "isolated_backend")]
-    for module in (*experiments, suite("test_3_partitions")):
+    for module in (*experiments, suite("suites.partitions.test_isolated_broker")):
         monkeypatch.setattr(module, "LeaderBacklog", make_backlog)
     for module in experiments:
         monkeypatch.setattr(module, "UserBacklog", MagicMock())
@@ -48,7 +48,7 @@ def _without_backlogs(suite, monkeypatch):
 @pytest.fixture
 def chapter(suite, monkeypatch):
     """Provide the partition tests, without their checks of the history."""
-    module = suite("test_3_partitions")
+    module = suite("suites.partitions.test_isolated_broker")
     monkeypatch.setattr(module, "verify", lambda *_: None)
     return module
 
@@ -113,7 +113,7 @@ def test_whole_majority_must_answer_in_a_clean_isolation(chapter, world, stage, 
 
 
 def test_whole_majority_must_answer_in_a_silent_isolation(suite, world, stage, injected, monkeypatch):
-    cuts = suite("experiments.partitions.cuts")
+    cuts = suite("suites.partitions.cuts")
     monkeypatch.setattr(cuts, "await_pause", lambda *_: 3.0)
 
     assert cuts.isolate_broker_silently(stage).others_answered
@@ -133,7 +133,7 @@ def test_clean_isolation_cuts_off_the_only_broker_with_clients(chapter, world, s
 
 
 def test_silent_isolation_cuts_off_the_only_broker_with_clients(suite, world, stage, injected, monkeypatch):
-    cuts = suite("experiments.partitions.cuts")
+    cuts = suite("suites.partitions.cuts")
     monkeypatch.setattr(cuts, "await_pause", lambda *_: 3.0)
     stage.find_serving_brokers.return_value = (world.nodes[0],)
     world.apis[0].mute = True
@@ -146,7 +146,7 @@ def test_silent_isolation_cuts_off_the_only_broker_with_clients(suite, world, st
 @pytest.fixture(params=["clean", "silent"])
 def isolate(request, suite, chapter, monkeypatch):
     """Provide a function that runs one of the two isolations of P2 on a stage. The broker pauses."""
-    cuts = suite("experiments.partitions.cuts")
+    cuts = suite("suites.partitions.cuts")
     for module in (chapter, cuts):
         monkeypatch.setattr(module, "await_pause", lambda *_: 3.0)
     if request.param == "silent":
@@ -178,7 +178,7 @@ def test_isolation_fails_if_only_the_clients_of_other_brokers_are_served(isolate
 def test_broker_that_does_not_pause_leaves_messages_on_each_side(
     isolate, suite, chapter, world, stage, workload, monkeypatch
 ):
-    for module in (chapter, suite("experiments.partitions.cuts")):
+    for module in (chapter, suite("suites.partitions.cuts")):
         monkeypatch.setattr(module, "await_pause", lambda *_: math.inf)
     monkeypatch.setattr(chapter, "judge_minority_pause", lambda *_: None)
     monkeypatch.setattr(chapter.SplitRepair, "may_split", True)
@@ -221,7 +221,7 @@ def test_partial_partition_must_pause_exactly_its_two_brokers(chapter, world, st
 def test_backend_is_chosen_by_its_role_in_the_metadata_store(
     suite, world, stage, injected, monkeypatch, role, silently, victim
 ):
-    module = suite("experiments.partitions.isolated_backend")
+    module = suite("suites.partitions.isolated_backend")
     monkeypatch.setattr(module, "_find_unconfirmed", lambda *_: ())
     let_brokers_print(world, "{rabbitmq_metadata,rabbit@host2}")
     stage.stack.series = Series("4.3")
@@ -237,7 +237,7 @@ def test_backend_is_chosen_by_its_role_in_the_metadata_store(
 def test_ordinary_publisher_meets_a_silent_leader_or_stays_on_an_isolated_follower(
     suite, world, stage, monkeypatch, silently, leads_queue, expected_steps
 ):
-    module = suite("experiments.partitions.isolated_backend")
+    module = suite("suites.partitions.isolated_backend")
     monkeypatch.setattr(module, "_find_unconfirmed", lambda *_: ())
     let_brokers_print(world, "{rabbitmq_metadata,rabbit@host2}")
     stage.stack.series = Series("4.3")

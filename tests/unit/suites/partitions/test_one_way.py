@@ -55,13 +55,13 @@ def partition(monkeypatch: pytest.MonkeyPatch) -> Iterator[Partition]:
 
 @pytest.fixture
 def cuts() -> ModuleType:
-    return importlib.import_module("experiments.partitions.cuts")
+    return importlib.import_module("suites.partitions.cuts")
 
 
 @pytest.fixture
 def watch_time(cuts: ModuleType) -> Budget:
     """Return for how long the scenario watches the brokers after the first pause."""
-    return importlib.import_module("test_3_partitions").WATCH_AFTER_FIRST_PAUSE
+    return importlib.import_module("suites.partitions.test_isolated_broker").WATCH_AFTER_FIRST_PAUSE
 
 
 def test_unnoticed_cut_has_no_detection_time(cuts: ModuleType, partition: Partition) -> None:

@@ -14,7 +14,7 @@ from pytest_rmqha.workload.history import History, TrafficGap
 
 @pytest.fixture
 def partitions() -> Any:
-    return importlib.import_module("experiments.partitions.cuts")
+    return importlib.import_module("suites.partitions.cuts")
 
 
 HEALED = 10.0

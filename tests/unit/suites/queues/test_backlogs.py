@@ -23,7 +23,7 @@ KEEPER = Mock(address="198.18.0.2")
 
 @pytest.fixture
 def backlog_module():
-    return importlib.import_module("experiments.workloads.backlog")
+    return importlib.import_module("suites.shared.backlog")
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def test_confirms_of_messages_that_were_already_sent_are_not_late(backlog_module
 @pytest.fixture
 def load_user_queues(monkeypatch):
     """Return a function that runs a ``UserBacklog``. It returns that, and the most messages for each queue by role."""
-    module = importlib.import_module("experiments.workloads.user_backlog")
+    module = importlib.import_module("suites.shared.user_backlog")
 
     def run(*queues, agreed=None, confirmed=10**6):
         plan = make_plan(inventory(*queues))
@@ -159,7 +159,7 @@ def test_kind_is_represented_by_a_queue_whose_ttl_is_long_enough(load_user_queue
 
 
 def test_on_servers_only_look_alikes_are_loaded():
-    module = importlib.import_module("experiments.workloads.user_queues")
+    module = importlib.import_module("pytest_rmqha.scenarios.user_queues.declared_queues")
     stage = make_stage(vhost="rmqha.b3", is_disposable=False)
     vhosts = ["shop", "rmqha.b3", "rmqha.b3.ordinary", "rmqha.b3.load", "rmqha.b3.like.shop"]
 

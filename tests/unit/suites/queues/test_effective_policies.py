@@ -24,6 +24,6 @@ OUTPUT = f'<<"{base64.b64encode(json.dumps(ROWS).encode()).decode()}">>\n'
     ids=["fresh", "no answer", "not known there", "already reported", "its replicas lag, too"],
 )
 def test_only_a_lagging_policy_is_added(queue, output, added):
-    completed = importlib.import_module("experiments.workloads.user_queues").fill_in_policies
+    completed = importlib.import_module("pytest_rmqha.scenarios.user_queues.declared_queues").fill_in_policies
 
     assert list(completed([queue], SimpleNamespace(evaluate=lambda _: output))) == [{**queue, **added}]

@@ -45,7 +45,9 @@ def prepare(*entries):
     stack = SimpleNamespace(
         suspects=lambda _: (), configuration=SimpleNamespace(definitions=[file]), series=Series("4.3")
     )
-    return importlib.import_module("queue_checks").QueueChecks(stack), make_plan(inventory(*entries)).targets[0]
+    return importlib.import_module("suites.shared.queue_checks").QueueChecks(stack), make_plan(
+        inventory(*entries)
+    ).targets[0]
 
 
 def stream(confirmed, *, lost=0, nacked=0):
@@ -154,7 +156,7 @@ def test_limit_must_outlast_a_failover_under_the_stated_load(settings, load, lin
 def test_note_says_how_long_the_limit_lasts(limit, lasts):
     _, target = prepare(queue("q", max_length=limit))
 
-    (note,) = importlib.import_module("queue_checks").list_dropping_queues([target], Load())
+    (note,) = importlib.import_module("suites.shared.queue_checks").list_dropping_queues([target], Load())
 
     assert (note.kind, note.names) == ("condition", ("queue q in vhost shop",))
     assert f"after {lasts} without consumers" in note.text
@@ -168,7 +170,7 @@ def make_load(checks, target, *, statistics=None, ready=0):
     stub(api, "queue", return_value=statistics)
     stub(api, "counts", return_value=(ready, 0))
 
-    load = importlib.import_module("experiments.workloads.queue_load").QueueLoad(stage, [target])
+    load = importlib.import_module("pytest_rmqha.scenarios.user_queues.queue_load").QueueLoad(stage, [target])
     stub(load.workload, "status", return_value={"streams": {"backlog.0": {"alive": False}}})
     return load
 
@@ -234,7 +236,7 @@ def test_overflow_setting_of_a_shovel_source_is_checked():
 
 def test_low_limit_of_a_shovel_source_is_listed_as_not_tested():
     _, target = prepare(queue("q", max_length=50))
-    list_coverage = importlib.import_module("experiments.baseline.full_queues").list_fill_coverage
+    list_coverage = importlib.import_module("suites.general.queues.full_queues").list_fill_coverage
 
     assert list(list_coverage([target], [], consumed=())) == []
     assert [note.kind for note in list_coverage([target], [], consumed={target.queue})] == ["not_tested"]
@@ -264,7 +266,7 @@ def test_weakened_dead_lettering_fails_without_a_length_limit(entries, log, line
 
 def run_promise(monkeypatch, *entries, log="[info] started"):
     """Run G18 on brokers with this log, where each planned fill is rejected at the limit."""
-    promises = importlib.import_module("test_0_promises")
+    promises = importlib.import_module("suites.general.test_healthy_stack")
     checks, _ = prepare(*entries)
     plan = make_plan(inventory(*entries))
     full = SimpleNamespace(
@@ -275,7 +277,7 @@ def run_promise(monkeypatch, *entries, log="[info] started"):
         stated_load=None,
     )
     monkeypatch.setattr(promises, "fill_bounded_queues", lambda *_: full)
-    monkeypatch.setattr(promises, "deselect_with_notes", lambda _item, reason, _notes: pytest.skip(reason))
+    monkeypatch.setattr(promises, "deselect", lambda _item, reason, _notes: pytest.skip(reason))
     stage = Mock(**{"cluster.nodes": [Mock(**{"read_whole_log.return_value": log})]})
     promises.test_full_queue_behaves_as_defined(Mock(), stage, Mock(), checks, Mock())
 

@@ -18,7 +18,7 @@ def make_stream(queue, lost):
 
 @pytest.mark.parametrize("loaded", ["a", "b"])
 def test_loss_is_about_every_queue_of_the_kind_whichever_was_loaded(loaded):
-    queue_loss = importlib.import_module("experiments.workloads.queue_loss")
+    queue_loss = importlib.import_module("pytest_rmqha.scenarios.user_queues.queue_loss")
     queues = []
     for name, queue_type in {"a": "classic", "b": "classic", "c": "quorum"}.items():
         queues.append(Queue.from_api({"vhost": "/", "name": name, "type": queue_type, "durable": True, "node": "n"}))

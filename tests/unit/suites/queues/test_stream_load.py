@@ -22,7 +22,7 @@ LOG, ORDERS = sorted(PLAN.targets, key=lambda target: target.queue.name)
 
 @pytest.fixture
 def module():
-    return importlib.import_module("experiments.workloads.queue_load")
+    return importlib.import_module("pytest_rmqha.scenarios.user_queues.queue_load")
 
 
 @pytest.fixture

@@ -39,7 +39,7 @@ def prepare(declared, applied, *others, series="4.3"):
     configuration = SimpleNamespace(definitions=[file])
     stack = SimpleNamespace(suspects=lambda _: (), configuration=configuration, series=Series(series))
     (target,) = make_plan(inventory(declared, *effective)).targets
-    return importlib.import_module("queue_checks").QueueChecks(stack), target
+    return importlib.import_module("suites.shared.queue_checks").QueueChecks(stack), target
 
 
 def lose_messages(checks, target):
@@ -57,7 +57,7 @@ def test_ttl_is_the_cause_only_if_it_ran_out_before_the_queue_was_read(ttl, line
     checks, target = prepare(queue("pay.cache", message_ttl=ttl), None)
     stream = Stream("live.0", target.queue.name, 10, Bitmap.first(10), delivered=Bitmap.first(0))
     history = History((stream,), window=(0.0, 54.0))
-    loss = importlib.import_module("experiments.workloads.queue_loss").QueueLoss(checks.stack)
+    loss = importlib.import_module("pytest_rmqha.scenarios.user_queues.queue_loss").QueueLoss(checks.stack)
 
     verdict = loss.check(history, [(target, stream)], "in the kill", read_after=75.0)
 

@@ -25,14 +25,14 @@ def test_queue_is_listed_as_not_tested_unless_the_agreement_covers_it():
 
 
 def test_loss_of_a_home_node_is_undecided():
-    promises = importlib.import_module("test_0_promises")
+    promises = importlib.import_module("suites.general.test_healthy_stack")
 
     with pytest.raises(UnsupportedSetting, match=REASON):
         promises.require_every_kind(SimpleNamespace(plan=PLAN, skipped=()))
 
 
 def test_replicas_are_undecided_although_the_other_queues_have_theirs(monkeypatch):
-    promises = importlib.import_module("test_0_promises")
+    promises = importlib.import_module("suites.general.test_healthy_stack")
     judged = []
     monkeypatch.setattr(promises, "judge", judged.append)
     baseline = SimpleNamespace(notes=(), unjudged=PLAN.unjudged, queues=["mail"], nodes="abc")

@@ -19,9 +19,9 @@ def fake_clock() -> FakeClock:
 
 @pytest.fixture
 def experiment(monkeypatch: pytest.MonkeyPatch, fake_clock: FakeClock) -> Any:
-    experiment = importlib.import_module("experiments.restart.durability")
+    experiment = importlib.import_module("suites.restart.durability")
     monkeypatch.setattr(
-        "experiments.waits.matches_in_time",
+        "suites.shared.waits.matches_in_time",
         functools.partial(matches_in_time, clock=fake_clock.now, sleep=fake_clock.sleep),
     )
     return experiment

@@ -29,7 +29,7 @@ class ScriptedNode:
 
 def test_every_exchange_is_bound_to_every_queue(suite: Any) -> None:
     world = World()
-    suite("experiments.restart.durability").declare_both_kinds(world.cluster)
+    suite("suites.restart.durability").declare_both_kinds(world.cluster)
 
     wrote = [what for what in world.apis[0].wrote if what[0] == "binding"]
     assert [(source, queue) for _, _, source, queue, _ in wrote] == [
@@ -46,13 +46,13 @@ def test_every_exchange_is_bound_to_every_queue(suite: Any) -> None:
 
 def test_transient_queue_is_not_declared_if_the_series_refuses_it(suite: Any) -> None:
     world = World()
-    suite("experiments.restart.durability").declare_both_kinds(world.cluster, non_durable_queue=False)
+    suite("suites.restart.durability").declare_both_kinds(world.cluster, non_durable_queue=False)
 
     assert [q["name"] for q in world.apis[0].queues("/")] == ["durable.queue"]
 
 
 def test_bindings_are_named_by_source_and_destination(suite: Any) -> None:
-    kinds = suite("experiments.restart.durability")
+    kinds = suite("suites.restart.durability")
     node = ScriptedNode(
         {
             "queues/v": [{"name": "durable.queue"}, {"name": "loaded"}],
@@ -75,7 +75,7 @@ def test_transient_queues_are_refused_from_4_3_on(suite: Any, version: str, take
 
 
 def make_observation(suite: Any, counts: Any = None, **changes: Any) -> Any:
-    kept = suite("experiments.restart.durability").KEPT
+    kept = suite("suites.restart.durability").KEPT
     arrived = {
         "persistent.durable": (100, 100),
         "transient.durable": (40, 0),
@@ -88,7 +88,7 @@ def make_observation(suite: Any, counts: Any = None, **changes: Any) -> Any:
     before = kept | {f"fleeting.{n}" for n in range(5)}
     durable = frozenset({"durable.queue", "quorum.parked", "loaded"})
     states = dict.fromkeys(durable, "running")
-    observation = suite("experiments.restart.durability").Durability(
+    observation = suite("suites.restart.durability").Durability(
         history=None,
         healthy_after=1.0,
         durable=durable,
@@ -106,7 +106,7 @@ HELD, BROKEN = Outcome.HELD, Outcome.BROKEN
 
 
 def outcomes(suite: Any, observation: Any) -> list[Outcome]:
-    return [verdict.outcome for verdict in suite("test_4_single_mode").check_durability(observation)]
+    return [verdict.outcome for verdict in suite("suites.restart.test_single_broker").check_durability(observation)]
 
 
 def test_expected_survivors_of_a_restart_pass(suite: Any) -> None:
@@ -114,7 +114,7 @@ def test_expected_survivors_of_a_restart_pass(suite: Any) -> None:
 
 
 def test_expected_survivors_pass_without_transient_queues(suite: Any) -> None:
-    kept = suite("experiments.restart.durability").KEPT
+    kept = suite("suites.restart.durability").KEPT
     before = {"rmq1": kept | {"nondurable.exchange", "nondurable.exchange→durable.queue"}}
     observation = make_observation(
         suite, {"persistent.nondurable": None}, objects_before=before, non_durable_queue=False
@@ -124,7 +124,7 @@ def test_expected_survivors_pass_without_transient_queues(suite: Any) -> None:
 
 
 def test_missing_or_surplus_object_fails(suite: Any) -> None:
-    kept = suite("experiments.restart.durability").KEPT
+    kept = suite("suites.restart.durability").KEPT
 
     assert outcomes(suite, make_observation(suite, objects_after={"rmq1": kept - {"durable.queue"}})) == [
         BROKEN,
@@ -154,7 +154,10 @@ def test_stopped_stateless_or_missing_queue_fails(suite: Any, state: str | None)
     )
 
     assert outcomes(suite, observation) == [HELD, HELD, BROKEN]
-    assert "1 of 3 durable test queues" in suite("test_4_single_mode").check_durability(observation)[-1].reason
+    assert (
+        "1 of 3 durable test queues"
+        in suite("suites.restart.test_single_broker").check_durability(observation)[-1].reason
+    )
 
 
 def test_object_absent_before_the_restart_is_undecided(suite: Any) -> None:
@@ -178,7 +181,7 @@ def test_cluster_name_is_read_from_the_running_configuration(suite: Any, output:
     world = World()
     world.containers.says = lambda _service, _command: Answer(out=output)
 
-    assert suite("experiments.restart.whole_cluster").configured_name(world.nodes[0]) == name
+    assert suite("suites.restart.whole_cluster").configured_name(world.nodes[0]) == name
 
 
 def test_answer_without_a_name_is_a_tool_failure(suite: Any) -> None:
@@ -186,7 +189,7 @@ def test_answer_without_a_name_is_a_tool_failure(suite: Any) -> None:
     world.containers.says = lambda _service, _command: Answer(out="")
 
     with pytest.raises(ToolFailed, match="could not read the configured cluster_name of rmq1"):
-        suite("experiments.restart.whole_cluster").configured_name(world.nodes[0])
+        suite("suites.restart.whole_cluster").configured_name(world.nodes[0])
 
 
 NAMES = ("renamed-1", "renamed-1", "renamed-1", "renamed-1", "renamed-1")
@@ -212,7 +215,7 @@ def test_cluster_name_must_be_the_assigned_or_the_configured_one(
         observation = SimpleNamespace(
             set_to=names[0], reported=names[1:], configured=configured, management_at_the_vip=at_the_vip, brokers=3
         )
-        return suite("test_5_membership").check_cluster_name(observation)
+        return suite("suites.membership.test_members_and_metadata").check_cluster_name(observation)
 
     verdict = reported(names, True)
 

@@ -30,7 +30,7 @@ MANUAL_SYNC = "definitions.no-automatic-sync"
 @pytest.fixture
 def list_blamed_rules(tmp_path):
     """Return a function that judges a power cut under load on one queue, and gives the rules of its failures."""
-    suite = importlib.import_module("test_4_power_cut")
+    suite = importlib.import_module("suites.restart.test_power_cut")
     (tmp_path / "definitions.json").write_text(json.dumps(export(*ENTRIES), indent=1))
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\n")
     targets = {target.queue.name: target for target in make_plan(inventory(*ENTRIES)).targets}

@@ -50,7 +50,7 @@ class Restart:
         return 0, 0
 
     def run(self, error=None):
-        with importlib.import_module("experiments.restart.queue_recovery").recovering_queues(self.stage):
+        with importlib.import_module("suites.restart.queue_recovery").recovering_queues(self.stage):
             self.stage.timeline.add(EventKind.FAULT_HEALED, "restart", took=0)
             if error:
                 raise error

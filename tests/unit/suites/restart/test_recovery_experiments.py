@@ -45,7 +45,7 @@ def world() -> World:
 def test_broker_that_logs_a_failed_boot_after_waiting_has_given_up(experiment: Any, world: World) -> None:
     world.containers.lines["rmq1"] = [WAITS, WAITS, *FAILED, WAITS]
 
-    observation = experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
+    observation = experiment("suites.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
 
     assert (observation.tries, observation.logged_failure, observation.served) == (2, True, frozenset())
     assert "waited 2 times, logged why its boot failed, and accepted clients on no port" in str(observation)
@@ -54,7 +54,7 @@ def test_broker_that_logs_a_failed_boot_after_waiting_has_given_up(experiment: A
 def test_a_broker_that_goes_on_waiting_has_not_given_up(experiment: Any, world: World) -> None:
     world.containers.lines["rmq1"] = [WAITS]
 
-    observation = experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
+    observation = experiment("suites.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
 
     assert (observation.tries, observation.logged_failure) == (1, False)
     assert observation.lasted == pytest.approx(90, abs=1)
@@ -64,12 +64,12 @@ def test_broker_whose_container_has_exited_is_judged_by_its_log(experiment: Any,
     world.containers.states["rmq1"] = "exited"
     world.containers.lines["rmq1"] = [WAITS, *FAILED]
 
-    assert experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0).logged_failure
+    assert experiment("suites.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0).logged_failure
 
 
 def test_boot_is_interrupted_as_soon_as_it_reaches_the_step(experiment: Any, world: World) -> None:
     served: list[frozenset[int]] = []
-    module = experiment("test_4_recovery")
+    module = experiment("suites.restart.test_recovery_by_hand")
     world.containers.lines["rmq1"] = [WAITS]
 
     fault = module.interrupt_boot(world.cluster, world.nodes[0], (module.is_reachable, module.reports_waiting), served)
@@ -81,7 +81,7 @@ def test_boot_is_interrupted_as_soon_as_it_reaches_the_step(experiment: Any, wor
 
 def test_boot_that_was_too_fast_is_interrupted_on_the_next_attempt(experiment: Any, world: World) -> None:
     """It serves before its log is read for the first time, and waits for its tables the second time."""
-    module = experiment("test_4_recovery")
+    module = experiment("suites.restart.test_recovery_by_hand")
     world.containers.says = lambda _service, _command: make_listening_answer(
         {*CLUSTER_PORTS, 5672} if world.containers.done.count("start rmq1") == 1 else CLUSTER_PORTS
     )
@@ -92,7 +92,7 @@ def test_boot_that_was_too_fast_is_interrupted_on_the_next_attempt(experiment: A
 
 def test_boot_that_finished_unobserved_is_detected_by_its_ports(experiment: Any, world: World) -> None:
     world.containers.says = lambda _service, _command: make_listening_answer({*CLUSTER_PORTS, 5672})
-    module = experiment("test_4_recovery")
+    module = experiment("suites.restart.test_recovery_by_hand")
 
     assert module._await_boot(world.nodes[0], 100.0, module.reports_waiting) == {5672}
 

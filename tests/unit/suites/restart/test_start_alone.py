@@ -17,7 +17,7 @@ from tests.support.listening_ports import CLUSTER_PORTS, TCP_TABLE_HEADER, forma
 
 @pytest.fixture
 def experiment() -> Any:
-    return importlib.import_module("experiments.restart.start_alone")
+    return importlib.import_module("suites.restart.start_alone")
 
 
 @pytest.fixture

@@ -67,7 +67,7 @@ def broker():
 @pytest.fixture
 def watch(monkeypatch, tmp_path, broker):
     """Return a function that begins to watch the broker's log, before the upgrade."""
-    module = importlib.import_module("experiments.upgrade.broker_errors")
+    module = importlib.import_module("pytest_rmqha.upgrade.rehearsal.broker_errors")
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=lambda: broker.time))
     monkeypatch.setattr(module, "watch_for", broker.sleep)
     monkeypatch.setattr(module, "poll_until", partial(poll_until, clock=lambda: broker.time, sleep=broker.sleep))

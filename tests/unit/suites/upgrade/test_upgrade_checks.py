@@ -21,12 +21,12 @@ LOAD = Stream("load", "load", 10, confirmed=TEN, delivered=TEN)
 
 @pytest.fixture
 def suite():
-    return importlib.import_module("experiments.upgrade.checks")
+    return importlib.import_module("pytest_rmqha.upgrade.rehearsal.checks")
 
 
 @pytest.fixture
 def reporting(suite):
-    return importlib.import_module("experiments.upgrade.reporting")
+    return importlib.import_module("pytest_rmqha.upgrade.rehearsal.reporting")
 
 
 @pytest.fixture

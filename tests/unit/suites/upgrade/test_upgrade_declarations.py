@@ -17,7 +17,7 @@ VERSION_1 = {"x-queue-version": 1}
 
 @pytest.fixture
 def declarations():
-    return importlib.import_module("experiments.upgrade.declarations")
+    return importlib.import_module("pytest_rmqha.upgrade.rehearsal.declarations")
 
 
 class Broker:

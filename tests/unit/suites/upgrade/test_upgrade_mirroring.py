@@ -14,7 +14,7 @@ LIMITED = {"max-length": 5}
 
 @pytest.fixture
 def mirroring():
-    return importlib.import_module("experiments.upgrade.mirroring")
+    return importlib.import_module("pytest_rmqha.upgrade.rehearsal.mirroring")
 
 
 def make_api(policies, operator_policies=()):

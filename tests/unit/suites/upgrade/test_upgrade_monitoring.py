@@ -52,7 +52,7 @@ def broker():
 
 @pytest.fixture
 def watch(monkeypatch, broker):
-    module = importlib.import_module("experiments.upgrade.monitoring")
+    module = importlib.import_module("pytest_rmqha.upgrade.rehearsal.monitoring")
     monkeypatch.setattr(module, "STATISTICS_WITHIN", seconds(0.01))
 
     def start(*rules, peers=()):
@@ -159,7 +159,7 @@ def test_fields_without_an_answer_or_statistics_are_untested(broker, watch):
 
 
 def test_inspector_passes_on_findings_and_notes(broker, watch, monkeypatch):
-    inspection = importlib.import_module("experiments.upgrade.inspection")
+    inspection = importlib.import_module("pytest_rmqha.upgrade.rehearsal.inspection")
     for name in ("take_snapshot", "find_changes"):
         monkeypatch.setattr(inspection, name, MagicMock())
     inspector = MagicMock(monitoring=watch(make_rule("rabbitmq_up")))

@@ -21,12 +21,12 @@ QUORUM = {"x-queue-type": "quorum"}
 
 @pytest.fixture
 def definitions():
-    return importlib.import_module("experiments.upgrade.definitions")
+    return importlib.import_module("pytest_rmqha.upgrade.rehearsal.definitions")
 
 
 @pytest.fixture
 def make_restart(monkeypatch):
-    module = importlib.import_module("experiments.upgrade.restart")
+    module = importlib.import_module("pytest_rmqha.upgrade.rehearsal.restart")
 
     def make_restart(*, is_upgrade=True, is_drained=True):
         monkeypatch.setattr(module, "drained", lambda _node: SimpleNamespace(in_effect=lambda: is_drained))

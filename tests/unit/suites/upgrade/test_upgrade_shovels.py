@@ -19,7 +19,7 @@ def define_shovel(name, destination="amqp://"):
 
 
 def test_dynamic_shovels_that_never_ran_are_named_as_not_tested(monkeypatch):
-    inspection = importlib.import_module("experiments.upgrade.inspection")
+    inspection = importlib.import_module("pytest_rmqha.upgrade.rehearsal.inspection")
     parameters = [define_shovel("a"), define_shovel("b"), define_shovel("c", "amqp://other.example")]
     running, stopped, external = read_shovels(parameters, {"mq1"})
     for name in ("take_snapshot", "Sources", "collect_declarations", "list_host_names", "BrokerErrors", "Monitoring"):
@@ -53,7 +53,7 @@ def test_static_shovel_is_found_beside_a_logger_filter(tmp_path):
     ],
 )
 def test_step_is_undecided_if_a_file_with_shovels_cannot_be_parsed(monkeypatch, tmp_path, text, is_undecided):
-    inspection = importlib.import_module("experiments.upgrade.inspection")
+    inspection = importlib.import_module("pytest_rmqha.upgrade.rehearsal.inspection")
     for name in ("take_snapshot", "Sources", "collect_declarations", "list_host_names", "BrokerErrors", "Monitoring"):
         monkeypatch.setattr(inspection, name, MagicMock())
     for name in ("omit_replaced_check", "declare_all", "list_shovels", "await_running", "find_changes"):

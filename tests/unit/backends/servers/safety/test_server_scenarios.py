@@ -27,7 +27,7 @@ SOON = seconds(0.05)
 
 @pytest.fixture
 def suite():
-    return importlib.import_module("test_6_servers")
+    return importlib.import_module("suites.servers.test_hosts")
 
 
 @pytest.fixture
@@ -149,7 +149,7 @@ def test_one_look_alike_is_declared_per_kind_and_never_federated(stage):
         {"vhost": "/", "name": "ha/all", "pattern": "", "definition": {"ha-mode": "all", "federation-upstream": "x"}},
         {"vhost": "/", "name": "upstream", "pattern": "", "definition": {"federation-upstream-set": "all"}},
     ]
-    declare = importlib.import_module("experiments.workloads.look_alikes").declare_look_alikes
+    declare = importlib.import_module("pytest_rmqha.scenarios.user_queues.look_alikes").declare_look_alikes
 
     notes = [*declare(stage, Inventory(queues, policies=policies))]
 

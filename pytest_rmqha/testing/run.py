@@ -1,0 +1,169 @@
+"""What a scenario can know about the run to which it belongs, and what it can add to that run's results.
+
+This is the only way from the suites to the state of the pytest session.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from typing import NoReturn
+
+import pytest
+
+from pytest_rmqha.agreement.terms import AgreementTerms
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.errors import DiagnosedError
+from pytest_rmqha.execution.experiments.episode import RAN, Episode
+from pytest_rmqha.execution.scenario import AFTER_REPAIR
+from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
+from pytest_rmqha.model.findings.verdict import Verdict
+from pytest_rmqha.model.objectives import Objectives
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.plugin.lifecycle.upgrade_script import save_script
+from pytest_rmqha.plugin.markers import MARKS
+from pytest_rmqha.plugin.planning.agreement import get_objectives
+from pytest_rmqha.plugin.planning.capacity import check_stated_connections, get_client_limits, get_stated_connections
+from pytest_rmqha.plugin.planning.harms import check_defects
+from pytest_rmqha.plugin.planning.redundancy import check_pods, check_session
+from pytest_rmqha.plugin.planning.upgrade import add_checklist, derive_gate_settings, list_step_names, load_gate_files
+from pytest_rmqha.plugin.runtest import inapplicable
+from pytest_rmqha.plugin.runtest.episodes import FOLDER, Episodes
+from pytest_rmqha.plugin.runtest.notes import (
+    add_notes,
+    add_run_notes,
+    add_runbook,
+    add_upgrade_step,
+    describe_repetition,
+)
+from pytest_rmqha.plugin.runtest.observations import OBSERVED
+from pytest_rmqha.plugin.stash import AGREEMENT, CHOSEN, CONFIGURATION, FINAL_RESTARTS, SETTINGS, TOPOLOGY
+from pytest_rmqha.results.model import Reduction
+from pytest_rmqha.rules.capacity.stack import ClientLimits
+from pytest_rmqha.scenarios.catalogue import SHIPPED, rank_subject
+from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.settings.settings import Settings
+from pytest_rmqha.upgrade.rehearsal.record import Rehearsal
+from pytest_rmqha.upgrade.rehearsal.reporting import report_step, write_runbook
+
+
+@dataclass(frozen=True)
+class Run:
+    """The facts about the current run. Create it from pytest's config, as in ``Run(request.config)``."""
+
+    _config: pytest.Config
+
+    @property
+    def settings(self) -> Settings:
+        return self._config.stash[SETTINGS]
+
+    @property
+    def topology(self) -> Topology:
+        return self._config.stash[TOPOLOGY]
+
+    @property
+    def agreement(self) -> AgreementTerms:
+        return self._config.stash[AGREEMENT]
+
+    @property
+    def objectives(self) -> Objectives:
+        """The time limits, for a test or a fixture that has no stage."""
+        return get_objectives(self._config)
+
+    @property
+    def gate_files(self) -> Configuration:
+        """The files that the promises judge. If an upgrade precedes the gate, they are those of the new version."""
+        return load_gate_files(self.settings, self._config.stash[CONFIGURATION])
+
+    @property
+    def gate_series(self) -> Series:
+        """The release series that runs ``gate_files``."""
+        return derive_gate_settings(self.settings).series
+
+    @property
+    def client_limits(self) -> ClientLimits:
+        return get_client_limits(self._config)
+
+    @property
+    def agreed_connections(self) -> int:
+        """The connections of the agreement's load, or 0 if it states none."""
+        return get_stated_connections(self._config)
+
+    def check_connections(self) -> Verdict:
+        """Return whether the limits in the files admit the agreed connections."""
+        return check_stated_connections(self._config)
+
+    def check_brokers(self) -> Verdict:
+        """Return whether enough brokers remain when one is lost."""
+        return check_session(self._config)
+
+    def check_pods(self) -> tuple[Verdict, ...]:
+        """Return the verdicts on the volumes and the start order of a deployment that has pods."""
+        return check_pods(self._config)
+
+    def check_defects(self) -> tuple[list[Verdict], list[Note]]:
+        """Return the verdicts on the defects that the files prove, and the conditions that follow from their risks."""
+        return check_defects(self._config)
+
+    def list_upgrade_steps(self) -> list[str]:
+        """Return the names of the upgrade's steps. This works during collection, and never returns an empty list."""
+        return list_step_names(self._config)
+
+    def has_scenario(self, scenario_id: str) -> bool:
+        """Return whether a selected test checks this scenario."""
+        return any(scenario_id in item.stash[MARKS].ids for item in self._config.stash[CHOSEN])
+
+    def is_final_restart(self, item: pytest.Item) -> bool:
+        """Return whether the test restarts the cluster, with no long series of milder faults after it."""
+        return item in self._config.stash[FINAL_RESTARTS]
+
+    def add_notes(self, *notes: Note) -> None:
+        """Add notes to the whole run, for a fixture or a test that has no record of its own."""
+        add_run_notes(self._config, *notes)
+
+
+def has_shipped_id(item: pytest.Item) -> bool:
+    """Return whether a test's markers name a shipped scenario. This works during collection."""
+    ids = [name for mark in item.iter_markers("rmq_scenario") for name in mark.args]
+    return any(scenario.id in ids for scenario in SHIPPED)
+
+
+def is_known_to_run(item: pytest.Item) -> bool:
+    """Return whether the plugin has read the test's markers."""
+    return MARKS in item.stash
+
+
+def deselect(item: pytest.Item, reason: str, notes: Iterable[Note] = ()) -> NoReturn:
+    """End a test that turns out not to apply. Its notes go to the whole run, because it has no record to hold them."""
+    add_run_notes(item.config, *notes)
+    inapplicable.deselect(item, reason)
+
+
+def observe_rehearsal(
+    item: pytest.Item, observe: Callable[..., Rehearsal], experiment: Callable[[Stage], Rehearsal]
+) -> Rehearsal:
+    """Return the observations even if the lease has failed at its end, as it does after a step that failed."""
+    try:
+        return observe(experiment)
+    except DiagnosedError as error:
+        rehearsal: Rehearsal | None = item.stash[OBSERVED].result
+        if rehearsal is None:
+            raise
+        return replace(rehearsal, error=rehearsal.error or error)
+
+
+def record_upgrade_step(item: pytest.Item, rehearsal: Rehearsal, step_index: int) -> None:
+    """Add the step's report and runbook to the test's record, and save the script of the upgrade."""
+    record = rehearsal.records[step_index]
+    report = report_step(rehearsal, step_index)
+    if step_index == 0:
+        completed = [other.step for other in rehearsal.records if other.is_complete]
+        report = add_checklist(item.config, report, [other.step for other in rehearsal.records], completed)
+    add_upgrade_step(item, report)
+    if orchestrator := Run(item.config).topology.orchestrator:
+        untested = f"the way in which {orchestrator} replaces the brokers, so there is no upgrade.sh"
+        add_notes(item, Note(NOT_TESTED, untested))
+    else:
+        save_script(item.config, rehearsal.script, rehearsal.script_output)
+        add_runbook(item, *write_runbook(rehearsal, record))

@@ -1,0 +1,38 @@
+"""Turns the observations of a step into its report and its entries in the runbook."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from pytest_rmqha.rollout.runbook import RunbookStep
+from pytest_rmqha.rollout.step_checks import add_client_costs, measure_outage
+from pytest_rmqha.upgrade.findings import UpgradeStepReport
+from pytest_rmqha.upgrade.rehearsal.record import Rehearsal, StepRecord
+
+
+def report_step(rehearsal: Rehearsal, index: int) -> UpgradeStepReport:
+    record = rehearsal.records[index]
+    report = UpgradeStepReport(
+        number=index + 1,
+        step_count=len(rehearsal.records),
+        title=record.step.title,
+        origin=rehearsal.records[0].step.before.version,
+        target=rehearsal.records[-1].step.after.version,
+        is_complete=record.is_complete,
+        replaced_functions=rehearsal.replaced_functions,
+        client_pause=rehearsal.client_pause if index == 0 else None,
+        findings=tuple(record.findings),
+    )
+    if record.window is None or not (histories := rehearsal.list_histories(record.window)):
+        return report
+    began, ended = record.window
+    outage = max(measure_outage(history, record.window) for history in histories)
+    return replace(report, seconds=ended - began, outage=outage)
+
+
+def write_runbook(rehearsal: Rehearsal, record: StepRecord) -> list[RunbookStep]:
+    entries = []
+    for action in record.actions:
+        histories = rehearsal.list_histories(action.window)
+        entries.append(add_client_costs(action.entry, histories[0], action.window) if histories else action.entry)
+    return entries

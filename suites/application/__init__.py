@@ -1,0 +1,1 @@
+"""The user's application under faults."""

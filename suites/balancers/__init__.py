@@ -1,0 +1,1 @@
+"""HAProxy, keepalived and the VIP."""

@@ -1,0 +1,1 @@
+"""Random and replayed schedules of faults."""

@@ -1,0 +1,163 @@
+"""Compares unsafe client practices with a safe client on a broker that is briefly frozen and then killed.
+
+Publishing without confirms, automatic acknowledgement and transient messages each lose messages. The queues are not
+replicated, so that replication hides nothing. All but the transient one are hosted on another broker, so what they lose
+was in transit.
+
+The experiment also publishes to an unbound exchange and reads from an undeclared queue, through the management API as
+``rabbitmqadmin`` does.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from dataclasses import dataclass
+
+from pytest_rmqha.testing import (
+    Cluster,
+    History,
+    Node,
+    Stage,
+    Stream,
+    ToolFailed,
+    Workload,
+    experiment,
+    frozen,
+    killed,
+    seconds,
+)
+from pytest_rmqha.testing.stack import Bitmap
+
+from ..shared.waits import await_counter, read_counter
+
+UNBOUND_EXCHANGE = "my-new-exchange"
+UNDECLARED_QUEUE = "my-new-queue"
+MESSAGE = {"properties": {}, "routing_key": "test", "payload": "hello, world", "payload_encoding": "string"}
+GET_ONE = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
+NOT_FOUND = re.compile(r"not.found", re.IGNORECASE)  # "NOT_FOUND" or "Object Not Found"
+
+# Each of these names both a queue and the stream of messages that is published to it.
+CAREFUL = "careful"
+UNCONFIRMED = "unconfirmed"
+AUTO_ACKED = "auto-acked"
+TRANSIENT = "transient"
+
+PERSISTENT = "persistent, beside the transient ones"  # a second stream to the queue TRANSIENT
+PERSISTENT_MESSAGES = 50  # the messages of that stream
+BACKLOG = 12_000  # the messages that wait for the auto-acknowledging consumer
+BACKLOG_MESSAGE_BYTES = 4_000
+TRANSIENT_MESSAGES = 300
+SENT_WHILE_FROZEN = 200
+
+
+@dataclass(frozen=True)
+class UnroutableResult:
+    """The broker's responses to an unroutable message and to a read from an undeclared queue."""
+
+    published: dict[str, object]  # the response to the publish
+    got: str  # the response to the read, or its error
+
+
+def publish_and_get(cluster: Cluster) -> UnroutableResult:
+    """Publish to an exchange without bindings, and read from a queue that does not exist."""
+    api = cluster.any_answering().api
+    vhost = cluster.vhost
+    api.put_exchange(vhost, UNBOUND_EXCHANGE)
+    published = api.ask("POST", f"exchanges/{vhost}/{UNBOUND_EXCHANGE}/publish", MESSAGE, timeout=15)
+    try:
+        got = str(api.ask("POST", f"queues/{vhost}/{UNDECLARED_QUEUE}/get", GET_ONE, timeout=15))
+    except KeyError as missing:
+        details = " ".join(getattr(missing, "__notes__", ()))
+        got = f"NOT_FOUND: {details}"
+    except ToolFailed as refused:
+        got = str(refused)
+    return UnroutableResult(published=dict(published), got=got)
+
+
+def is_not_found(answer: str) -> bool:
+    return NOT_FOUND.search(answer) is not None
+
+
+@dataclass(frozen=True)
+class UnsafeClients:
+    """What each unsafe practice lost."""
+
+    careful: History  # of the safe client
+    unconfirmed: Stream
+    sent_while_frozen: int  # by the publisher without confirms
+    never_arrived: int  # out of all that publisher's messages
+    auto_acked: Stream
+    taken_before_freeze: int  # backlog messages that the auto-acknowledging consumer had received
+    transient: Stream
+    persistent: Stream  # persistent messages in the same queue as the transient ones
+    left: int  # messages remaining in all queues at the end
+    unroutable: UnroutableResult
+
+
+@experiment(seconds=22, faults=[frozen, killed])
+def kill_broker_of_unsafe_clients(stage: Stage) -> UnsafeClients:
+    """Freeze the clients' broker until messages are in transit, then kill it, and count what arrives."""
+    keeper, victim, *_ = stage.cluster.nodes
+    unroutable = publish_and_get(stage.cluster)
+    workload = _prepare(stage, keeper, victim)
+    stage.expect_loss(AUTO_ACKED, TRANSIENT, reason="their clients are unsafe")
+    _start_clients(workload, victim)
+    workload.consume(AUTO_ACKED, host=victim.address, ack=False)
+    _await_count(workload, AUTO_ACKED, "delivered", 1)
+
+    with stage.chaos.inject(frozen(stage.cluster, victim)):
+        taken = read_counter(workload, AUTO_ACKED, "delivered")
+        sent_before = read_counter(workload, UNCONFIRMED, "attempted")
+        _await_count(workload, UNCONFIRMED, "attempted", sent_before + SENT_WHILE_FROZEN)
+        with stage.chaos.inject(killed(stage.cluster, victim)):
+            sent = read_counter(workload, UNCONFIRMED, "attempted") - sent_before
+
+    for queue in (UNCONFIRMED, TRANSIENT):
+        workload.consume(queue)
+    # The safe client has resumed once it gets another confirm.
+    _await_count(workload, CAREFUL, "confirmed", read_counter(workload, CAREFUL, "confirmed") + 1)
+    history = workload.collect()
+    streams = {stream.name: stream for stream in history.streams}
+    unconfirmed = streams[UNCONFIRMED]
+    return UnsafeClients(
+        careful=dataclasses.replace(history, streams=(streams[CAREFUL],)),
+        unconfirmed=unconfirmed,
+        sent_while_frozen=sent,
+        never_arrived=(Bitmap.first(unconfirmed.attempted) - unconfirmed.delivered).count(),
+        auto_acked=streams[AUTO_ACKED],
+        taken_before_freeze=taken,
+        transient=streams[TRANSIENT],
+        persistent=streams[PERSISTENT],
+        left=sum(stage.cluster.settled_messages(queue, keeper) for queue in workload.queues),
+        unroutable=unroutable,
+    )
+
+
+def _prepare(stage: Stage, keeper: Node, victim: Node) -> Workload:
+    """Declare the queues and publish the transient messages, and a backlog too large to consume before the kill."""
+    cluster = stage.cluster
+    for queue in (CAREFUL, UNCONFIRMED, AUTO_ACKED):
+        cluster.declare(queue, home=keeper)
+    cluster.declare(TRANSIENT, home=victim)
+    workload = stage.workload(CAREFUL, UNCONFIRMED, AUTO_ACKED, TRANSIENT)
+    workload.prepare()
+    workload.publish_some(TRANSIENT, TRANSIENT_MESSAGES, stream=TRANSIENT, persistent=False)
+    workload.publish_some(TRANSIENT, PERSISTENT_MESSAGES, stream=PERSISTENT)
+    workload.publish_some(AUTO_ACKED, BACKLOG, stream=AUTO_ACKED, body=BACKLOG_MESSAGE_BYTES, within=seconds(60))
+    return workload
+
+
+def _start_clients(workload: Workload, victim: Node) -> None:
+    """Connect the safe client and the publisher without confirms to the victim."""
+    address = victim.address
+    workload.consume(CAREFUL, host=address)
+    workload.publish(CAREFUL, stream=CAREFUL, host=address, rate=100, window=500)
+    workload.publish(UNCONFIRMED, stream=UNCONFIRMED, host=address, rate=500, confirms=False, reconnect=False)
+    _await_count(workload, CAREFUL, "delivered", 1)
+    _await_count(workload, UNCONFIRMED, "attempted", 100)
+
+
+def _await_count(workload: Workload, stream: str, counter: str, least: int) -> None:
+    what = f"stream {stream} to have {least} or more messages {counter}"
+    await_counter(workload, stream, counter, least, what=what, within=seconds(15), every=0.02)

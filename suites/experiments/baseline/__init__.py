@@ -1,1 +1,0 @@
-"""Chapter 0: promises that apply to any configuration."""

@@ -1,1 +1,0 @@
-"""Chapter 8: clients."""

@@ -1,1 +1,0 @@
-"""Chapter 5: membership, metadata and node types."""

@@ -1,1 +1,0 @@
-"""Observations that several experiments share."""

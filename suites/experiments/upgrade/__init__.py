@@ -1,1 +1,0 @@
-"""The rehearsal of an upgrade (R9). ``rehearsal`` has the experiment."""

@@ -1,1 +1,0 @@
-"""Workloads that several experiments share."""

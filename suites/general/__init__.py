@@ -1,0 +1,1 @@
+"""The promises that any configuration must keep."""

@@ -1,0 +1,465 @@
+"""Fails over each balancer: the VIP holder's host is killed and restarted, then HAProxy is frozen on each holder.
+
+These faults are silent, because a clean shutdown would hide slow timers and checks that only test for a process.
+Among three balancers, the VIP only moves between the two with the highest priority. It is *handed over* to the third
+by stopping keepalived on the others. Each further VIP that carries AMQP makes the same round, with clients of its own.
+Heartbeats are short, so that the broker soon requeues the messages of abandoned consumer connections.
+
+*Preemption* is a restarted balancer taking the VIP back, which interrupts clients a second time.
+The keepalived configuration determines only how long to wait and to watch, never the limits. Delays in user scripts
+are not detected, and a preemption that is due later than ``LONGEST_WATCH`` is not observed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from functools import partial
+from typing import NamedTuple
+
+from pytest_rmqha.testing import (
+    KNOWN_RISK,
+    NOT_TESTED,
+    PROBER,
+    Balancer,
+    BudgetSpent,
+    EventKind,
+    Fault,
+    History,
+    Note,
+    NoVerdict,
+    Stage,
+    Symptom,
+    ToolFailed,
+    Vip,
+    Workload,
+    clock,
+    experiment,
+    matches_in_time,
+    seconds,
+    watch_for,
+)
+from pytest_rmqha.testing.checks import find_slow_balancer, interruptions, makes_progress, stretches
+from pytest_rmqha.testing.files import read
+from pytest_rmqha.testing.stack import find_obstacle, read_recent_log, select_lines
+from pytest_rmqha.testing.stack import vip as vip_faults
+
+from ..balancers.slow_timers import await_successor
+from ..balancers.vip_members import find_amqp_port, find_instances, is_preempted, list_members, list_unwatched_vips
+from ..balancers.worst_moment import inject_at_worst_moment
+from ..shared.amqp_ports import AmqpPort, probe_port
+from ..shared.events import find_last_injection
+
+TAKEN_WITHIN = seconds(10)
+BETWEEN_FAULTS = 6.0  # seconds; connection failures less than 5 s apart would count as one outage
+SHORTEST_WATCH = 12.0  # seconds for three 2 s advertisements, the skew time and a script's first results
+LONGEST_WATCH = 90.0
+AT_REST_AFTER = 6.0  # seconds without a further move, which is longer than an election with the usual timers
+# Seconds added to the time that keepalived's timers need for an election.
+SLACK = 5.0
+
+# Matches "advert_int 0.5" and "interval 2", but not "garp_interval 2".
+TIMER = re.compile(
+    r"(?<![\w-])(?:vrrp_)?(startup_delay|preempt_delay|down_timer_adverts|advert_int|interval|rise)"
+    r"\s+(\d+(?:\.\d+)?)(?![\w.])"
+)
+TIMER_DEFAULTS = {"down_timer_adverts": 3.0, "advert_int": 1.0, "interval": 1.0, "rise": 1.0}
+# Matches both of keepalived's forms: "# text" and "! text".
+COMMENT = re.compile(r"(?:^|\s)[#!].*")
+
+
+class TakeoverCause(StrEnum):
+    """The fault that makes a balancer lose the VIP."""
+
+    HOST_KILLED = "host killed"
+    HAPROXY_FROZEN = "haproxy frozen"
+    HANDED_OVER = "keepalived stopped"
+
+
+def name_turn(address: str, how: TakeoverCause, balancer: object) -> str:
+    """Return the subject of a takeover. Every HAProxy is frozen, but chance decides whom the other faults strike."""
+    fault = f"{how} on {balancer}" if how is TakeoverCause.HAPROXY_FROZEN else how
+    return f"VIP {address} with {fault}"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Takeover:
+    """The move of one VIP."""
+
+    address: str
+    failed: str
+    how: TakeoverCause
+    successors: tuple[str, ...]  # the balancer that took the VIP, or else all that should have been able to
+    taken_after: float | None  # seconds until the successor alone held the VIP; None on a timeout
+    slow_hosts: tuple[str, ...]  # the balancers that contributed most to the delay
+    served: bool | None = None  # whether clients were then served; None if this VIP had none
+
+    @property
+    def has_worked(self) -> bool:
+        return self.taken_after is not None and self.served is not False
+
+
+class HolderChanges(NamedTuple):
+    """How often the VIP changed its holder between a takeover and the end of the watch for preemption."""
+
+    interruptions: int = 0
+    why_unknown: str | None = None  # set if they could not be counted
+
+
+@dataclass(frozen=True)
+class Takeovers:
+    """All takeovers, and the effect of the first balancer's return."""
+
+    histories: tuple[History, ...]  # one for each VIP that had clients
+    notes: tuple[Note, ...]  # on what could not be tried, and on known risks
+    turns: tuple[Takeover, ...]
+    after_return: HolderChanges
+    watched: float  # seconds that the VIP was watched after the return
+    untried: tuple[str, ...] = ()  # the subjects of the takeovers that an earlier failure has prevented
+
+
+@experiment(
+    seconds=29,
+    faults=[vip_faults.host_killed, vip_faults.haproxy_frozen, vip_faults.keepalived_stopped],
+    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.RETURN, Symptom.TAKE_OVER],
+    under_load=True,
+)
+def fail_over_each_balancer(stage: Stage) -> Takeovers:
+    """Kill the VIP's holder under load and watch its return, then freeze HAProxy on each holder in turn."""
+    main = VipRound(stage, stage.vip, _start_workload(stage))
+    first = stage.vip.holder()
+    main.kill_host(first)
+    after_return, watched = _watch_return(stage, main.turns[0], _read_preemption_window(stage))
+
+    rounds = [main]
+    notes = list_unwatched_vips(stage)
+    try:
+        _kill_holders_of_other_vips(stage, main, first)
+        main.try_each_balancer()
+        main.workload.collect()
+        for vip in stage.other_vips:
+            port = find_amqp_port(stage, vip)
+            if obstacle := _explain_untried_vip(stage, port):
+                notes.append(Note(NOT_TESTED, f"a failure of HAProxy behind a VIP that {obstacle}", (vip.address,)))
+                continue
+            untried = "the clients of a further VIP while a balancer's host is killed and returns"
+            notes.append(Note(NOT_TESTED, untried, (vip.address,)))
+            further = VipRound(stage, vip, _start_workload(stage, port))
+            rounds.append(further)
+            further.try_each_balancer()
+            further.workload.collect()
+    except (BudgetSpent, NoVerdict):
+        # A failed takeover can leave the stack unfit for the remaining ones. It is the result to report.
+        if not any(vip_round.has_failed for vip_round in rounds):
+            raise
+        notes.append(Note(NOT_TESTED, "the remaining takeovers of the VIPs, because an earlier one had failed"))
+
+    turns: list[Takeover] = []
+    prevented: list[str] = []
+    for vip_round in rounds:
+        turns += vip_round.turns
+        notes += vip_round.notes
+        prevented += vip_round.list_prevented()
+    return Takeovers(
+        histories=stage.histories,
+        notes=tuple(notes),
+        turns=tuple(turns),
+        after_return=after_return,
+        watched=watched,
+        untried=tuple(prevented),
+    )
+
+
+def _kill_holders_of_other_vips(stage: Stage, main: VipRound, already_killed: Balancer) -> None:
+    """Kill each further host that holds another VIP, because that must leave a dead host whatever it carries."""
+    for balancer in stage.balancers:
+        if balancer != already_killed and any(vip.held_by(balancer) for vip in stage.other_vips):
+            main.kill_host(balancer)
+
+
+def _explain_untried_vip(stage: Stage, port: AmqpPort | None) -> str:
+    """Return why a further VIP with this AMQP port gets no clients, or "" if it must serve them."""
+    if port is None:
+        return "is meant for another service"
+    if port.may_refuse and not probe_port(stage, stage.workload(), port, seconds(10)):
+        return "has access rules, and did not serve the test client"
+    return ""
+
+
+def _start_workload(stage: Stage, port: AmqpPort | None = None) -> Workload:
+    """Start clients at this port of a further VIP, or else at the entry point."""
+    name = f"quorum.turns.{port.host}" if port else "quorum.turns"
+    queue = stage.quorum(name, home=stage.cluster.nodes[0])
+    if any(balancer.shares_host for balancer in stage.balancers):  # a replica dies with its balancer
+        stage.cluster.await_written(queue)
+    workload = stage.workload(queue).shorten_heartbeats()
+    if port:
+        workload.access = replace(workload.access, host=port.host, port=port.endpoint.port, tls=port.endpoint.tls)
+    workload.prepare()
+    workload.consume(queue)
+    workload.publish(queue, rate=workload.rate, window=500)
+    workload.probe(PROBER, every=0.5, timeout=5)
+    workload.await_progress(within=seconds(20))
+    return workload
+
+
+@dataclass
+class VipRound:
+    """Moves one VIP from balancer to balancer under the ``workload`` of its clients, and records each takeover."""
+
+    stage: Stage
+    vip: Vip
+    workload: Workload
+    turns: list[Takeover] = field(default_factory=list)
+    notes: list[Note] = field(default_factory=list)
+    _next_fault_at: float = 0.0
+
+    def kill_host(self, balancer: Balancer) -> None:
+        """Kill the balancer's host. Every VIP that it holds must move."""
+        self._await_calm()
+        held = [vip for vip in (self.vip, *self.stage.other_vips) if vip.held_by(balancer)]
+        self._fail_over(vip_faults.killed(balancer, self.vip), TakeoverCause.HOST_KILLED, balancer, held)
+
+    def try_each_balancer(self) -> None:
+        """Let each balancer hold the VIP, and freeze its HAProxy then, because each has its own check script."""
+        members = list_members(self.stage, self.vip)
+        outsiders = [balancer for balancer in self.vip.balancers if balancer not in members]
+        self._note_untried(outsiders, "it does not declare that VIP")
+
+        untried = list(members)
+        while untried and self._can_move_vip:
+            self._await_calm()
+            holder = self.vip.holder()
+            balancer = holder if holder in untried else untried[0]
+            untried.remove(balancer)
+            if balancer == holder or self._make_holder(balancer, holder):
+                self._freeze(balancer)
+        self._note_untried(untried, "an earlier takeover had failed")
+
+    def list_prevented(self) -> list[str]:
+        """Return the subjects of the freezes that a failed round has not got to."""
+        if not self.has_failed:
+            return []
+        frozen = {turn.failed for turn in self._own_turns if turn.how is TakeoverCause.HAPROXY_FROZEN}
+        remaining = [balancer for balancer in list_members(self.stage, self.vip) if str(balancer) not in frozen]
+        return [name_turn(self.vip.address, TakeoverCause.HAPROXY_FROZEN, balancer) for balancer in remaining]
+
+    @property
+    def has_failed(self) -> bool:
+        return not all(turn.has_worked for turn in self.turns)
+
+    @property
+    def _can_move_vip(self) -> bool:
+        """Whether VRRP itself works. A check that misses a frozen HAProxy says nothing about the next balancer's."""
+        return all(turn.has_worked for turn in self._own_turns if turn.how is not TakeoverCause.HAPROXY_FROZEN)
+
+    @property
+    def _own_turns(self) -> list[Takeover]:
+        return [turn for turn in self.turns if turn.address == self.vip.address]
+
+    def _freeze(self, holder: Balancer) -> None:
+        """Freeze HAProxy. The VIP may never return to this balancer, so only its log shows a lasting failure."""
+        earlier_obstacle = self._read_obstacle(holder)
+        freeze = vip_faults.haproxy_frozen(holder, self.vip)
+        self._fail_over(freeze, TakeoverCause.HAPROXY_FROZEN, holder, [self.vip])
+
+        obstacle = self._read_obstacle(holder)
+        if obstacle and obstacle != earlier_obstacle:
+            text = f"keepalived was not ready for {self.vip.address} again after HAProxy had recovered: “{obstacle}”"
+            self.notes.append(Note(KNOWN_RISK, text, (str(holder),)))
+
+    def _read_obstacle(self, balancer: Balancer) -> str:
+        instance = find_instances(self.stage, self.vip).get(balancer)
+        if instance is None:
+            return ""
+        log = read_recent_log(balancer)
+        return find_obstacle(select_lines(log, instance.name, instance.tracked.names))
+
+    def _make_holder(self, standby: Balancer, holder: Balancer) -> bool:
+        """Hand the VIP over to a standby. Return whether it still holds the VIP once its peers are back."""
+        has_served = any(str(standby) in turn.successors for turn in self._own_turns)
+        is_futile = has_served and is_preempted(self.stage, self.vip, standby)
+        if not is_futile:
+            self._hand_over(standby, holder)
+            if not self.turns[-1].has_worked:
+                return False
+            self._await_calm()
+        if self.vip.holder() != standby:
+            self._note_untried([standby], "a peer takes the VIP back from it")
+            return False
+        return True
+
+    def _hand_over(self, standby: Balancer, holder: Balancer) -> None:
+        """Stop keepalived on all other balancers. The holder comes last, so that the VIP moves only once."""
+        with ExitStack() as faults:
+            for rival in list_members(self.stage, self.vip):
+                if rival not in (standby, holder):
+                    faults.enter_context(self.stage.chaos.inject(vip_faults.keepalived_stopped(rival, self.vip)))
+            stop = vip_faults.keepalived_stopped(holder, self.vip)
+            self._fail_over(stop, TakeoverCause.HANDED_OVER, holder, [self.vip])
+
+    def _fail_over(self, fault: Fault, how: TakeoverCause, failed: Balancer, vips: Sequence[Vip]) -> None:
+        """Keep the fault on ``failed`` until others hold these VIPs and serve the clients, or the time is up."""
+        with inject_at_worst_moment(self.stage, fault, failed, self.vip):
+            with self.stage.timeline.waiting("the VIP to be taken over"):
+                takeovers = [_await_takeover(self.stage, vip, how, failed) for vip in vips]
+            self._next_fault_at = clock.now() + BETWEEN_FAULTS
+            for takeover in takeovers:
+                if takeover.taken_after is None and self._was_restarted(failed, how):
+                    text = "the VIP's move after a freeze of HAProxy, which something on the host restarted first"
+                    self.notes.append(Note(NOT_TESTED, text, (str(failed),)))
+                    continue
+                if takeover.address == self.vip.address and takeover.taken_after is not None:
+                    takeover = replace(takeover, served=self._is_served())
+                self.turns.append(takeover)
+
+    def _was_restarted(self, balancer: Balancer, how: TakeoverCause) -> bool:
+        """Return whether a new HAProxy has replaced the frozen one, and serves. The history has the clients' wait."""
+        if how is not TakeoverCause.HAPROXY_FROZEN or balancer.has_stopped("haproxy"):
+            return False
+        return balancer.runs("haproxy") and self._is_served()
+
+    def _is_served(self) -> bool:
+        """Return whether clients make progress or, if AMQP is not behind the VIP, the management API answers."""
+        if self.vip == self.stage.vip and self.stage.services.amqp_at_vip is None:
+            what = "the management API to answer through the VIP"
+            return matches_in_time(
+                self.stage.name_through_the_vip, bool, what=what, within=seconds(10), ignore=(ToolFailed, KeyError)
+            )
+        return makes_progress(self.workload, seconds(10))
+
+    def _await_calm(self) -> None:
+        """Wait for a preemption that is due, and keep the next outage apart from the last."""
+        if await_fail_back(self.stage, self.vip):
+            self._next_fault_at = clock.now() + BETWEEN_FAULTS
+        remaining = self._next_fault_at - clock.now()
+        if remaining > 0:
+            watch_for(remaining, "the clients to settle after the last failover")
+
+    def _note_untried(self, balancers: Sequence[Balancer], why: str) -> None:
+        if balancers:
+            text = f"a failure of HAProxy while the balancer holds {self.vip.address}, because {why}"
+            self.notes.append(Note(NOT_TESTED, text, tuple(map(str, balancers))))
+
+
+def _await_takeover(stage: Stage, vip: Vip, how: TakeoverCause, failed: Balancer) -> Takeover:
+    """Wait until whichever balancer takes the VIP after the latest fault."""
+    if successor := await_successor(stage, vip, failed, TAKEN_WITHIN):
+        successors = [successor]
+        taken_after = clock.now() - find_last_injection(stage.events).at
+    else:
+        # Without G7's failed check, nothing else shows that the outage is no recovery time.
+        stage.timeline.add(EventKind.NOTE, vip.address, "gave up waiting for a takeover", rules_out_recovery=True)
+        struck: set[str] = set()
+        for fault in stage.chaos.active:
+            struck.update(fault.targets)
+        successors = [balancer for balancer in list_members(stage, vip) if balancer.service not in struck]
+        taken_after = None
+
+    names = tuple(map(str, successors))
+    slow_hosts = {find_slow_balancer(stage.events, vip.address, str(failed), name) for name in names}
+    return Takeover(
+        address=vip.address,
+        failed=str(failed),
+        how=how,
+        successors=names,
+        taken_after=taken_after,
+        slow_hosts=tuple(sorted(slow_hosts)),
+    )
+
+
+def await_fail_back(stage: Stage, vip: Vip) -> bool:
+    """Let a healthy peer take the VIP from its holder, if their priorities say so. Return whether they do.
+
+    A copy skips the ``preempt_delay``, which only the watch after the first kill has to observe.
+    """
+
+    def is_due() -> bool:
+        return any(is_preempted(stage, vip, holder) for holder in vip.holders())
+
+    if not is_due():
+        return False
+    what = "the preferred balancer to take the VIP back"
+    within = seconds(min(_read_preemption_window(stage), LONGEST_WATCH))
+    with stage.timeline.waiting(what):
+        vip.skip_preemption_delay()
+        matches_in_time(is_due, lambda due: not due, what=what, within=within, ignore=(ToolFailed,))
+    return True
+
+
+def _watch_return(stage: Stage, takeover: Takeover, window: float) -> tuple[HolderChanges, float]:
+    """Watch the VIP after the failed balancer has returned. Return the result, and the seconds that it stands for."""
+    if takeover.taken_after is None:
+        reason = "the VIP was not taken over, so the balancer's return could not interrupt clients"
+        return HolderChanges(why_unknown=reason), window
+    if window > LONGEST_WATCH:
+        reason = f"keepalived may preempt up to {window:g} s after a restart; the watch ends at {LONGEST_WATCH:g} s"
+        return HolderChanges(why_unknown=reason), window
+
+    count_changes = partial(_count_holder_changes, stage, takeover.successors[0])
+    watched = _await_end_of_watch(stage, window, count_changes)
+    return count_changes(), watched
+
+
+def _count_holder_changes(stage: Stage, successor: str) -> HolderChanges:
+    """Count the changes on the timeline since the successor became the only holder after the latest fault."""
+    address = stage.vip.address
+    injected_at = find_last_injection(stage.events).at
+    periods = stretches(stage.timeline.events, address, (injected_at, clock.now()))  # each has constant holders
+    sole_holders = [period.sole for period in periods]
+
+    if successor in sole_holders:
+        is_final_holder_unknown = periods[-1].sole is None and periods[-1].unknown
+        if not is_final_holder_unknown:
+            takeover_index = sole_holders.index(successor)
+            return HolderChanges(interruptions(periods[takeover_index:]))
+
+    history = "; ".join(period.describe(injected_at) for period in periods)
+    return HolderChanges(why_unknown=f"the holder of {address} after the restart is unknown: {history}")
+
+
+def _await_end_of_watch(stage: Stage, window: float, count_changes: Callable[[], HolderChanges]) -> float:
+    """Wait for ``window`` seconds, or until the VIP has come to rest after a preemption. Return the seconds waited."""
+    began = clock.now()
+    moves = 0
+    changed_at = began
+
+    def has_ended() -> bool:
+        nonlocal moves, changed_at
+        latest = count_changes().interruptions
+        if latest != moves:
+            moves = latest
+            changed_at = clock.now()
+        waited = clock.now() - began
+        has_come_to_rest = moves > 0 and clock.now() - changed_at >= AT_REST_AFTER
+        return waited >= seconds(window).seconds or (has_come_to_rest and waited >= SHORTEST_WATCH)
+
+    what = "a possible preemption by the restarted balancer"
+    with stage.timeline.waiting(what):
+        if not matches_in_time(has_ended, bool, what=what, within=seconds(window), every=0.5):
+            raise NoVerdict("the wait for a possible preemption timed out")
+    return min(window, round(clock.now() - began))
+
+
+def _read_preemption_window(stage: Stage) -> float:
+    """Return the preemption window over all balancers' configurations, with includes and ``@host`` lines."""
+    lines = []
+    for balancer in stage.balancers:
+        configuration = read(stage.stack.config_files[balancer.service])
+        lines += [line.text for line in configuration.lines]
+    return preemption_window(lines)
+
+
+def preemption_window(lines: Iterable[str]) -> float:
+    """Return the seconds after a restart within which preemption begins, using the longest value of each timer."""
+    timers = dict(TIMER_DEFAULTS)
+    for line in lines:
+        for key, value in TIMER.findall(COMMENT.sub("", line)):
+            timers[key] = max(float(value), timers.get(key, 0.0))
+    delays = timers.get("startup_delay", 0.0) + timers.get("preempt_delay", 0.0)
+    advertisements = timers["down_timer_adverts"] + 1  # the skew time is less than one more
+    election = advertisements * timers["advert_int"] + timers["interval"] * timers["rise"] + SLACK
+    return delays + max(election, SHORTEST_WATCH)

@@ -1,0 +1,1 @@
+"""Probes of the ports and certificates of the entry point."""

@@ -1,0 +1,1 @@
+"""Experiments on the user's own queues, routes and shovels."""

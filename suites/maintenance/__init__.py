@@ -1,0 +1,1 @@
+"""Planned maintenance under load: routine operations, rollouts and migrations."""

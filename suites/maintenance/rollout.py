@@ -1,0 +1,149 @@
+"""Applies a change to the deployed stack under load, one host at a time, then rolls it back.
+
+As an operator would, the rollout stops at the first step that leaves the stack unhealthy, and undoes the steps so far.
+
+A *pass* is one direction: the rollout from the deployed files to the tested ones, or the rollback. Between its steps
+the stack is in a *mixed state*, in which some hosts have the old files and others the new ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.rollout.applying import STEP_FAULTS, StepResult, put_standby_first, run_step
+from pytest_rmqha.rollout.control import Release, get_change, get_rollout
+from pytest_rmqha.rollout.state import State, StateComparison, compare_states, find_temporary, read_state
+from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, plan_steps
+from pytest_rmqha.rollout.traffic import (
+    Backlog,
+    QueueChoice,
+    assess_traffic,
+    choose_filled,
+    list_backlog_notes,
+    read_queues,
+    run_traffic,
+)
+from pytest_rmqha.testing import (
+    Event,
+    History,
+    InvariantNotUpheld,
+    Note,
+    Stage,
+    clock,
+    experiment,
+)
+from pytest_rmqha.testing.queues import QueueLoad
+
+
+@dataclass(frozen=True)
+class Pass:
+    """The rollout or the rollback. ``state`` is the state at its end, or None if it stopped before."""
+
+    results: tuple[StepResult, ...]
+    state: State | None
+
+    @property
+    def has_stopped_early(self) -> bool:
+        return self.state is None
+
+    def describe_stop(self, name: str) -> str:
+        """Describe the step at which the pass stopped, or return "" if it was completed."""
+        last = self.results[-1]
+        if not last.problem:
+            return ""
+        return f"the {name} stopped at step {len(self.results)}, “{last.step}”: {last.problem}"
+
+
+@dataclass(frozen=True)
+class RolloutAndRollback:
+    """Observations of both passes.
+
+    ``applied`` and ``restored`` compare the end of each pass with a fresh boot. They are None if it stopped before.
+    """
+
+    forward: Pass
+    back: Pass
+    history: History
+    standard_streams: tuple[str, ...]
+    events: tuple[Event, ...]
+    notes: tuple[Note, ...]
+    backlogs: tuple[Backlog, ...]
+    applied: StateComparison | None
+    restored: StateComparison | None
+
+
+@experiment(seconds=150, faults=STEP_FAULTS, under_load=True)
+def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
+    """Roll the tested files out under load, roll them back, and compare each end state with a fresh boot."""
+    rollout = get_rollout(stage)
+    with run_traffic(stage, "the rollout", lambda kinds: QueueChoice(choose_filled(kinds))) as traffic:
+        load = traffic.load
+        steps = plan_steps(rollout.deployed.configuration, rollout.tested.configuration)
+        forward = _run_pass(stage, load, put_standby_first(stage, steps), rollout.tested)
+        queues_after_rollout = read_queues(stage, traffic.filled, may_fail=forward.has_stopped_early)
+
+        back = _run_pass(stage, load, _plan_rollback(stage, forward), rollout.deployed)
+        if back.has_stopped_early and stage.stack.steady.problems():  # the queues cannot be read back
+            stops = [forward.describe_stop("rollout"), back.describe_stop("rollback")]
+            raise InvariantNotUpheld("; ".join(stop for stop in stops if stop))
+
+    temporary = _find_temporary_objects(stage)
+    assessment = assess_traffic(stage, traffic, queues_after_rollout, temporary)
+
+    return RolloutAndRollback(
+        forward=forward,
+        back=back,
+        history=assessment.history,
+        standard_streams=traffic.standard_streams,
+        events=tuple(stage.timeline.events),
+        notes=list_backlog_notes(traffic, assessment),
+        backlogs=assessment.backlogs,
+        applied=_compare(
+            forward, before=rollout.deployed_state, wanted=rollout.tested_state, opposite=back, temporary=temporary
+        ),
+        restored=_compare(
+            back, before=rollout.tested_state, wanted=rollout.deployed_state, opposite=forward, temporary=temporary
+        ),
+    )
+
+
+def _find_temporary_objects(stage: Stage) -> set[str]:
+    """Return the objects whose absence is not the rollout's fault, such as a queue whose ``x-expires`` has passed."""
+    rollout = get_rollout(stage)
+    boot_states = (rollout.deployed_state, rollout.tested_state)
+    uptime = clock.now() - rollout.booted_at
+    return find_temporary(boot_states, uptime, stage.stack.deleted_queues)
+
+
+def _plan_rollback(stage: Stage, forward: Pass) -> list[RolloutStep]:
+    """Return the steps that undo the rollout in reverse, so that the rollback passes through the same states."""
+    steps = plan_steps(get_change(stage).tested.configuration, get_change(stage).deployed.configuration)
+    if not forward.has_stopped_early:
+        # The sort is stable, so the VIP's holder still comes last within its phase.
+        return sorted(put_standby_first(stage, steps), key=lambda step: step.phase, reverse=True)
+
+    # Only the members that the rollout has reached are rolled back.
+    needed = []
+    for result in reversed(forward.results):
+        needed += [step for step in steps if step.member == result.step.member]
+    return needed
+
+
+def _compare(run: Pass, *, before: State, wanted: State, opposite: Pass, temporary: set[str]) -> StateComparison | None:
+    """Compare the state at the end of a pass with the ``wanted`` one. Return None if the pass stopped before."""
+    if run.state is None:
+        return None
+    restarted = [result.step.member for result in run.results if result.step.phase == BROKERS]
+    return compare_states(before, wanted, run.state, restarted=restarted, temporary=temporary, restored=opposite.state)
+
+
+def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[RolloutStep], release: Release) -> Pass:
+    """Apply the steps in turn, and stop at the first that leaves the stack unhealthy."""
+    results = []
+    for step in steps:
+        result = run_step(stage, load, step, release)
+        results.append(result)
+        if result.problem:
+            return Pass(tuple(results), state=None)
+    return Pass(tuple(results), state=read_state(stage.stack.cluster, stage.balancers))

@@ -1,0 +1,134 @@
+"""Judges the passes of a rollout and the state that it leaves, and describes its steps for the runbook."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from pytest_rmqha.rollout.applying import MAX_HOLD, StepResult
+from pytest_rmqha.rollout.runbook import RunbookStep
+from pytest_rmqha.rollout.state import StateComparison, StateDifference
+from pytest_rmqha.rollout.step_checks import (
+    PROBLEMS_SHOWN,
+    add_client_costs,
+    check_service,
+    find_worst,
+    leave_undecided,
+    to_runbook,
+)
+from pytest_rmqha.rollout.steps import BROKERS, PROXIES
+from pytest_rmqha.testing import (
+    BALANCER_FAILOVER,
+    BROKER_KILL,
+    NOT_TESTED,
+    TESTED,
+    Budgets,
+    Diagnosis,
+    Note,
+    Verdict,
+    blame,
+    check,
+    format_count,
+    format_list,
+)
+from pytest_rmqha.testing.run import add_runbook
+
+from .rollout import Pass, RolloutAndRollback
+
+BY_HAND = "An import neither deletes anything nor alters an existing queue or exchange, so this needs a step by hand"
+
+
+def check_applied(comparison: StateComparison) -> Verdict:
+    """Check that the state after the rollout is that of a fresh boot of the new files."""
+    name = "the_change_is_applied"
+    compared = (
+        f"compared: {format_count(len(comparison.changed), 'change')}, "
+        f"{format_count(len(comparison.same_settings), 'unchanged setting')} and "
+        f"the existence of {format_count(len(comparison.same_objects), 'unchanged object')}"
+    )
+    if comparison.differences:
+        listed = format_list(comparison.differences, PROBLEMS_SHOWN, "; ")
+        reason = f"a fresh boot of the new files differs from the end state: {listed} ({compared})"
+        if any(is_stale_definition(difference) for difference in comparison.differences):
+            reason += f". {BY_HAND}"
+        return check(name, False, reason).about(comparison.differences)
+    if comparison.unread:
+        reason = f"the running settings of {format_list(comparison.unread)} could not be read"
+        return leave_undecided(name, f"{reason}; check that rabbitmqctl eval works there ({compared})")
+    if not (comparison.changed or comparison.same_settings or comparison.same_objects):
+        return leave_undecided(name, "the stack reported nothing that could be compared")
+    return check(name, True, f"the stack has the state that a fresh boot of the new files gives it ({compared})")
+
+
+def is_stale_definition(difference: StateDifference) -> bool:
+    """Return whether an object of the definitions, such as a queue, should have been changed or deleted."""
+    if difference.found is None:
+        return False
+    # Unlike a setting, such an object records the section of the definitions file that it belongs to.
+    return "section" in difference.found
+
+
+def list_compared(run: Pass, comparison: StateComparison) -> list[Note]:
+    """Return notes on what the comparison with a fresh boot covered, and on what it did not."""
+    steps = [result.step for result in run.results]
+    proxies = tuple(step.member for step in steps if step.phase == PROXIES)
+    notes = [
+        Note(TESTED, "changes with the new files, and was compared with a fresh boot", comparison.changed),
+        Note(NOT_TESTED, "differs on every boot, so it was not compared", comparison.varying),
+        Note(NOT_TESTED, "the running settings of a proxy, other than the servers of HAProxy", proxies),
+    ]
+    if not comparison.changed:
+        brokers = tuple(step.member for step in steps if step.phase == BROKERS)
+        text = "the effect of the change, which alters none of the settings that were compared"
+        notes.append(Note(NOT_TESTED, text, brokers))
+    return [note for note in notes if note.names]
+
+
+def check_healthy(run: Pass, name: str) -> Verdict:
+    """Check that no step stopped the pass. ``name`` is "rollout" or "rollback"."""
+    failure = run.describe_stop(name)
+    steps = format_count(len(run.results), "step")
+    reason = failure or f"the stack was healthy after each step of the {name} ({steps})"
+    diagnosis = Diagnosis(run.results[-1].step.locations)
+    return check("every_step_leaves_the_stack_healthy", not failure, reason, diagnosis, timed=True)
+
+
+def check_steps(rollout: RolloutAndRollback, run: Pass, budget: Budgets, name: str) -> tuple[Verdict, ...]:
+    """Judge each step under the limits of its kind, and return the worst verdict of each check."""
+    verdicts_by_step = [check_step(rollout, result, budget) for result in run.results]
+    # Every step makes the same checks in the same order, so the table can be transposed.
+    verdicts_by_check = zip(*verdicts_by_step, strict=True)
+    worst_verdicts = [find_worst(verdicts) for verdicts in verdicts_by_check]
+    return check_healthy(run, name), *worst_verdicts
+
+
+def check_step(rollout: RolloutAndRollback, result: StepResult, budget: Budgets) -> list[Verdict]:
+    """Check the outages and, if there is a VIP, its holders during one step."""
+    situation = BALANCER_FAILOVER if result.step.phase == PROXIES else BROKER_KILL
+    verdicts = check_service(rollout.history, rollout.events, result.window, budget, situation)
+
+    diagnosis = Diagnosis(result.step.locations)
+    verdicts = [replace(verdict, reason=f"at “{result.step}”, {verdict.reason}") for verdict in verdicts]
+    return [blame(verdict, diagnosis) for verdict in verdicts]
+
+
+def record_runbook(item: pytest.Item, rollout: RolloutAndRollback, run: Pass) -> None:
+    """Add the steps of a pass to the test's record."""
+    add_runbook(item, *(describe_step(rollout, result) for result in run.results))
+
+
+def describe_step(rollout: RolloutAndRollback, result: StepResult) -> RunbookStep:
+    """Return the step's entry in the runbook: what to do, and what it cost the clients."""
+    entry = replace(to_runbook(result.step), held=result.held, problem=result.problem)
+    return add_client_costs(entry, rollout.history, result.window)
+
+
+def list_short_holds(run: Pass) -> list[Note]:
+    """Return a note for each step that ended before its longest timer could expire."""
+    notes = []
+    for result in run.results:
+        if result.held < result.timers:
+            text = f"a timer of {result.timers:g} s; no step is held for more than {MAX_HOLD:g} s"
+            notes.append(Note(NOT_TESTED, text, (str(result.step),)))
+    return notes

@@ -1,0 +1,95 @@
+"""Chapter 6, planned maintenance: the rollout of a change to the running stack (``--rmq-rollout``).
+
+One experiment makes two passes: ``forward`` applies the new files step by step, and ``back`` restores the old ones.
+Each step is *held* for a while, so that a timer in the new files can expire before the next step begins.
+"""
+
+import pytest
+
+from pytest_rmqha.rollout.step_checks import check_backlogs
+from pytest_rmqha.testing import (
+    INTEGRITY_CHECKERS,
+    KNOWN_RISK,
+    NOT_TESTED,
+    Note,
+    judge,
+    nothing_confirmed_is_lost,
+    observes,
+    require,
+)
+
+from .rollout import roll_out_and_back
+from .rollout_checks import (
+    BY_HAND,
+    check_applied,
+    check_healthy,
+    check_steps,
+    list_compared,
+    list_short_holds,
+    record_runbook,
+)
+
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("rollout", "majority", "all_disc"),
+    pytest.mark.rmq_fresh_cluster,
+]
+
+
+@pytest.mark.rmq_scenario(
+    "R7",
+    title="the change rolls out to the running stack, one host at a time, without loss or a long outage",
+    situation="change rolled out and back",
+)
+@observes(roll_out_and_back)
+def test_every_step_of_the_rollout_keeps_the_service(rmq_observe, rmq_budget, rmq_note, request):
+    """New files are applied under load: the definitions, then each changed proxy (standby first), then each broker.
+    Each step must end healthy, within the outage limits and with one VIP holder; no confirmed message may be lost."""
+    rollout = rmq_observe(roll_out_and_back)
+
+    record_runbook(request.node, rollout, rollout.forward)
+    rmq_note(*rollout.notes, *list_short_holds(rollout.forward))
+
+    standard_history = rollout.history.only(lambda name: name in rollout.standard_streams)
+    safety = [nothing_confirmed_is_lost(rollout.history)]
+    safety += [checker(standard_history) for checker in INTEGRITY_CHECKERS]
+    judge(*check_steps(rollout, rollout.forward, rmq_budget, "rollout"), *safety, check_backlogs(rollout.backlogs))
+
+
+@pytest.mark.rmq_scenario(
+    "R10",
+    title="the rolled-out stack has the same state as a fresh boot of the new files",
+    situation="change rolled out and back",
+)
+@observes(roll_out_and_back)
+def test_the_rollout_ends_like_a_fresh_boot(rmq_observe, rmq_note):
+    """After new files are applied host by host, the running settings and definitions must match a fresh boot."""
+    rollout = rmq_observe(roll_out_and_back)
+
+    require(rollout.applied is not None, "the rollout stopped before its end (R7)")
+    rmq_note(*list_compared(rollout.forward, rollout.applied))
+    judge(check_applied(rollout.applied))
+
+
+@pytest.mark.rmq_scenario(
+    "R11",
+    title="the change rolls back, one host at a time, without a long outage",
+    situation="change rolled out and back",
+)
+@observes(roll_out_and_back)
+def test_every_step_of_the_rollback_keeps_the_service(rmq_observe, rmq_budget, rmq_note, request):
+    """After a rollout, the old files are restored under load: each changed broker, each proxy, then the definitions.
+    Each step must end healthy and, if the rollout was complete, stay within the outage limits with one VIP holder."""
+    rollout = rmq_observe(roll_out_and_back)
+
+    record_runbook(request.node, rollout, rollout.back)
+    if rollout.restored and rollout.restored.differences:
+        differences = tuple(str(difference) for difference in rollout.restored.differences)
+        rmq_note(Note(KNOWN_RISK, f"the rollback does not restore this. {BY_HAND}", differences))
+
+    has_stopped_early = rollout.forward.state is None
+    if has_stopped_early:  # the outage of the failed step lasts into its rollback
+        rmq_note(Note(NOT_TESTED, "the outages of the rollback, which undid only the steps up to the failed one"))
+        judge(check_healthy(rollout.back, "rollback"))
+    else:
+        judge(*check_steps(rollout, rollout.back, rmq_budget, "rollback"))

@@ -1,0 +1,1 @@
+"""The cluster's members, metadata and node types."""

@@ -1,0 +1,621 @@
+"""Chapter 5, membership and metadata: every node must agree on both after a fault."""
+
+import contextlib
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+import pytest
+
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    FAULT_ELSEWHERE,
+    LOAD_USER,
+    REJOIN,
+    BrokerApi,
+    ClientEventKind,
+    Cluster,
+    Event,
+    EventKind,
+    Fault,
+    HarnessError,
+    History,
+    InvariantNotUpheld,
+    Node,
+    Replicas,
+    Stage,
+    ToolFailed,
+    Verdict,
+    Workload,
+    another_cookie,
+    await_match,
+    build_checkers,
+    build_safety_checkers,
+    check,
+    check_time,
+    clock,
+    experiment,
+    find_clients,
+    find_event,
+    format_count,
+    format_groups,
+    format_names,
+    format_remaining,
+    grow_replicas,
+    join_by_hand,
+    judge,
+    left_by_reset,
+    observes,
+    read_end_time,
+    require,
+    require_confirmed,
+    running_by_itself,
+    seconds,
+    verify,
+)
+
+from ..node_failure.leader_killed import kill_leader_node
+from ..restart.start_alone import await_clustered, watch_excluded
+from ..restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
+from ..shared.definitions import find_missing_names
+from ..shared.events import find_last_injection
+from ..shared.port_gaps import require_no_gap
+from ..shared.waits import await_counter, count_delivered, read_counter
+from .refused_join import REFUSED, misconfigure_cookie_and_host_names, reason_of
+
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum")]
+
+
+NO_NAME = ""  # the cluster name that is recorded for the entry point if no login succeeded in time
+NUMBER = re.compile(r"\d+")  # the "2" in what rabbitmqctl eval prints
+REFUSAL = "rejected. Invalid challenge reply"  # what a broker logs about a peer with another cookie
+ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
+    r"the broker ended with (1|137) by itself|Crash dump is being written",
+    reason="a broker does not start if its cookie file is readable by others; the service manager restarts it",
+)
+
+
+@pytest.mark.rmq_scenario(
+    "C9",
+    title="definitions declared while a node is down reach every node",
+    situation="definitions declared while a node is down",
+    traits=["dead_broker", "kills_broker"],
+)
+@pytest.mark.rmq_on_servers
+@observes(kill_leader_node)
+def test_definitions_declared_while_a_node_is_down_reach_every_node(rmq_observe, rmq_diagnose, rmq_topology):
+    """A queue, an exchange, a binding, a policy and a user are declared between a node's SIGKILL and its restart."""
+    kill = rmq_observe(kill_leader_node)
+
+    exports = kill.exports_after
+    declared = kill.declared_during
+    missing = find_missing_names(declared, exports)
+
+    all_have_exported = len(exports) == len(rmq_topology.brokers)
+    has_every_kind = all(declared.values())
+    is_complete = all_have_exported and has_every_kind and not any(missing.values())
+    reason = (
+        f"every broker must export what was declared during the outage ({format_groups(declared)}); "
+        f"missing: {format_groups(missing)}"
+    )
+    judge(check("definitions_reach_every_node", is_complete, reason))
+    verify(kill.history, *build_safety_checkers(rmq_diagnose))
+
+
+@pytest.mark.rmq_scenario(
+    "C14",
+    title="the cluster name is the same on every node and through the entry point after a restart",
+    situation="cluster renamed and restarted",
+)
+@pytest.mark.rmq_requires("all_disc")
+@observes(restart_cluster_in_reverse_order)
+def test_every_node_reports_the_same_cluster_name_after_restart(rmq_observe):
+    """The cluster is renamed through the management API; all nodes then get SIGTERM and start in reverse order.
+    The new name must remain, unless the configuration sets ``cluster_name``, which each boot restores."""
+    cold_start = rmq_observe(restart_cluster_in_reverse_order)
+
+    judge(check_cluster_name(cold_start.name))
+    require_no_gap(cold_start.name.gaps)
+
+
+def check_cluster_name(renaming: ClusterName) -> Verdict:
+    """Check that every node reports the name that was set, or the configured name, which each boot restores."""
+    names = renaming.reported
+    expected = renaming.configured or {renaming.set_to}
+    if renaming.management_at_the_vip:
+        sources = "all nodes and the entry point"
+        source_count = renaming.brokers + 1
+    else:
+        sources = "all nodes"
+        source_count = renaming.brokers
+    all_responded = len(names) == source_count
+    is_one_expected_name = len(set(names)) == 1 and expected.issuperset(names)
+    all_agree = all_responded and is_one_expected_name
+
+    # A slow machine may be to blame if a name is missing, but not if one is wrong.
+    given_names = set(names) - {NO_NAME}
+    others_agree = len(given_names) == 1 and given_names <= expected
+    is_only_late = NO_NAME in names and others_agree
+
+    reason = f"the cluster name was set to {renaming.set_to}"
+    if renaming.configured:
+        reason += f"; each boot restores {format_names(expected)} from the configuration"
+    responses = format_names({name or "no name" for name in names})
+    reason += f"; {sources} must report it ({len(names)} of {source_count} responded: {responses})"
+    return check("one_cluster_name", all_agree, reason, timed=is_only_late)
+
+
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_scenario(
+    "C4", title="a broker can leave the cluster by reset and rejoin under load", situation="broker reset and rejoined"
+)
+@pytest.mark.rmq_requires("three_nodes", "links", "all_disc", "disposable")
+@experiment(seconds=31, faults=[left_by_reset])
+def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, rmq_budget, rmq_diagnose):
+    """A broker is reset and joined with ``join_cluster``. Members and replicas must be as they were before."""
+    cluster = rmq_stage.cluster
+    keeper, third, leaver = cluster.nodes
+    can_start_alone = rmq_stage.series.forms_alone_in_time  # otherwise the reset broker cannot be queried
+    workload = rmq_stage.workload_led_by(keeper)
+    members_before = list_members(cluster.nodes)
+    replicas_before = list_replicas(cluster, workload.queues)
+
+    with workload.running():
+        with rmq_stage.chaos.inject(left_by_reset(cluster, rmq_stage.links, leaver, through=keeper)):
+            workload.await_progress(within=seconds(15))
+            members_while_out = list_members((keeper, third))
+            if can_start_alone:
+                leaver_view = running_by_itself(leaver)
+            replicas_while_out = await_replicas_removed(cluster, workload.queues, without=leaver)
+            joined_after = time_manual_join(rmq_stage, leaver, keeper, workload.queues)
+        members_after = list_members(cluster.nodes)
+        replicas_after = list_replicas(cluster, workload.queues)
+
+    everyone = {node.name for node in cluster.nodes}
+    remaining = {keeper.name, third.name}
+    was_fully_replicated = all(nodes == everyone for nodes in replicas_before.values())
+    require(was_fully_replicated, "a queue had too few replicas at first")
+    if can_start_alone:
+        require(
+            leaver_view == {leaver.name}, f"before it rejoined, {leaver.name} saw {format_names(leaver_view)} running"
+        )
+
+    judge(
+        check_groups("only_the_reset_node_leaves", "members after the reset", members_while_out, remaining),
+        check_groups("replicas_stay_on_remaining_nodes", "replicas after the reset", replicas_while_out, remaining),
+        check_groups("membership_was_complete", "members before the reset", members_before, everyone),
+        check_groups("membership_is_restored", "members after the rejoin", members_after, everyone),
+        check_groups("replicas_are_restored", "replicas after the rejoin", replicas_after, everyone),
+    )
+
+    limit = rmq_budget.of(REJOIN, "recovery")
+    judge(check_time("joined_again", joined_after, limit, leaver.name, "rejoin the cluster"))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def time_manual_join(stage: Stage, joiner: Node, member: Node, queues: tuple[str, ...]) -> float:
+    """Join a blank broker through ``member``. Return the seconds until it had a replica of every queue."""
+    began = clock.now()
+    join_by_hand(stage.links, joiner, through=member)
+    await_clustered(stage.cluster.nodes, within=seconds(60))
+    grow_replicas(joiner, member)
+    await_fully_replicated(stage.cluster, queues)
+    return clock.now() - began
+
+
+def check_groups(name: str, subject: str, groups: Mapping[str, frozenset[str]], expected: set[str]) -> Verdict:
+    """Check that every node or queue lists exactly the expected nodes."""
+    reason = f"{subject}: {format_groups(groups)}; expected {format_names(expected)} for each"
+    return check(name, all(nodes == expected for nodes in groups.values()), reason)
+
+
+def list_members(nodes: tuple[Node, ...]) -> dict[str, frozenset[str]]:
+    return {str(node): frozenset(node.view()) for node in nodes}
+
+
+def list_replicas(cluster: Cluster, queues: tuple[str, ...]) -> dict[str, frozenset[str]]:
+    return {queue: cluster.replicas(queue).members for queue in queues}
+
+
+def await_replicas_removed(cluster: Cluster, queues: tuple[str, ...], *, without: Node) -> dict[str, frozenset[str]]:
+    return await_match(
+        lambda: list_replicas(cluster, queues),
+        lambda by_queue: not any(without.name in members for members in by_queue.values()),
+        what=f"the replicas on {without} to be removed after it left",
+        within=seconds(15),
+        ignore=(ToolFailed, KeyError),
+        error=InvariantNotUpheld,
+    )
+
+
+def await_fully_replicated(cluster: Cluster, queues: tuple[str, ...]) -> None:
+    all_nodes = frozenset(node.name for node in cluster.nodes)
+
+    def is_complete(replicas: Replicas) -> bool:
+        return replicas.members == all_nodes and replicas.in_sync >= all_nodes
+
+    await_match(
+        lambda: {queue: cluster.replicas(queue) for queue in queues},
+        lambda by_queue: all(is_complete(replicas) for replicas in by_queue.values()),
+        what="a synchronised replica of every queue on every node after the manual join",
+        within=seconds(30),
+        ignore=(ToolFailed, KeyError),
+        error=InvariantNotUpheld,
+    )
+
+
+@pytest.mark.rmq_allows_log(
+    r"the broker ended with 1 by itself|Crash dump is being written",
+    reason="a broker that every peer refuses may give up; the service manager restarts it",
+)
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_scenario(
+    "C7",
+    title="a broker with a different Erlang cookie is rejected, and its peers log the reason",
+    situation="broker restarted with another cookie",
+)
+@pytest.mark.rmq_requires("disposable")
+@experiment(seconds=35, faults=[another_cookie])
+def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stage, rmq_budget, rmq_diagnose):
+    """A broker restarts with another Erlang cookie. It must serve no client, and a peer must log the refusal."""
+    keeper, *others, outsider = rmq_stage.cluster.nodes
+    workload = rmq_stage.workload_led_by(keeper)
+
+    with workload.running(), rmq_stage.chaos.inject(another_cookie(rmq_stage.cluster, outsider)):
+        injected = find_event(rmq_stage.events, EventKind.FAULT_INJECTED)
+        with rmq_stage.timeline.waiting("a peer to refuse the wrong cookie"):
+            await_refusal(outsider, (keeper, *others), injected.at)
+        workload.await_progress(within=seconds(15))
+        exclusion = watch_excluded(outsider, read_end_time(injected), rmq_stage.series)
+        running = {str(node): node.running_peers() for node in (keeper, *others)}
+
+    views = f"running nodes: {format_groups(running)}"
+    is_out = all(outsider.name not in peers for peers in running.values())
+    is_whole = all(len(peers) == len(running) for peers in running.values())
+    ports = f"a refused broker must serve no client; open ports: {format_names(exclusion.served)}"
+    judge(
+        check("refused_node_stays_out", is_out, f"{outsider.name} must not join; {views}"),
+        check("other_nodes_stay_clustered", is_whole, f"the cluster must not split; {views}"),
+        check("refused_node_serves_no_clients", not exclusion.served, ports),
+    )
+    require(exclusion.proves_exclusion, f"only {format_count(exclusion.polls, 'poll')} in {exclusion.lasted:.0f} s")
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None:
+    def read_refusals() -> list[str]:
+        refusals = []
+        for peer in peers:
+            refusals += [line for line in peer.read_log(since) if REFUSAL in line and outsider.name in line]
+        return refusals
+
+    await_match(
+        read_refusals,
+        bool,
+        what=f"a peer to log its refusal of {outsider.name}",
+        within=seconds(40),
+        every=0.5,
+        error=InvariantNotUpheld,
+    )
+
+
+@ALLOW_FAILED_START
+@pytest.mark.rmq_profile("weekly")
+@pytest.mark.rmq_scenario(
+    "C15",
+    title="a wrong cookie, cookie file mode or host name is rejected with a reason",
+    situation="wrong cookie, file mode or host name",
+)
+@pytest.mark.rmq_requires("disposable")
+@observes(misconfigure_cookie_and_host_names)
+def test_bad_cookie_permissions_and_wrong_cookie_are_reported(rmq_observe, rmq_budget, rmq_diagnose):
+    """A node restarts with its Erlang cookie file world-readable, and then unreadable. Its log must name each cause.
+    ``rabbitmqctl`` with a wrong ``--erlang-cookie`` must fail with ``Erlang distribution failed``."""
+    attempts = rmq_observe(misconfigure_cookie_and_host_names)
+
+    require(attempts.admitted.code == 0, f"rabbitmqctl with the correct cookie exited with {attempts.admitted.code}")
+
+    code = attempts.refused.code
+    text = attempts.refused.out + attempts.refused.err
+    reason = f"rabbitmqctl with a wrong cookie must fail and say why; it exited with {code}: {to_one_line(text)}"
+
+    # too_open and unreadable hold what the broker logged about each cookie file, if anything.
+    not_logged = "the broker's log must name the cookie file, but does not"
+    judge(
+        check("a_broker_says_why_it_does_not_start", attempts.too_open, attempts.too_open or not_logged),
+        check("a_broker_says_that_it_cannot_read_its_cookie", attempts.unreadable, attempts.unreadable or not_logged),
+        check("the_command_line_says_why_it_is_refused", code != 0 and REFUSED in text, reason),
+    )
+    verify(attempts.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def to_one_line(text: str) -> str:
+    return " ".join(text.split())
+
+
+@ALLOW_FAILED_START
+@pytest.mark.rmq_profile("weekly")
+@pytest.mark.rmq_scenario("C15")
+@pytest.mark.rmq_requires("disposable")
+@observes(misconfigure_cookie_and_host_names)
+def test_join_cluster_reports_an_unknown_host(rmq_observe):
+    """After ``stop_app``, ``join_cluster`` names a host that does not exist. It must fail and report it unreachable."""
+    attempts = rmq_observe(misconfigure_cookie_and_host_names)
+
+    code = attempts.misspelt.code
+    text = attempts.misspelt.out + attempts.misspelt.err
+    cause = reason_of(text)
+    output = cause or to_one_line(text)
+    reason = f"join_cluster {attempts.unknown_node} must fail and say why; it exited with {code}: {output}"
+    judge(check("a_misspelt_host_is_refused_with_a_reason", code != 0 and bool(cause), reason))
+
+
+@ALLOW_FAILED_START
+@pytest.mark.rmq_profile("weekly")
+@pytest.mark.rmq_scenario("C15")
+@pytest.mark.rmq_requires("disposable")
+@observes(misconfigure_cookie_and_host_names)
+def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(rmq_observe):
+    """A peer's name resolves to a third node, so ``status`` for it must fail with ``Erlang distribution failed``."""
+    attempts = rmq_observe(misconfigure_cookie_and_host_names)
+
+    require(attempts.admitted.code == 0, f"rabbitmqctl with the correct address exited with {attempts.admitted.code}")
+
+    code = attempts.misdirected.code
+    text = attempts.misdirected.out + attempts.misdirected.err
+    reason = f"rabbitmqctl with a wrong address must fail and say why; it exited with {code}: {to_one_line(text)}"
+    judge(check("a_wrong_address_in_hosts_is_refused_with_a_reason", code != 0 and REFUSED in text, reason))
+
+
+UNREPLICATED = "on.one.broker"
+REPLICATED = "on.every.broker"
+MESSAGES = 100  # in each of these two queues
+
+
+@pytest.mark.rmq_profile("weekly")
+@pytest.mark.rmq_scenario(
+    "C10",
+    kind="demonstration",
+    title="resetting a broker loses the data held only on that broker",
+    situation="broker reset",
+)
+@pytest.mark.rmq_requires("three_nodes", "links", "mnesia", "all_disc", "disposable")
+@experiment(seconds=45, faults=[left_by_reset])
+def test_node_reset_deletes_its_unreplicated_queues(rmq_stage):
+    """``rabbitmqctl reset`` deletes a queue that only that broker hosts. A replicated queue keeps its messages."""
+    cluster = rmq_stage.cluster
+    keeper, _, leaver = cluster.nodes
+    can_start_alone = rmq_stage.series.forms_alone_in_time  # otherwise the reset broker cannot be queried
+    queues = cluster.declare(UNREPLICATED, home=leaver), rmq_stage.replicated(REPLICATED, home=leaver)
+    workload = rmq_stage.workload(*queues, quiet_clients=False)
+    workload.prepare()
+    rmq_stage.expect_loss(UNREPLICATED, reason="they were in an unreplicated queue, whose broker was reset")
+    confirmed = rmq_stage.fill_queues(workload, queues, MESSAGES)
+
+    queues_before = count_queues_on(leaver)
+    with rmq_stage.chaos.inject(left_by_reset(cluster, rmq_stage.links, leaver, through=keeper)):
+        if can_start_alone:
+            queues_after = count_queues_on(leaver)
+        after_reset = {queue: cluster.count_remaining(queue, keeper) for queue in queues}
+    after_rejoin = {queue: cluster.count_remaining(queue, leaver) for queue in queues}
+    workload.read_back(after_rejoin)
+
+    require_confirmed(confirmed, MESSAGES)
+    require(
+        queues_before >= len(confirmed), f"{leaver} had only {format_count(queues_before, 'queue')} before its reset"
+    )
+
+    if can_start_alone:
+        had = format_count(queues_before, "queue")
+        blank_reason = f"{leaver} had {had} before its reset and {queues_after} after; expected 0"
+        judge(check("the_broker_is_blank", queues_after == 0, blank_reason))
+    judge(*check_queues_after_reset(after_reset, after_rejoin))
+
+
+def check_queues_after_reset(
+    after_reset: Mapping[str, int | None], after_rejoin: Mapping[str, int | None]
+) -> tuple[Verdict, ...]:
+    """Check the message counts of both queues. The count of a queue that does not exist is None."""
+    is_deleted = after_reset[UNREPLICATED] is None and after_rejoin[UNREPLICATED] is None
+    counts = f"after the reset: {format_remaining(after_reset)}; after the rejoin: {format_remaining(after_rejoin)}"
+    kept_reason = f"{REPLICATED} must keep {MESSAGES} messages; {counts}"
+    return (
+        check("unreplicated_queue_is_deleted", is_deleted, f"{UNREPLICATED} must be gone; {counts}"),
+        check("replicated_queue_is_kept", after_reset[REPLICATED] == after_rejoin[REPLICATED] == MESSAGES, kept_reason),
+    )
+
+
+def count_queues_on(node: Node) -> int:
+    """Count the queues through ``rabbitmqctl eval``, because a reset broker has no API user."""
+    output = node.evaluate("length(rabbit_amqqueue:list()).")
+    number = NUMBER.search(output)
+    if number is None:
+        raise ToolFailed(f"could not read the number of queues on {node}: {output.strip()[:100]!r}")
+    return int(number[0])
+
+
+QUEUE = "ha.load"  # exists in both vhosts
+PARKED_MESSAGES = 200
+PARKED_STREAM = "other-vhost.parked"  # the messages that wait in the second vhost
+PARKED_CONSUMER = "c.other-vhost"  # the consumer that reads them back
+DOOMED_PUBLISHER = "other-vhost.doomed"  # the publisher that is connected when that vhost is deleted
+
+
+def revoke_permissions(api: BrokerApi, vhost: str) -> Fault:
+    """Revoke the load user's permissions in the other vhost."""
+
+    def is_allowed() -> bool:
+        return any(permission["user"] == LOAD_USER for permission in api.get(f"vhosts/{vhost}/permissions"))
+
+    return Fault(
+        title=f"permissions of {LOAD_USER} in {vhost} revoked",
+        inject=lambda: api.ask("DELETE", f"permissions/{vhost}/{LOAD_USER}", timeout=15),
+        heal=lambda: api.put_permissions(vhost, LOAD_USER),
+        in_effect=lambda: not is_allowed(),
+        is_gone=is_allowed,
+        targets=(vhost,),
+    )
+
+
+def delete_vhost(api: BrokerApi, vhost: str) -> Fault:
+    """Delete the other vhost. The heal recreates it with an empty queue."""
+
+    def exists() -> bool:
+        return vhost in {str(listed["name"]) for listed in api.get("vhosts")}
+
+    return Fault(
+        title=f"vhost {vhost} deleted",
+        inject=lambda: api.delete_vhost(vhost),
+        heal=lambda: _create_vhost(api, vhost),
+        in_effect=lambda: not exists(),
+        is_gone=exists,
+        targets=(vhost,),
+    )
+
+
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_scenario(
+    "C11",
+    title="faults in one virtual host do not affect clients of another",
+    situation="faults in another virtual host",
+)
+@experiment(seconds=4, faults=[revoke_permissions, delete_vhost])
+def test_faults_in_one_vhost_do_not_affect_another(rmq_stage, rmq_budget, rmq_diagnose):
+    """A second vhost is filled, has its permissions revoked and is deleted, while the first carries the load.
+
+    Both have a queue of the same name, so that a misrouted message is detected.
+    """
+    home = rmq_stage.cluster.nodes[0]
+    api = home.api
+    other_vhost = f"{rmq_stage.cluster.vhost}.next"
+    workload = rmq_stage.workload(rmq_stage.replicated(QUEUE, home=home), rmq_stage.quorum("quorum.load", home=home))
+    workload.prepare()
+
+    with second_vhost(api, other_vhost), workload.running():
+        misrouted = park_messages(workload, other_vhost)
+
+        with rmq_stage.chaos.inject(revoke_permissions(api, other_vhost)), using_vhost(workload, other_vhost):
+            response = declare_passively(workload)
+
+        with using_vhost(workload, other_vhost):
+            delivered = consume_parked(workload)
+            start_doomed_publisher(workload)
+        had_publisher = delete_vhost_under_publisher(rmq_stage, workload, api, other_vhost)
+        disconnected = find_disconnected(rmq_stage.events)
+    workload.leave_out(lambda stream: stream == DOOMED_PUBLISHER)
+    history = without_stalls_of(workload.history, DOOMED_PUBLISHER)
+
+    require(had_publisher, "the other vhost had no publisher when it was deleted")
+
+    judge(check_access_refused(response), *check_parked_messages(misrouted=misrouted, delivered=delivered))
+
+    reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(disconnected)}"
+    judge(check("other_vhosts_stay_connected", not disconnected, reason, timed=True))
+    verify(history, *build_checkers(rmq_budget, FAULT_ELSEWHERE, rmq_diagnose))
+
+
+def park_messages(workload: Workload, vhost: str) -> int:
+    """Publish to ``vhost``, which has no consumer yet. Return how many of the messages were delivered nevertheless."""
+    with using_vhost(workload, vhost):
+        workload.publish_some(QUEUE, PARKED_MESSAGES, stream=PARKED_STREAM)
+    workload.await_progress(within=seconds(10))
+    return count_delivered(workload, PARKED_STREAM)
+
+
+def start_doomed_publisher(workload: Workload) -> None:
+    workload.publish(QUEUE, stream=DOOMED_PUBLISHER, rate=100, confirms=False)
+    what = f"the first publish of {DOOMED_PUBLISHER}"
+    await_counter(workload, DOOMED_PUBLISHER, "attempted", what=what, within=seconds(10))
+
+
+def delete_vhost_under_publisher(stage: Stage, workload: Workload, api: BrokerApi, vhost: str) -> bool:
+    """Delete the vhost and create it again. Return whether that disconnected an active publisher."""
+    with stage.chaos.inject(delete_vhost(api, vhost)):
+        was_disconnected = await_disconnection(stage, DOOMED_PUBLISHER)
+        workload.await_progress(within=seconds(10))
+    has_published = read_counter(workload, DOOMED_PUBLISHER, "attempted") > 0
+    return has_published and was_disconnected
+
+
+def check_access_refused(response: str) -> Verdict:
+    is_refused = "refused for user" in response.lower() or "access_refused" in response.lower()
+    return check("access_is_refused", is_refused, f"a user without permissions must be refused; response: {response}")
+
+
+def check_parked_messages(*, misrouted: int, delivered: int) -> tuple[Verdict, ...]:
+    """Check that the parked messages were delivered in their own vhost, and only there."""
+    routing_reason = f"{misrouted} of {PARKED_MESSAGES} messages reached the wrong vhost"
+    delivery_reason = f"{delivered} of its {PARKED_MESSAGES} messages were delivered"
+    return (
+        check("no_message_crosses_vhosts", misrouted == 0, routing_reason),
+        check("other_vhost_delivers", delivered == PARKED_MESSAGES, delivery_reason),
+    )
+
+
+@contextlib.contextmanager
+def second_vhost(api: BrokerApi, vhost: str) -> Iterator[None]:
+    """Create the vhost for the duration of the block."""
+    try:
+        _create_vhost(api, vhost)
+        yield
+    finally:
+        api.delete_vhost(vhost)
+
+
+def _create_vhost(api: BrokerApi, vhost: str) -> None:
+    """Create the vhost, with permissions for the load user and a queue of the same name."""
+    api.put_vhost(vhost)
+    for user in ("rmqha-admin", LOAD_USER):
+        api.put_permissions(vhost, user)
+    api.put_queue(vhost, QUEUE, {})
+
+
+@contextlib.contextmanager
+def using_vhost(workload: Workload, vhost: str) -> Iterator[None]:
+    """Direct new load client commands to ``vhost`` within the block. Running roles are not affected."""
+    workload.open(vhost=vhost)
+    try:
+        yield
+    finally:
+        workload.open()
+
+
+def declare_passively(workload: Workload) -> str:
+    """Return the broker's response to a passive declaration of the queue."""
+    try:
+        workload.declare([{"name": QUEUE, "passive": True}], within=20)
+    except HarnessError as error:
+        return str(error)
+    return "accepted"
+
+
+def consume_parked(workload: Workload) -> int:
+    workload.consume(QUEUE, role=PARKED_CONSUMER)
+    what = f"the other vhost's consumer to receive its {PARKED_MESSAGES} messages"
+    arrived = await_counter(workload, PARKED_STREAM, "delivered", PARKED_MESSAGES, what=what, within=seconds(15))
+    workload.stop(role=PARKED_CONSUMER, within=30)
+    return arrived
+
+
+def await_disconnection(stage: Stage, stream: str) -> bool:
+    deleted_at = find_last_injection(stage.events).at
+    return await_match(
+        lambda: stream in find_clients(stage.events, ClientEventKind.DISCONNECTED, since=deleted_at),
+        bool,
+        what=f"{stream} to be disconnected when its vhost is deleted",
+        within=seconds(15),
+    )
+
+
+def find_disconnected(events: Sequence[Event]) -> tuple[str, ...]:
+    """Return this vhost's clients that were disconnected since the first fault."""
+    injected_at = min(event.at for event in events if event.kind == EventKind.FAULT_INJECTED)
+    disconnected = find_clients(events, ClientEventKind.DISCONNECTED, since=injected_at)
+    return tuple(sorted(disconnected - {PARKED_STREAM, DOOMED_PUBLISHER, PARKED_CONSUMER}))
+
+
+def without_stalls_of(history: History, role: str) -> History:
+    """Remove a client's stalls. Unlike ``History.without_waits_of``, keep the record of when it was active."""
+    gaps = tuple(gap for gap in history.gaps if gap.role != role)
+    connects = tuple(connect for connect in history.connects if connect.role != role)
+    return replace(history, gaps=gaps, connects=connects)

@@ -1,0 +1,1 @@
+"""The loss of a broker: killed, stopped or frozen."""

@@ -1,0 +1,1 @@
+"""Cut and slowed links between brokers."""

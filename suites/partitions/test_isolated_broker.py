@@ -1,0 +1,807 @@
+"""Chapter 3, partitions: links between brokers are cut cleanly (connections close) or silently (traffic is lost).
+
+A *pinned* publisher connects directly to one broker and stays there. The *victim* is the broker that is cut off, and
+the *keeper* one that stays in the majority. A time of infinity means that the awaited event did not happen.
+"""
+
+import dataclasses
+import math
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+import pytest
+
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    CLEAN_PARTITION,
+    ISOLATED_BROKER,
+    SILENT_PARTITION,
+    STALL_SYMPTOMS,
+    Budget,
+    Budgets,
+    Checker,
+    Cluster,
+    Count,
+    Diagnoser,
+    Diagnosis,
+    EventKind,
+    Fault,
+    HarnessError,
+    History,
+    Node,
+    Stage,
+    Stream,
+    Symptom,
+    Verdict,
+    Workload,
+    await_match,
+    build_checkers,
+    build_connection_checker,
+    build_safety_checkers,
+    check,
+    check_time,
+    clock,
+    count_lost,
+    diagnose_all,
+    experiment,
+    find_stream,
+    format_count,
+    format_groups,
+    format_list,
+    format_names,
+    isolated,
+    judge,
+    loss_is_seen,
+    measure_stall_after,
+    observes,
+    one_way_cut,
+    pair_cut,
+    require,
+    rule_out,
+    seconds,
+    slowed,
+    verify,
+)
+from pytest_rmqha.testing.checks import find_last_event
+
+from ..balancers.detection import omit_misrouted
+from ..balancers.reaction import await_lasting_service
+from ..shared.backlog import LeaderBacklog
+from ..shared.events import find_injection_time
+from ..shared.waits import await_counter
+from .cuts import (
+    PAUSED_WITHIN,
+    Isolation,
+    await_any_pause,
+    await_clients_moved,
+    await_clients_without_pause,
+    await_pair_paused,
+    await_pause,
+    confirm_timeout,
+    detection_budget,
+    isolate_broker_silently,
+    place_clients_on,
+    predict_partial_partition,
+    recovery_budget,
+    rule_out_pause,
+    watch_paused,
+)
+from .exclusive_queue import isolate_exclusive_queue
+from .isolated_backend import NEWCOMERS, IsolatedBackend, isolate_backend, isolate_metadata_leader_silently
+from .split import SplitRepair, check_no_repair
+
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "links")]
+
+ENOUGH_ATTEMPTS = 200  # publishes that must reach an isolated broker for its confirms to be judged
+ENOUGH_ON_NEW_CHANNEL = 100
+ENOUGH_STATUS_ANSWERS = 6
+BASELINE_CONFIRMS = 400  # 2.7 s at the load's rate
+MAX_ELECTIONS = 1
+MIN_SLOW_CONFIRM = 0.35  # seconds: a confirm waits for a peer, which takes 200 ms in each direction
+LATEST_DETECTION = 1.25  # times the tick time
+TICK_TIME_FACTOR = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
+WATCH_WITHOUT_PAUSE = seconds(8)  # a health check on the metadata store drains one of a disconnected pair after 6 s
+WATCH_AFTER_FIRST_PAUSE = seconds(6)  # the other broker of the pair follows within 5 s; a third must not
+
+# Publishers on an isolated broker, whose channels were opened before or after the cut.
+OLD_CHANNEL = "known"  # to a mirrored queue
+NEW_CHANNEL = "fresh"  # to a mirrored queue
+NEW_QUORUM_CHANNEL = "fresh, quorum"
+
+READ_RAFT_TERM = (
+    'lists:max([T || Member <- rabbit_quorum_queue:status(<<"{vhost}">>, <<"{queue}">>), '
+    '{{<<"Term">>, T}} <- Member, is_integer(T)]).'
+)
+"""Erlang that returns the highest Raft term among the members of a quorum queue."""
+PAUSE_SYMPTOMS = (Symptom.WRONG_PAUSE, Symptom.SLOW_PAUSE)
+
+
+def judge_minority_pause(
+    paused_after: float,
+    others_answered: bool,
+    limit: Budget,
+    diagnose: Diagnoser,
+    repair: str = "",
+    tick_time: float = 0.0,
+) -> None:
+    """Check that only the isolated broker paused, and in time. ``tick_time`` is given only for a silent cut."""
+    symptoms: list[Symptom] = [*PAUSE_SYMPTOMS]
+    if tick_time and (math.isfinite(paused_after) or LATEST_DETECTION * tick_time >= limit.seconds):
+        symptoms.append(Symptom.SILENT_PEER)
+    diagnosis = diagnose_all(diagnose, symptoms)
+    how_many = "every" if others_answered else "not every"
+    answered = f"{how_many} broker in the majority responded; all must"
+    pauses = check_time("an_isolated_broker_pauses", paused_after, limit, "the isolated broker", "pause", diagnosis)
+    if math.isinf(paused_after):  # the wait may have ended before the limit
+        pauses = dataclasses.replace(pauses, reason=f"the isolated broker did not pause during the cut (limit {limit})")
+    judge(
+        pauses,
+        check("majority_keeps_serving", others_answered, answered, diagnose(Symptom.WRONG_PAUSE), timed=True),
+        *check_no_repair(repair, diagnose),
+    )
+
+
+def verify_clients(history: History, paused_after: float, diagnose: Diagnoser, *checkers: Checker) -> None:
+    """Apply the checkers if the broker has paused, and otherwise only the safety checks.
+
+    P2 has then failed already. Chance decides which clients reach the broker, and they wait until the run ends the cut.
+    """
+    if math.isfinite(paused_after):
+        verify(history, *checkers)
+    else:
+        verify(history, *build_safety_checkers(diagnose, is_partition=True))
+
+
+@pytest.mark.rmq_requires("mnesia")
+@pytest.mark.rmq_scenario(
+    "P2",
+    title="an isolated broker pauses and its clients continue on other brokers",
+    situation="one broker isolated",
+    expects="pause_minority",
+    traits=["dead_broker", "cuts_network"],
+)
+@pytest.mark.rmq_on_servers
+@experiment(seconds=14, faults=[isolated], under_load=True)
+def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_stage, rmq_budget, rmq_diagnose):
+    """The queue leaders' node has its connections to all peers closed, and new ones refused, so it notices at once."""
+    cluster = rmq_stage.cluster
+    victim = rmq_stage.choose_broker_with_clients(cluster.nodes[-1])  # G1's idle clients need the first one
+    keeper = cluster.others(victim)[0]
+    workload = rmq_stage.workload_led_by(victim)
+    backlog = LeaderBacklog(workload, [rmq_stage.quorum("quorum.backlog", home=victim)], victim, keeper)
+    cut = isolated(cluster, rmq_stage.links, victim)  # Toxiproxy closes the victim's links to its peers
+    repair = SplitRepair(rmq_stage)  # acts only on a stack whose brokers do not pause
+
+    with workload.running(), backlog.at_risk():
+        clients = place_clients_on(rmq_stage, workload, victim)
+        with repair.inject(cut, workload, sides=(victim, keeper)):
+            paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, rule_out_pause(cluster, victim))
+            if math.isfinite(paused_after):
+                await_clients_moved(rmq_stage, workload, clients, within=seconds(15))
+            else:
+                await_clients_without_pause(rmq_stage, workload)
+            others_answered = all(node.answers() for node in cluster.others(victim))
+
+    limit = rmq_budget.of(CLEAN_PARTITION, "noticed")
+    judge_minority_pause(paused_after, others_answered, limit, rmq_diagnose, repair.reason)
+
+    history = omit_misrouted(rmq_stage, workload.history)
+    served = build_connection_checker(rmq_budget, CLEAN_PARTITION, rmq_diagnose)
+    verify_clients(
+        history, paused_after, rmq_diagnose, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served
+    )
+
+
+@pytest.mark.rmq_requires("mnesia")
+@pytest.mark.rmq_scenario("P2")
+@pytest.mark.rmq_on_servers
+@observes(isolate_broker_silently)
+def test_a_silently_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_observe, rmq_budget, rmq_diagnose):
+    """All traffic between one node and its peers is dropped with no TCP reset, so only ``net_ticktime`` reveals it."""
+    isolation = rmq_observe(isolate_broker_silently)
+
+    limit = rmq_budget.of(SILENT_PARTITION, "noticed")
+    judge_minority_pause(
+        isolation.paused_after, isolation.others_answered, limit, rmq_diagnose, isolation.repair, isolation.tick_time
+    )
+    verify_clients(
+        isolation.through_the_vip,
+        isolation.paused_after,
+        rmq_diagnose,
+        *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=isolation.tick_time),
+        build_connection_checker(rmq_budget, SILENT_PARTITION, rmq_diagnose),
+    )
+
+
+def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Diagnoser) -> Verdict:
+    """Check a publisher that stays on its queue's isolated leader until that broker pauses or the partition ends."""
+    pinned = find_stream(isolation.history, "pinned")
+    require(
+        isolation.attempted_while_cut >= ENOUGH_ATTEMPTS,
+        f"only {isolation.attempted_while_cut} of {ENOUGH_ATTEMPTS} publishes reached the isolated broker",
+    )
+    require(pinned.confirmed.count(), "the publisher on the isolated broker received no confirm")
+
+    lost = count_lost(pinned)
+    reason = f"{format_count(lost, 'confirmed message')} lost (limit 0)"
+    if not lost:  # a leader that loses messages goes on confirming until it restarts, long after this count
+        confirms = format_count(isolation.confirmed_while_cut, "confirm")
+        reason += f"; the leader gave {confirms} while the cut was being made or in effect"
+    diagnosis = diagnose(Symptom.LOSS)
+    return check("what_a_minority_confirms_survives", not lost, reason, diagnosis, Count(lost, "messages"))
+
+
+@pytest.mark.rmq_requires("mnesia")
+@pytest.mark.rmq_scenario(
+    "P3",
+    title="messages confirmed by an isolated broker survive, except on new channels to mirrored queues",
+    situation="broker isolated, clients still publishing",
+    expects="pause_minority",
+    traits=["dead_broker", "cuts_network"],
+)
+@pytest.mark.rmq_on_servers
+@observes(isolate_broker_silently)
+def test_messages_confirmed_by_isolated_mnesia_node_survive(rmq_observe, rmq_budget, rmq_diagnose, rmq_note):
+    """All traffic between a replicated queue's leader and its peers is dropped with no TCP reset, until it pauses.
+    A publisher stays on that node with a channel opened before the cut, and must lose no confirmed message."""
+    isolation = rmq_observe(isolate_broker_silently)
+
+    rmq_note(*isolation.user_traffic.notes)
+    judge(check_minority_confirms(isolation, rmq_diagnose))
+    verify_clients(
+        isolation.through_the_vip,
+        isolation.paused_after,
+        rmq_diagnose,
+        *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=isolation.tick_time),
+    )
+    if math.isfinite(isolation.paused_after):
+        isolation.user_traffic.verify_waits(
+            rmq_budget.of(SILENT_PARTITION, "publishing"), rmq_diagnose, SILENT_PARTITION
+        )
+
+
+def open_channel(workload: Workload, node: Node, queue: str, *, stream: str) -> None:
+    """Start a publisher on ``node``, and wait for its first message. A confirm may never arrive."""
+    workload.publish(queue, stream=stream, host=node.address, rate=50, window=5000, reconnect=False)
+    await_counter(workload, stream, "attempted", what=f"the first message of {stream}", within=seconds(5))
+
+
+def check_no_loss(name: str, channel: str, stream: Stream) -> Verdict:
+    lost = count_lost(stream)
+    reason = f"{channel} lost {lost} of {stream.confirmed.count()} confirmed messages (limit 0)"
+    return check(name, not lost, reason, count=Count(lost, "messages"))
+
+
+@pytest.mark.rmq_scenario("P3", kind="demonstration")
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_requires("mirroring_policy")
+@experiment(seconds=29, faults=[isolated], ticks=1.25)
+def test_new_channel_on_isolated_mirrored_leader_loses_confirmed_messages(rmq_stage):
+    """Channels are opened on a broker whose silent isolation has not been detected yet.
+
+    Under ``pause_minority`` a broker checks for a majority before each confirm (``pause_partition_guard`` in
+    rabbit_node_monitor), because a leader that has dropped its mirrors no longer waits for them. A new channel starts
+    with an empty peer list cached as healthy, so if its broker sees no peers at the first confirm, the check passes.
+    """
+    keeper, victim, *_ = rmq_stage.cluster.nodes
+    queues = {
+        OLD_CHANNEL: rmq_stage.mirrored("ha.known", home=victim),
+        NEW_CHANNEL: rmq_stage.mirrored("ha.fresh", home=victim),
+        NEW_QUORUM_CHANNEL: rmq_stage.quorum("quorum.fresh", home=victim),
+    }
+    rmq_stage.expect_loss(NEW_CHANNEL, reason="the isolated leader confirms them on its own")
+    tick_time = rmq_stage.cluster.tick_time()
+    workload = rmq_stage.workload(rmq_stage.mirrored("ha.load", home=keeper), patience=confirm_timeout(tick_time))
+
+    with workload.running():
+        workload.pin_publisher(victim, queues[OLD_CHANNEL], stream=OLD_CHANNEL)
+        with rmq_stage.chaos.inject(isolated(rmq_stage.cluster, rmq_stage.links, victim, silently=True)):
+            confirmed_before, _ = workload.progress()[OLD_CHANNEL]
+            for name in (NEW_CHANNEL, NEW_QUORUM_CHANNEL):
+                open_channel(workload, victim, queues[name], stream=name)
+            opened_after = clock.now() - find_injection_time(rmq_stage.events)
+            paused_after = await_pause(rmq_stage, victim, detection_budget(tick_time))
+            if math.isfinite(paused_after):
+                workload.await_progress(within=recovery_budget(tick_time))
+        for name in queues:
+            workload.stop(stream=name, within=5)
+        for name, queue in queues.items():
+            workload.consume(queue, role=f"c.{name}")
+
+    require(math.isfinite(paused_after), "the isolated broker did not pause")
+    require(
+        opened_after < paused_after,
+        f"the channels opened {opened_after:.1f} s after the cut, but the broker paused after {paused_after:.1f} s",
+    )
+    streams = {stream.name: stream for stream in workload.history.streams}
+    require_enough_publishes(streams[NEW_CHANNEL])
+    require_enough_publishes(streams[NEW_QUORUM_CHANNEL])
+    require(confirmed_before, "the existing channel received no confirm before the cut")
+    judge(
+        loss_is_seen(streams[NEW_CHANNEL], at_least=ENOUGH_ON_NEW_CHANNEL),
+        check_no_loss("existing_channel_loses_nothing", "an existing channel", streams[OLD_CHANNEL]),
+        check_no_loss("a_quorum_queue_loses_nothing", "a new channel to a quorum queue", streams[NEW_QUORUM_CHANNEL]),
+    )
+
+
+def require_enough_publishes(stream: Stream) -> None:
+    reason = f"{stream.name} attempted only {stream.attempted} of {ENOUGH_ON_NEW_CHANNEL} publishes"
+    require(stream.attempted >= ENOUGH_ON_NEW_CHANNEL, reason)
+
+
+def check_recovery(stage: Stage, history: History, limit: Budget, diagnosis: Diagnosis | None) -> Verdict:
+    healed_at = find_last_event(stage.events, EventKind.FAULT_HEALED).at
+    stall = measure_stall_after(history, healed_at)
+    action = "resume after the partition ended"
+    return check_time("served_again", stall, limit, "the slowest client", action, diagnosis=diagnosis, history=history)
+
+
+def run_partial_partition(
+    stage: Stage, build_workload: Callable[[Node], Workload], budget: Budgets, diagnose: Diagnoser
+) -> None:
+    """Cut the link between two followers, one with clients. Both or neither must pause, as the strategy prescribes.
+
+    ``build_workload`` takes the broker that is to lead its queues. One of the two leads a further quorum queue, which
+    has a backlog.
+    """
+    cluster = stage.cluster
+    third = stage.choose_broker_with_clients(cluster.nodes[2])
+    leader, second, *_ = cluster.others(third)
+    workload = build_workload(leader)
+    backlog = LeaderBacklog(workload, [stage.quorum("quorum.backlog", home=third)], third, leader)
+    keeps_serving, expectation = predict_partial_partition(stage, leader)
+    repair = SplitRepair(stage)
+    cut = repair.add_to(pair_cut(cluster, stage.links, second, third))
+
+    with workload.running(), backlog.at_risk():
+        with stage.chaos.inject(cut):
+            paused = observe_pauses(cluster, expects_pause=not keeps_serving)
+            if keeps_serving:
+                await_lasting_service(stage, workload, since=find_injection_time(stage.events))
+        workload.await_progress(within=seconds(30))
+
+    diagnosis = diagnose_all(diagnose, PAUSE_SYMPTOMS)
+    reason = f"the link between {second} and {third} was cut; paused brokers: {format_names(paused)}; {expectation}"
+    if keeps_serving:
+        pair_verdict = check("disconnected_pair_keeps_serving", not paused, reason, diagnosis, timed=True)
+    else:
+        only_pair_paused = paused == {str(second), str(third)}
+        pair_verdict = check("disconnected_pair_pauses", only_pair_paused, reason, diagnosis, timed=True)
+    verdicts = [pair_verdict, *check_no_repair(repair.reason, diagnose)]
+    # Without the pause, the clients wait for restarts, and chance decides of which brokers.
+    if keeps_serving or (paused and not repair.reason):
+        verdicts.append(check_recovery(stage, workload.history, budget.of(CLEAN_PARTITION, "recovery"), diagnosis))
+    judge(*verdicts)
+
+    if keeps_serving:
+        checkers = build_checkers(budget, CLEAN_PARTITION, diagnose, symptoms=STALL_SYMPTOMS[ISOLATED_BROKER])
+    else:
+        checkers = build_safety_checkers(diagnose, is_partition=True)
+    verify(workload.history, *checkers)
+
+
+def observe_pauses(cluster: Cluster, *, expects_pause: bool) -> frozenset[str]:
+    """Return the brokers that pause. An expected pause is awaited; its absence takes a fixed time to observe."""
+    if expects_pause:
+        return await_pair_paused(cluster)
+    return watch_paused(cluster, WATCH_WITHOUT_PAUSE)
+
+
+@pytest.mark.rmq_scenario(
+    "P7",
+    title="clients are served again after a partial partition, without message loss",
+    situation="link between two brokers cut",
+    expects="partial_partition",
+    traits=["dead_broker", "cuts_network"],
+)
+@pytest.mark.rmq_on_servers(several_members=True)
+@experiment(seconds=15, faults=[pair_cut], symptoms=[Symptom.PARTITION], under_load=True)
+def test_cluster_recovers_from_partial_partition(rmq_stage, rmq_budget, rmq_diagnose):
+    """The link between two followers is closed. Under ``pause_minority`` both must pause; on Khepri, neither may.
+    Only a quorum queue is loaded: on RabbitMQ 3.x this cut can lose mirrored messages under any configuration."""
+    # The same race can stop an idle, empty mirrored queue.
+    rmq_stage.tolerate_stopped_mirrors()
+
+    def build_workload(leader: Node) -> Workload:
+        workload: Workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=leader))
+        return workload
+
+    run_partial_partition(rmq_stage, build_workload, rmq_budget, rmq_diagnose)
+
+
+@pytest.mark.rmq_scenario("P7")
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_requires("mirroring_policy")
+@experiment(seconds=15, faults=[pair_cut], symptoms=[Symptom.PARTITION])
+def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(rmq_stage, rmq_budget, rmq_diagnose):
+    """The connections between two mirrors' nodes (``ha-mode: all``) are closed; both still reach the leader's node.
+    Those two, and no other, must pause, and clients must be served in time once the link is restored."""
+    run_partial_partition(rmq_stage, rmq_stage.workload_led_by, rmq_budget, rmq_diagnose)
+
+
+@pytest.mark.rmq_scenario(
+    "P14",
+    title="the cluster tolerates 200 ms of latency and recovers from a one-way partition",
+    situation="broker links slow or one-way",
+    traits=["cuts_network"],
+)
+@pytest.mark.rmq_profile("nightly")
+@experiment(seconds=23, faults=[slowed], symptoms=[Symptom.PARTITION], ticks=1.5)
+def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(rmq_stage, rmq_budget, rmq_diagnose):
+    """The latency outlasts the tick time. No broker may report a missing peer, and the queues keep their leaders."""
+    cluster = rmq_stage.cluster
+    home = cluster.nodes[0]
+    workload = rmq_stage.workload_led_by(home)
+    first_leader = cluster.replicas("ha.load").leader
+    first_term = read_raft_term(cluster, home, "quorum.load")
+    duration = home.tick_time() * TICK_TIME_FACTOR
+
+    with workload.running():
+        await_confirms(workload, BASELINE_CONFIRMS)
+        fast_until = clock.now()
+        with rmq_stage.chaos.inject(slowed(cluster, rmq_stage.links.all, milliseconds=200)):
+            slow_from = clock.now()
+            status = watch_cluster_status(rmq_stage, duration)
+            workload.await_progress(within=seconds(15))
+            slow_until = clock.now()
+        last_leader = cluster.replicas("ha.load").leader
+        elections = read_raft_term(cluster, home, "quorum.load") - first_term
+
+    history = workload.history
+    held_for = slow_until - slow_from
+    diagnosis = rmq_diagnose(Symptom.PARTITION)
+    require(held_for > duration, f"the latency lasted only {held_for:.1f} s")
+    require_slower_confirms(history, fast_until=fast_until, slow_from=slow_from, slow_until=slow_until)
+    judge(
+        check_no_missing_peer(status, diagnosis),
+        check_leader_stays(first_leader, last_leader, diagnosis),
+        check_few_elections(elections, held_for, diagnosis),
+    )
+    verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=[Symptom.WRONGLY_DOWN]))
+
+
+@dataclasses.dataclass
+class ClusterStatusPolls:
+    """The result of asking every broker repeatedly for its view of the cluster."""
+
+    asked: int = 0
+    answered: int = 0
+    missing_peers: list[str] = dataclasses.field(default_factory=list)  # "rmq1: rabbit@rmq2 not running"
+
+
+def require_slower_confirms(history: History, *, fast_until: float, slow_from: float, slow_until: float) -> None:
+    """Require that the clients felt the latency: confirms were fast before it, and slow while it lasted."""
+    load_started_at, _ = history.window
+    settled_at = slow_from + 1  # skip the confirms that were already under way
+    normal_latency = measure_median_confirm(history, load_started_at, fast_until)
+    slow_latency = measure_median_confirm(history, settled_at, slow_until)
+    require(0 < normal_latency < MIN_SLOW_CONFIRM, f"the median confirm took {normal_latency:.3f} s before the latency")
+    require(slow_latency > MIN_SLOW_CONFIRM, f"the median confirm took {slow_latency:.3f} s with the latency")
+
+
+def check_no_missing_peer(status: ClusterStatusPolls, diagnosis: Diagnosis | None) -> Verdict:
+    has_enough_answers = status.answered >= ENOUGH_STATUS_ANSWERS
+    require(has_enough_answers, f"only {status.answered} of {status.asked} status queries were answered")
+
+    reports = status.missing_peers
+    reason = f"{format_count(len(reports), 'report')} of a missing peer (limit 0)"
+    if reports:
+        reason += f": {format_list(reports, 5, '; ')}"
+    return check("latency_is_no_partition", not reports, reason, diagnosis, Count(len(reports), "reports"), timed=True)
+
+
+def check_leader_stays(first: str | None, last: str | None, diagnosis: Diagnosis | None) -> Verdict:
+    reason = f"a test queue was led by {first or 'no node'}, then by {last or 'no node'}; its leader must not change"
+    return check("the_leader_stays", first == last, reason, diagnosis, timed=True)
+
+
+def check_few_elections(elections: int, duration: float, diagnosis: Diagnosis | None) -> Verdict:
+    reason = f"{format_count(elections, 'Raft election')} in {duration:.0f} s (limit {MAX_ELECTIONS})"
+    count = Count(elections, "elections", limit=MAX_ELECTIONS)
+    return check("no_election_storm", elections <= MAX_ELECTIONS, reason, diagnosis, count, timed=True)
+
+
+def await_confirms(workload: Workload, count: int) -> None:
+    """Wait for ``count`` more confirms on every queue, as a baseline for the latency."""
+    wanted = {stream: confirmed + count for stream, (confirmed, _) in workload.progress().items()}
+
+    def has_enough(progress: Mapping[str, tuple[int, int]]) -> bool:
+        confirms = {stream: confirmed for stream, (confirmed, _) in progress.items()}
+        return all(confirms[stream] >= least for stream, least in wanted.items())
+
+    await_match(workload.progress, has_enough, what=f"{count} more confirms on every queue", within=seconds(20))
+
+
+def watch_cluster_status(stage: Stage, duration: float) -> ClusterStatusPolls:
+    """Poll each broker's view of the cluster for ``duration`` seconds."""
+    status = ClusterStatusPolls()
+    until = clock.now() + duration
+    what = "the latency to outlast the tick time"
+
+    def poll() -> float:
+        """Ask each broker once, and return the time."""
+        for node in stage.cluster.nodes:
+            status.asked += 1
+            try:
+                view = node.api.get("nodes", timeout=8)
+            except HarnessError:
+                continue
+            status.answered += 1
+            status.missing_peers.extend(describe_missing_peers(node, view))
+        return clock.now()
+
+    with stage.timeline.waiting(what):
+        await_match(poll, lambda at: at >= until, what=what, within=seconds(duration + 30), every=0.5)
+    return status
+
+
+def describe_missing_peers(node: Node, view: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Describe the members that are down or partitioned, according to the node's ``/api/nodes``."""
+    problems = []
+    for member in view:
+        if not member.get("running"):
+            problems.append(f"{node}: {member['name']} not running")
+    for member in view:
+        if member.get("partitions"):
+            peers = ", ".join(member["partitions"])
+            problems.append(f"{node}: {member['name']} partitioned from {peers}")
+    return problems
+
+
+def read_raft_term(cluster: Cluster, node: Node, queue: str) -> int:
+    """Return the highest Raft term among the queue's members. Each election increases it."""
+    expression = READ_RAFT_TERM.format(vhost=cluster.vhost, queue=queue)
+    return await_match(
+        lambda: int(node.evaluate(expression)),
+        lambda term: term > 0,
+        what=f"a Raft term of {queue} on {node}",
+        within=seconds(15),
+        every=0.5,
+        ignore=(HarnessError, ValueError),
+    )
+
+
+def measure_median_confirm(history: History, start: float, end: float) -> float:
+    """Return the median confirm latency over the full seconds between ``start`` and ``end``, or 0."""
+    buckets: list[tuple[float, int]] = []  # a latency in microseconds, and the number of confirms that had it
+    for second, histogram in history.latencies.get("publish", ()):
+        if start <= second and second + 1 <= end:
+            buckets.extend(histogram)
+
+    total = sum(count for _, count in buckets)
+    counted = 0
+    for microseconds, count in sorted(buckets):
+        counted += count
+        if counted >= total / 2:
+            return microseconds / 1e6
+    return 0.0
+
+
+@pytest.mark.rmq_scenario("P14")
+@pytest.mark.rmq_profile("nightly")
+@experiment(seconds=25, faults=[one_way_cut], symptoms=[Symptom.PARTITION], ticks=1.25)
+def test_cluster_recovers_from_one_way_partition(rmq_stage, rmq_budget, rmq_diagnose):
+    """The traffic from one broker to another is dropped. These two may pause, but no other broker."""
+    cluster = rmq_stage.cluster
+    sender, receiver, third, *_ = cluster.nodes
+    workload = rmq_stage.workload_led_by(third)
+    detection_limit = detection_budget(cluster.tick_time())
+
+    with workload.running():
+        with rmq_stage.chaos.inject(one_way_cut(cluster, rmq_stage.links, sender, receiver)):
+            toxics = read_toxics(rmq_stage, sender, receiver)
+            noticed_after = await_any_pause(cluster, find_injection_time(rmq_stage.events), detection_limit)
+            paused: frozenset[str] = frozenset()
+            if math.isfinite(noticed_after):
+                paused = watch_paused(cluster, WATCH_AFTER_FIRST_PAUSE)
+        workload.await_progress(within=seconds(30))
+
+    require_one_way_cut(toxics)
+
+    diagnosis = rmq_diagnose(Symptom.PARTITION)
+    reason = f"paused brokers: {format_names(paused)}; {third} was not cut off and must not pause"
+    if rmq_stage.series.has_partition_strategies:
+        limit = rmq_budget.of(SILENT_PARTITION, "noticed")
+        judge(
+            check_time("a_one_way_cut_is_noticed", noticed_after, limit, "brokers", "detect a cut", diagnosis=diagnosis)
+        )
+    judge(
+        check("third_broker_does_not_pause", paused <= {str(sender), str(receiver)}, reason, diagnosis, timed=True),
+        check_recovery(rmq_stage, workload.history, rmq_budget.of(SILENT_PARTITION, "recovery"), diagnosis),
+    )
+    verify(workload.history, *build_safety_checkers(rmq_diagnose, is_partition=True))
+
+
+def read_toxics(stage: Stage, sender: Node, receiver: Node) -> dict[str, tuple[str, ...]]:
+    """Return the Toxiproxy toxics that are active on each link between two brokers."""
+    toxics_by_link = {}
+    for link in stage.links.between(sender, receiver):
+        toxics: list[str] = []
+        for proxy in link.proxies:
+            toxics.extend(link.server.toxics(proxy))
+        toxics_by_link[str(link)] = tuple(toxics)
+    return toxics_by_link
+
+
+def require_one_way_cut(toxics: Mapping[str, tuple[str, ...]]) -> None:
+    """Require that traffic was dropped in one direction only.
+
+    Either broker may have dialled the other, so there are two links. The same direction is upstream on one of them
+    and downstream on the other.
+    """
+    for link, drops in toxics.items():
+        require(len(set(drops)) == 1, f"{link} must drop one direction; it drops: {format_names(drops)}")
+    require(len(set(toxics.values())) == 2, f"the links must drop opposite streams: {format_groups(toxics)}")
+
+
+def describe_new_clients(isolation: IsolatedBackend) -> str:
+    """Describe how many new clients were served, and when the balancers marked the isolated broker DOWN."""
+    victim = isolation.victim
+    if isolation.led_the_metadata:
+        victim += ", which led the metadata store,"
+    if isolation.drained_after is None:
+        state = "was never marked DOWN"
+    else:
+        state = f"went DOWN after {isolation.drained_after:.1f} s"
+
+    if isolation.waiting:
+        outcome = f"{len(isolation.waiting)} of {NEWCOMERS} new clients were not served"
+    else:
+        outcome = f"all {NEWCOMERS} new clients were served"
+    return f"{outcome} while {victim} was isolated; it {state}"
+
+
+def judge_isolated_broker(isolation: IsolatedBackend, budget: Budgets, diagnose: Diagnoser) -> None:
+    """Require that the balancers keep new clients away from the isolated broker, and from no other."""
+    diagnosis = diagnose(Symptom.ISOLATED_BROKER)
+    require(isolation.held, f"no client was connected to {isolation.victim} when it was cut off")
+
+    new_clients = describe_new_clients(isolation)
+    others = f"healthy brokers that HAProxy marked DOWN: {format_names(isolation.others)}; all must stay UP"
+    judge(
+        check("new_clients_are_served", not isolation.waiting, new_clients, diagnosis, timed=True),
+        check("nobody_else_is_drained", not isolation.others, others, diagnose(Symptom.WRONGLY_DOWN), timed=True),
+    )
+    if isolation.drained_after is None:  # a check that passes is not too slow; one that writes has a rule of its own
+        diagnose = rule_out(diagnose, Symptom.DEAD_BROKER)
+    verify(isolation.through_the_vip, *build_checkers(budget, ISOLATED_BROKER, diagnose))
+    isolation.user_traffic.verify_waits(budget.of(ISOLATED_BROKER, "publishing"), diagnose, ISOLATED_BROKER)
+
+
+@pytest.mark.rmq_requires("khepri")
+@pytest.mark.rmq_scenario("P3")
+@pytest.mark.rmq_on_servers
+@observes(isolate_metadata_leader_silently)
+def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_diagnose, rmq_note):
+    """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset, and then restored.
+    A publisher stays on that node and sends to a quorum queue that it led. No confirmed message may be lost."""
+    isolation = rmq_observe(isolate_metadata_leader_silently)
+
+    rmq_note(*isolation.user_traffic.notes)
+    judge(check_minority_confirms(isolation, rmq_diagnose))
+
+
+@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
+@pytest.mark.rmq_scenario(
+    "P16",
+    title="clients are served while a broker behind the balancer is isolated",
+    situation="broker isolated behind the balancer",
+    traits=["dead_broker", "cuts_network"],
+)
+@pytest.mark.rmq_on_servers
+@observes(isolate_metadata_leader_silently)
+def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(rmq_observe, rmq_budget, rmq_diagnose):
+    """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset. It keeps listening,
+    so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
+    isolation = rmq_observe(isolate_metadata_leader_silently)
+
+    judge_isolated_broker(isolation, rmq_budget, rmq_diagnose)
+
+
+@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
+@pytest.mark.rmq_scenario("P16")
+@pytest.mark.rmq_on_servers
+@experiment(seconds=13, faults=[isolated], under_load=True)
+def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(rmq_stage, rmq_budget, rmq_diagnose):
+    """A Khepri follower's node has its connections to all peers closed, and new ones refused. It keeps listening,
+    so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
+    isolation = isolate_backend(rmq_stage, "follower", silently=False)
+
+    judge_isolated_broker(isolation, rmq_budget, rmq_diagnose)
+
+
+@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_scenario("P16")
+@pytest.mark.rmq_on_servers
+@experiment(seconds=13, faults=[isolated], under_load=True)
+def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(rmq_stage, rmq_budget, rmq_diagnose):
+    """The Khepri leader's node has its connections to all peers closed, and new ones refused. It keeps listening,
+    so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
+    isolation = isolate_backend(rmq_stage, "leader", silently=False)
+
+    judge_isolated_broker(isolation, rmq_budget, rmq_diagnose)
+
+
+@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_scenario("P16")
+@pytest.mark.rmq_on_servers
+@experiment(seconds=13, faults=[isolated], under_load=True)
+def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(rmq_stage, rmq_budget, rmq_diagnose):
+    """All traffic between a Khepri follower's node and its peers is dropped with no TCP reset. It keeps listening,
+    so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
+    isolation = isolate_backend(rmq_stage, "follower", silently=True)
+
+    judge_isolated_broker(isolation, rmq_budget, rmq_diagnose)
+
+
+def drop_peer_connections(stage: Stage, victim: Node) -> Fault:
+    """Close all connections between a broker and its peers, and allow new ones at once.
+
+    The fault is too short to probe, so the peers' logs confirm it. The cluster must recover by itself.
+    """
+    around = stage.links.around(victim)
+    node_down = re.compile(rf"node '?{re.escape(victim.name)}'? down")  # "node rabbit@rmq2 down: connection_closed"
+    began = clock.now()
+
+    def inject() -> None:
+        stage.links.close_at_once(around)
+        stage.links.open_again(around)
+
+    def is_logged_by(peer: Node) -> bool:
+        return any(node_down.search(line) for line in peer.read_log(began))
+
+    def is_logged() -> bool:
+        return all(is_logged_by(peer) for peer in stage.cluster.others(victim))
+
+    cut = isolated(stage.cluster, stage.links, victim)
+    return dataclasses.replace(
+        cut, title=f"a momentary disconnection between {victim} and its peers", inject=inject, in_effect=is_logged
+    )
+
+
+@pytest.mark.rmq_profile("weekly")
+@pytest.mark.rmq_requires("quorum")
+@pytest.mark.rmq_scenario(
+    "P17",
+    title="the cluster recovers by itself after a broker's inter-node connections are closed",
+    situation="inter-node connections closed",
+    traits=["cuts_network"],
+)
+@experiment(seconds=45, faults=[drop_peer_connections, isolated])
+def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rmq_budget, rmq_diagnose):
+    """The connections between a replicated queue's leader and its peers are closed; new ones are allowed at once."""
+    keeper, victim, *_ = rmq_stage.cluster.nodes
+    workload = rmq_stage.workload_led_by(victim, quorum_home=keeper)
+
+    with workload.running():
+        with rmq_stage.chaos.inject(drop_peer_connections(rmq_stage, victim)):
+            pass  # the fault is over as soon as it has been injected
+        workload.await_progress(within=seconds(30))
+
+    served = build_connection_checker(rmq_budget, CLEAN_PARTITION, rmq_diagnose)
+    verify(workload.history, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served)
+
+
+@pytest.mark.rmq_profile("nightly")
+@pytest.mark.rmq_requires("khepri")
+@pytest.mark.rmq_scenario(
+    "P18",
+    title="the consumer of an exclusive queue is served or notified after its broker was isolated",
+    situation="broker of an exclusive queue isolated",
+    traits=["cuts_network"],
+)
+@observes(isolate_exclusive_queue)
+def test_consumer_of_exclusive_queue_is_served_or_told_after_isolation(rmq_observe, rmq_series, rmq_note):
+    """Toxiproxy closes the links of the broker that has an exclusive queue and its consumer, and restores them.
+    If the queue is gone and the consumer does not know, that is a known risk before 4.2, and a failure from then on."""
+    consumer = rmq_observe(isolate_exclusive_queue)
+
+    known_risks = consumer.list_known_risks(rmq_series)
+    rmq_note(*known_risks)
+    queue = "exists" if consumer.has_queue else "is gone"
+    outcome = "was neither served nor notified" if consumer.is_stranded else "was served or notified"
+    reason = f"after the partition, the exclusive queue {queue}, and its consumer {outcome}"
+    judge(check("exclusive_consumer_is_served_or_told", not consumer.is_stranded or bool(known_risks), reason))

@@ -1,0 +1,1 @@
+"""How replicas are placed, catch up and are promoted."""

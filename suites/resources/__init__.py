@@ -1,0 +1,1 @@
+"""Alarms, disks and heavy load."""

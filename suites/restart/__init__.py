@@ -1,0 +1,1 @@
+"""Stopping and booting the whole cluster, and power cuts."""

@@ -1,0 +1,1 @@
+"""The hosts of delivered servers (``rmqha accept``)."""

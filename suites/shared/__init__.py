@@ -1,0 +1,1 @@
+"""The waits, probes and loads that several subjects need."""

@@ -1,0 +1,103 @@
+"""Logs in to the management API through the entry point.
+
+Several logins must succeed in a row, because one alone may miss a dead broker.
+"""
+
+from __future__ import annotations
+
+import http.client
+import math
+from dataclasses import dataclass
+
+from pytest_rmqha.testing import HarnessError, Stage, clock, dialling, matches_in_time, seconds
+from pytest_rmqha.testing.files import VariableGap
+from pytest_rmqha.testing.stack import ServiceEndpoint, create_unverified_context
+
+from .port_gaps import find_management_gaps
+
+IN_A_ROW = 4  # the first login, and one more per broker
+LOGIN_WITHIN = seconds(20)  # longer than any limit on the first login
+PAGE_WITHIN = seconds(5)
+HTTP_TIMEOUT = 3
+MAX_PAGE_BYTES = 65536
+
+
+@dataclass(frozen=True)
+class Login:
+    """The result of repeated logins through the entry point."""
+
+    after: float  # seconds until the first of IN_A_ROW consecutive successful logins, or infinity
+    names: frozenset[str] = frozenset()  # the cluster names that they returned
+    page: bool = False  # whether / serves the management UI
+    why: str = ""  # the last error, if the logins did not succeed
+    gaps: tuple[VariableGap, ...] = ()  # with any, no login was tried
+
+    @property
+    def worked(self) -> bool:
+        return math.isfinite(self.after)
+
+
+class _LoginStreak:
+    """The successful logins since the last failure."""
+
+    def __init__(self, stage: Stage) -> None:
+        self._stage = stage
+        self.times: list[float] = []
+        self.cluster_names: set[str] = set()
+        self.last_error: str | None = None
+
+    def log_in(self) -> int:
+        """Try one more login, and return the length of the streak."""
+        try:
+            cluster_name = self._stage.name_through_the_vip()
+        except (HarnessError, KeyError) as error:
+            self.times.clear()
+            self.cluster_names.clear()
+            self.last_error = f"{type(error).__name__}: {error}"
+        else:
+            self.times.append(clock.now())
+            self.cluster_names.add(cluster_name)
+        return len(self.times)
+
+
+def probe_login(stage: Stage, since: float) -> Login:
+    """Log in through the entry point, on a new connection each time, until ``IN_A_ROW`` succeed or time runs out.
+
+    A failure is returned, not raised, because a stack need not expose its management API there.
+    """
+    if gaps := find_management_gaps(stage):
+        return Login(after=math.inf, gaps=gaps)
+    streak = _LoginStreak(stage)
+    what = f"{IN_A_ROW} logins in a row at the management API through the entry point"
+    if matches_in_time(streak.log_in, lambda length: length >= IN_A_ROW, what=what, within=LOGIN_WITHIN, every=0.1):
+        return Login(after=streak.times[0] - since, names=frozenset(streak.cluster_names), page=_await_page(stage))
+
+    why = streak.last_error or f"only {len(streak.times)} of {IN_A_ROW} logins completed in {LOGIN_WITHIN}"
+    return Login(after=math.inf, why=why)
+
+
+def _await_page(stage: Stage) -> bool:
+    endpoint = stage.services.management_at_vip
+    return matches_in_time(
+        lambda: endpoint is not None and is_management_page(stage.entry_addresses[0], endpoint),
+        bool,
+        what="the management UI through the entry point",
+        within=PAGE_WITHIN,
+        ignore=(OSError, http.client.HTTPException),
+    )
+
+
+def is_management_page(address: str, endpoint: ServiceEndpoint) -> bool:
+    """Return whether / serves the management UI, which needs no login (3.8 to 4.3). Raise OSError if unreachable."""
+    host, port = dialling.locate(address, endpoint.port, HTTP_TIMEOUT)
+    connection: http.client.HTTPConnection
+    if endpoint.tls:
+        connection = http.client.HTTPSConnection(host, port, timeout=HTTP_TIMEOUT, context=create_unverified_context())
+    else:
+        connection = http.client.HTTPConnection(host, port, timeout=HTTP_TIMEOUT)
+    try:
+        connection.request("GET", f"{endpoint.prefix}/", headers={"Host": f"{address}:{endpoint.port}"})
+        answer = connection.getresponse()
+        return answer.status == 200 and b"rabbitmq" in answer.read(MAX_PAGE_BYTES).lower()
+    finally:
+        connection.close()

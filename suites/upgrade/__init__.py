@@ -1,0 +1,1 @@
+"""The rehearsal of an upgrade (``rmqha upgrade``)."""

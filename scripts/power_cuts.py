@@ -6,25 +6,21 @@ It prints one line for each cut, from which the table in docs/known-behaviour.md
 from __future__ import annotations
 
 import argparse
-import sys
 from functools import partial
 from itertools import product
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.deployment.shipped import suites_folder
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.faults.disk import power_cut, power_cut_everywhere
 from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.scenarios.user_queues.queue_load import to_target
+from suites.restart.power_cut import cut_power_under_load
+from suites.restart.power_cut_loss import measure_age
 
 
 def measure(stage: Stage, *, everywhere: bool) -> str:
     """Cut the power of one host, or of all, under load. Return a line with the losses of each queue."""
-    # These can be imported only after main() has added suites/ to the path.
-    from pytest_rmqha.scenarios.user_queues.queue_load import to_target
-    from suites.restart.power_cut import cut_power_under_load
-    from suites.restart.power_cut_loss import measure_age
-
     cluster = stage.cluster
     home = stage.cluster.nodes[0]
     declare = partial(cluster.declare, home=home)
@@ -61,7 +57,6 @@ def main() -> None:
     options = vars(parser.parse_args())
     cuts = options.pop("cuts")
     scopes = options.pop("hosts")
-    sys.path.insert(0, str(suites_folder()))
     with open_stack(read_settings(**options)) as stack:
         for hosts, number in product(scopes, range(cuts)):
             try:

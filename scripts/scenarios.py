@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import io
 import json
-import re
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import fields, replace
@@ -50,7 +49,6 @@ conditions; `--scenario=ID --plan -v` lists those tests.
 TABLE_HEADER = """| id | title | kind | profile | topology | RabbitMQ | servers |
 |---|---|---|---|---|---|---|"""
 
-CHAPTER_OF_FILE = re.compile(r"test_(\d+)_")  # partitions/test_isolated_broker.py
 ON_REQUEST = ("campaign", "replay", "rollout")
 """Requirements that an option meets, whatever the stack."""
 REQUESTED_BY = {
@@ -98,9 +96,8 @@ def read_declarations(tests: Sequence[pytest.Item]) -> list[catalogue.Scenario]:
 
 
 def find_declared(test: pytest.Item) -> Iterator[catalogue.Scenario]:
-    """Yield the scenarios that a test declares. Their chapter is that of the file, unless they state one."""
-    match = CHAPTER_OF_FILE.match(test.path.name)
-    defaults = {"chapter": int(match[1])} if match else {}
+    """Yield the scenarios that a test declares. Their chapter is that of the folder, unless they state one."""
+    defaults = {"chapter": catalogue.SUBJECTS[test.path.parent.name]}
     for mark in test.iter_markers("rmq_scenario"):
         if mark.kwargs.get("title"):
             with contextlib.suppress(UserInputError, TypeError):  # the plugin reports an invalid marker

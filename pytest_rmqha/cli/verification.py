@@ -26,7 +26,7 @@ from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, WRONG_USE, get_ex
 
 JUNIT_REPORT = OutputKind(
     "JUnit report of rmqha",
-    rb'\A<\?xml[^>]*>(?:<testsuites[^>]*>)?<testsuite (?:name="rmqha"|[^>]* tests="0"|.*classname="suites\.test_\d_)',
+    rb'\A<\?xml[^>]*>(?:<testsuites[^>]*>)?<testsuite (?:name="rmqha"|[^>]* tests="0"|.*classname="suites\.(?:\w+\.test_|test_\d_))',
 )
 """It has the name from our ini file, no test at all, or the shipped scenarios."""
 ALLURE_TO_CLEAN: pytest.StashKey[Path] = pytest.StashKey()

@@ -93,7 +93,7 @@ def test_documented_commands_rejoin_the_broker(tmp_path, series, is_joined_by_ha
     stack = write_stack(tmp_path, series, is_joined_by_hand=is_joined_by_hand)
     declare_queues_at_boot(tmp_path / "stack/definitions.json")
     scenario = "tests/live/planted/planted_empty_disk.py"
-    command = [sys.executable, "-m", "pytest", scenario, "-o", "pythonpath=suites", stack, f"--rmq-reports={tmp_path}"]
+    command = [sys.executable, "-m", "pytest", scenario, stack, f"--rmq-reports={tmp_path}"]
 
     result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=900)
 

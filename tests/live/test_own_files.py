@@ -19,7 +19,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 OWN = ROOT / "examples" / "own-files"
 WHOLE_RUN = 600.0
-CHOSEN = "suites.general.test_healthy_stack"
+CHOSEN = "test_healthy_stack.py"
 SPARE = "vrrp_instance spare {\n interface em9\n virtual_router_id 88\n virtual_ipaddress {\n 198.18.40.47\n }\n}\n"
 
 

@@ -14,7 +14,7 @@ SUITES = Path(__file__).resolve().parents[2] / "suites"
 def index_tests(suites: Path = SUITES) -> Mapping[str, tuple[str, ...]]:
     """Return, for each scenario id, the names of the test functions whose ``rmq_scenario`` marker has it."""
     tests: dict[str, tuple[str, ...]] = {}
-    for file in sorted(suites.glob("test_*.py")):
+    for file in sorted(suites.glob("*/test_*.py")):
         for function in ast.parse(file.read_text(encoding="utf-8")).body:
             if not isinstance(function, ast.FunctionDef):
                 continue

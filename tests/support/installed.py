@@ -16,9 +16,9 @@ from packaging.requirements import Requirement
 
 ROOT = Path(__file__).resolve().parents[2]
 COPIED_SCENARIOS = {
-    "N19": "node_failure/test_streams.py",
-    "R8": "maintenance/test_migration_to_quorum.py",
-    "K7": "clients/test_dead_lettering.py",
+    "N19": "test_streams.py",
+    "R8": "test_migration_to_quorum.py",
+    "K7": "test_dead_lettering.py",
 }
 WARNING = re.compile(r"\wWarning: ")  # "plugin.py:7: PytestAssertRewriteWarning: Module already imported"
 PYTEST_LINE = re.compile(
@@ -89,4 +89,5 @@ def _link_distribution(distribution: metadata.Distribution, site_packages: Path)
 def copy_scenarios(project):
     """Copy three shipped scenarios into a project, without the conftest or anything else from suites/."""
     for name in COPIED_SCENARIOS.values():
-        shutil.copy(ROOT / "suites" / name, project)
+        (file,) = (ROOT / "suites").glob(f"*/{name}")
+        shutil.copy(file, project)

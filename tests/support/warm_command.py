@@ -56,12 +56,11 @@ def start_warm_command(programs: Path) -> Iterator[WarmCommand]:
 def import_shipped_suites() -> list[str]:
     """Import the shipped scenarios, so that each later session finds them. Return the names of their modules."""
     folder = shipped.suites_folder()
-    sys.path.insert(0, str(folder))
-    for file in sorted(folder.glob("test_*.py")):
-        import_module(file.stem)
-    sys.path.remove(str(folder))
-    own_names = {path.stem for path in folder.iterdir()}
-    return [name for name in sys.modules if name.partition(".")[0] in own_names]
+    sys.path.insert(0, str(folder.parent))
+    for file in sorted(folder.glob("*/test_*.py")):
+        import_module(f"suites.{file.parent.name}.{file.stem}")
+    sys.path.remove(str(folder.parent))
+    return [name for name in sys.modules if name.partition(".")[0] == "suites"]
 
 
 def _send(message: dict[str, object], stream: IO[str]) -> None:

@@ -18,7 +18,7 @@ COMMAND_LABEL = "rmqha.command"
 _RESULT_MARKERS = (
     f'"name": "{COMMAND_LABEL}"',
     f'"fullName": "{VERDICT}"',
-    r'"fullName": "suites\.test_\d_',
+    r'"fullName": "suites\.(?:\w+\.test_|test_\d_)',
     '"value": "Tests of promises"',
     '"value": "Demonstrations of unsafe settings',
 )

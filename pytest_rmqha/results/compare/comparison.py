@@ -12,6 +12,7 @@ from pytest_rmqha.results.compare import files, times
 from pytest_rmqha.results.compare.losses import Loss, find_changed_losses
 from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Result, collect_ids, collect_results
 from pytest_rmqha.results.compare.times import PhaseChange, Time
+from pytest_rmqha.results.known.observations import identify_test
 from pytest_rmqha.results.model import FAILED, SAFETY_CHECKS, SUCCESSFUL, Check, FileChange, Manifest, ScenarioRecord
 from pytest_rmqha.results.runs import identity
 from pytest_rmqha.results.runs.identity import SAME_SETTINGS, Aspect, compare_stacks
@@ -145,12 +146,12 @@ def compare_setups(first: Manifest, other: Manifest) -> list[Aspect]:
 
 
 def _find_new_harms(earlier: Manifest, later: Manifest) -> dict[str, tuple[str, ...]]:
-    failed_before = {record.nodeid: record for record in earlier.scenarios if record.outcome == FAILED}
+    failed_before = {identify_test(record): record for record in earlier.scenarios if record.outcome == FAILED}
     harms: dict[str, tuple[str, ...]] = {}
     for record in later.scenarios:
-        if record.kind != PROMISE or record.nodeid not in failed_before:
+        if record.kind != PROMISE or identify_test(record) not in failed_before:
             continue
-        known = {check.checker for check in _list_harms(failed_before[record.nodeid])}
+        known = {check.checker for check in _list_harms(failed_before[identify_test(record)])}
         if messages := [check.message for check in _list_harms(record) if check.checker not in known]:
             name = record.ids[0]
             harms[name] = (*harms.get(name, ()), *messages)

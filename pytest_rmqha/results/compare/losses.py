@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha.model.findings.known_failures import compute_message_ceiling
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
+from pytest_rmqha.results.known.observations import identify_test
 from pytest_rmqha.results.model import SUCCESSFUL, Manifest
 
 
@@ -48,4 +49,5 @@ def find_changed_losses(earlier: Manifest, later: Manifest) -> Iterator[Loss]:
 
 
 def _share_tests(first: Experiment, second: Experiment) -> bool:
-    return not {record.nodeid for record in first.records}.isdisjoint(record.nodeid for record in second.records)
+    first_tests = {identify_test(record) for record in first.records}
+    return any(identify_test(record) in first_tests for record in second.records)

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from pytest_rmqha.results.known.observations import identify_test
 from pytest_rmqha.results.model import STALL_CHECKS, FaultOutage, Manifest, ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import PROMISE
 
@@ -82,11 +83,11 @@ class _TimedCheck:
 
 def pair_times(earlier: Manifest, later: Manifest) -> list[Time]:
     """Return the times that both runs measured, each once: several tests can check the same experiment."""
-    earlier_records = {record.nodeid: record for record in earlier.scenarios if record.kind == PROMISE}
+    earlier_records = {identify_test(record): record for record in earlier.scenarios if record.kind == PROMISE}
     ids_by_time: dict[Time, list[str]] = {}
     for record in later.scenarios:
-        if record.kind == PROMISE and record.nodeid in earlier_records:
-            for time in _pair_checks(earlier_records[record.nodeid], record):
+        if record.kind == PROMISE and identify_test(record) in earlier_records:
+            for time in _pair_checks(earlier_records[identify_test(record)], record):
                 ids_by_time.setdefault(time, []).extend(record.ids)
     return [replace(time, ids=tuple(dict.fromkeys(ids))) for time, ids in ids_by_time.items()]
 

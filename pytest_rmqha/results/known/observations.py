@@ -60,6 +60,11 @@ def name_test(nodeid: str) -> str:
     return nodeid.partition("::")[2] or nodeid
 
 
+def identify_test(record: ScenarioRecord) -> tuple[str, str]:
+    """Return the scenario and the function of a test. They match between runs even if its file has moved."""
+    return record.ids[0], name_test(record.nodeid)
+
+
 def name_check(name: str) -> str:
     if name == ACCOUNTED_FOR:
         return LOSS

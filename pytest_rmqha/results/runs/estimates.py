@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.model import releases
-from pytest_rmqha.results.model import FAILED, PASSED, Manifest
+from pytest_rmqha.results.known.observations import name_test
+from pytest_rmqha.results.model import FAILED, PASSED, Manifest, ScenarioRecord
 
 BRING_UP = 32.0
 """The seconds that a stack takes to start, if no earlier run measured them."""
@@ -75,7 +76,7 @@ class Estimates:
             if self._is_comparable(manifest, nodeids, is_expected_to_fail=adjustment.is_expected_to_fail):
                 return Estimate(_measure_experiment(manifest, nodeids), f"measured in {manifest.run}")
 
-        is_shipped = all(nodeid.startswith("suites/") for nodeid in nodeids)
+        is_shipped = all(_is_shipped(nodeid) for nodeid in nodeids)
         if not is_shipped or fallback.source != DECLARED:
             return fallback
         declared = fallback.seconds * self._factor
@@ -91,11 +92,12 @@ class Estimates:
 
     def _is_comparable(self, manifest: Manifest, nodeids: Sequence[str], *, is_expected_to_fail: bool) -> bool:
         """Return whether the run has timed the experiment, either on the same files or with the expected outcome."""
-        outcomes = {record.outcome for record in manifest.scenarios if record.nodeid in nodeids}
+        outcomes = {record.outcome for record in _select_records(manifest, nodeids)}
         if not outcomes or not outcomes <= {PASSED, FAILED}:
             return False
         # The first test may have run the experiment before it turned out not to apply. Its time is then not stored.
-        if any(test.nodeid == nodeids[0] and test.code == "not_applicable" for test in manifest.left_out):
+        inapplicable = [_identify(test.nodeid) for test in manifest.left_out if test.code == "not_applicable"]
+        if _identify(nodeids[0]) in inapplicable:
             return False
 
         has_same_files = bool(self._config_digest) and manifest.config_digest == self._config_digest
@@ -103,9 +105,23 @@ class Estimates:
         return has_same_files or has_failed == is_expected_to_fail
 
 
+def _is_shipped(nodeid: str) -> bool:
+    return nodeid.startswith("suites/")
+
+
+def _identify(nodeid: str) -> str:
+    """Leave out the file of a shipped test, which may have moved. The name of its function is unique."""
+    return name_test(nodeid) if _is_shipped(nodeid) else nodeid
+
+
+def _select_records(manifest: Manifest, nodeids: Sequence[str]) -> list[ScenarioRecord]:
+    tests = {_identify(nodeid) for nodeid in nodeids}
+    return [record for record in manifest.scenarios if _identify(record.nodeid) in tests]
+
+
 def _measure_experiment(manifest: Manifest, nodeids: Sequence[str]) -> float:
     """Return the seconds that the tests of an experiment took."""
-    records = [record for record in manifest.scenarios if record.nodeid in nodeids]
+    records = _select_records(manifest, nodeids)
 
     # The experiment runs inside whichever of its tests comes first.
     seconds = sum(record.seconds for record in records)

@@ -8,7 +8,7 @@ from pytest_rmqha.stack.cluster import Cluster, format_ra_name
 
 @pytest.fixture(autouse=True)
 def _delay_election(monkeypatch):
-    from suites.clients import test_dead_lettering as dead_lettering  # only collection puts the suites on the path
+    from suites.clients import test_dead_lettering as dead_lettering  # late, so that pytest imports it first
 
     isolated, await_leader = dead_lettering.isolated, Cluster.await_leader
 

@@ -63,6 +63,6 @@ DEFECTS = {
 
 @pytest.fixture(autouse=True)
 def _plant(request, monkeypatch):
-    """Plant the test's defect. The experiments are imported late, because only collection puts them on the path."""
+    """Plant the test's defect. The experiments are imported late, so that pytest collects them first."""
     if plant := DEFECTS.get(request.node.get_closest_marker("rmq_scenario").args[0]):
         plant(monkeypatch)

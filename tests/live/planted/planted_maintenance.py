@@ -10,6 +10,7 @@ import pytest
 from pytest_rmqha.base.waiting import watch_for
 from pytest_rmqha.faults import maintenance
 from pytest_rmqha.faults.resource import memory_alarm
+from pytest_rmqha.rollout import applying
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Node
 from pytest_rmqha.workload.workload import Workload
@@ -123,9 +124,7 @@ def grow_the_replicas_late(patch):
 
 
 def raise_an_alarm_during_the_rollback(patch):
-    from suites.maintenance import rollout
-
-    apply = rollout._apply
+    apply = applying._apply
 
     def apply_and_block(stage, step, release):
         apply(stage, step, release)
@@ -133,7 +132,7 @@ def raise_an_alarm_during_the_rollback(patch):
             with stage.chaos.inject(memory_alarm(stage.cluster, stage.cluster.nodes[0])):
                 watch_for(16, "the publishers to exceed their limit")
 
-    patch.setattr(rollout, "_apply", apply_and_block)
+    patch.setattr(applying, "_apply", apply_and_block)
 
 
 DEFECTS = {
@@ -153,7 +152,7 @@ DEFECTS = {
 
 @pytest.fixture(autouse=True)
 def _plant(request, monkeypatch):
-    """Plant the test's defect. The experiments are imported late, because only collection puts them on the path."""
+    """Plant the test's defect. The experiments are imported late, so that pytest collects them first."""
     # On a starved machine a planted delay would be undecided.
     monkeypatch.setattr("pytest_rmqha.execution.overload.CpuMonitor.describe_overload", lambda _monitor: "")
     if plant := DEFECTS.get(request.node.get_closest_marker("rmq_scenario").args[0]):

@@ -5,13 +5,12 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.rollout import applying
 
 
 @pytest.fixture(autouse=True)
 def _plant(monkeypatch):
-    from suites.maintenance import rollout
-
-    apply = rollout._apply
+    apply = applying._apply
 
     def apply_and_exit(stage, step, release):
         apply(stage, step, release)
@@ -19,6 +18,6 @@ def _plant(monkeypatch):
             stage.stack.engine.stop(step.member)
             stage.stack.engine.put(step.member, [FileToPut(file.target, b"invalid\n") for file in step.files])
 
-    monkeypatch.setattr(rollout, "_apply", apply_and_exit)
+    monkeypatch.setattr(applying, "_apply", apply_and_exit)
     # On a starved machine the unhealthy step would be undecided.
     monkeypatch.setattr("pytest_rmqha.execution.overload.CpuMonitor.describe_overload", lambda _monitor: "")

@@ -17,9 +17,10 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 sys.path.insert(0, {suites!r})
-from experiments import campaign
-from test_9_campaign import pytest_generate_tests, stream, test_random_combinations_of_faults_lose_nothing
-from test_9_campaign import test_the_replay_of_a_schedule_loses_nothing
+from suites.campaign import episodes as campaign
+from suites.campaign.test_combined_faults import pytest_generate_tests, stream
+from suites.campaign.test_combined_faults import test_random_combinations_of_faults_lose_nothing
+from suites.campaign.test_combined_faults import test_the_replay_of_a_schedule_loses_nothing
 
 from pytest_rmqha.campaign.analysis import Injection
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld
@@ -70,7 +71,7 @@ def run(session, pytester):
     (pytester.path / "s.yaml").write_text(SCHEDULE)
 
     def run(behaviour, *options):
-        body = SCENARIOS.format(suites=str(shipped.suites_folder()), behaviour=behaviour)
+        body = SCENARIOS.format(suites=str(shipped.suites_folder().parent), behaviour=behaviour)
         result = session(body + REQUIRE_NO_PROMISES, *options)
         manifest = parse(read_single_manifest(pytester))
         saved = {file.name: file.read_text() for file in pytester.path.glob("reports/*/schedules/*")}
@@ -198,7 +199,7 @@ def test_bad_input_is_refused_before_anything_starts(session, pytester, options,
     (pytester.path / "s.yaml").write_text(SCHEDULE)
     (pytester.path / "bad.yaml").write_text(SCHEDULE.replace("isolate", "isolat"))
 
-    result = session(SCENARIOS.format(suites=str(shipped.suites_folder()), behaviour="pass"), *options)
+    result = session(SCENARIOS.format(suites=str(shipped.suites_folder().parent), behaviour="pass"), *options)
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines([message])

@@ -149,9 +149,9 @@ def test_every_shipped_scenario_has_the_marker(request, monkeypatch):
     assert result.ret == pytest.ExitCode.NO_TESTS_COLLECTED, result.outlines
 
 
-@pytest.mark.parametrize("file", sorted(suites_folder().glob("test_*.py")), ids=lambda file: file.stem)
+@pytest.mark.parametrize("file", sorted(suites_folder().glob("*/test_*.py")), ids=lambda file: file.stem)
 def test_shipped_file_sets_the_marker_itself_so_that_a_copy_keeps_it(file):
-    declared = importlib.import_module(file.stem).pytestmark
+    declared = importlib.import_module(f"suites.{file.parent.name}.{file.stem}").pytestmark
 
     marks = declared if isinstance(declared, list) else [declared]
     assert "rmq_safety_checks" in [mark.name for mark in marks]

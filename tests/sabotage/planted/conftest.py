@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -12,9 +11,6 @@ import pytest
 from pytest_rmqha.backends.containers.docker.engine import FileToPut
 from pytest_rmqha.base import clock
 from pytest_rmqha.client import sabotage
-from pytest_rmqha.deployment import shipped
-
-sys.path.append(str(shipped.suites_folder()))  # for the shipped experiments
 
 TriggerCheck = Callable[[], bool]
 

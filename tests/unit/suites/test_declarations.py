@@ -23,12 +23,25 @@ from pytest_rmqha.scenarios.catalogue import CATALOGUE, PROMISE, Trait, find_ids
 from pytest_rmqha.scenarios.experiment import get_declaration, get_observed
 from tests.mutation.scenarios import SUITES
 
+HELPERS_IN_PACKAGE = ("pytest_rmqha.rollout.", "pytest_rmqha.upgrade.rehearsal.", "pytest_rmqha.scenarios.user_queues.")
+
+
+@pytest.fixture(autouse=True)
+def _search_helpers_in_package(monkeypatch):
+    """Let the search enter the parts of the package that take steps for an experiment, and so may inject faults."""
+    is_in_package = code_inspection._is_in_package
+    monkeypatch.setattr(
+        code_inspection,
+        "_is_in_package",
+        lambda function: is_in_package(function) and not function.__module__.startswith(HELPERS_IN_PACKAGE),
+    )
+
 
 @pytest.fixture
 def shipped_tests() -> list[pytest.Function]:
     tests = []
-    for file in sorted(SUITES.glob("test_*.py")):
-        module = importlib.import_module(file.stem)
+    for file in sorted(SUITES.glob("*/test_*.py")):
+        module = importlib.import_module(f"suites.{file.parent.name}.{file.stem}")
         tests += [build_item(function) for name, function in vars(module).items() if name.startswith("test_")]
     assert len(tests) > 100
     return tests

@@ -43,7 +43,7 @@ def waited(monkeypatch):
 
 @pytest.fixture
 def experiments():
-    return lambda name: importlib.import_module(f"experiments.{name}")
+    return importlib.import_module
 
 
 @pytest.fixture
@@ -67,7 +67,7 @@ def stage(world, monkeypatch):
 def test_cut_is_held_until_both_sides_have_noticed_and_ignored_it(
     experiments, stage, evidence, waited, strategy, peers_of_victim, peers_of_keeper, expected
 ):
-    cuts = experiments("partitions.cuts")
+    cuts = experiments("suites.partitions.cuts")
     victim = stage.cluster.nodes[1]
     evidence.strategies["rmq2"] = strategy
     evidence.connected_peers |= {"rmq1": peers_of_keeper, "rmq2": peers_of_victim}
@@ -82,7 +82,7 @@ def test_outage_in_a_cut_without_a_pause_is_measured_or_marked_as_cut_short(expe
     workload = Mock()
     workload.await_progress.side_effect = None if is_served else InvariantNotUpheld("no confirm")
 
-    experiments("partitions.cuts").await_clients_without_pause(stage, workload)
+    experiments("suites.partitions.cuts").await_clients_without_pause(stage, workload)
 
     assert any(event.data.get("cut_short") for event in stage.timeline.events) is not is_served
 
@@ -91,7 +91,7 @@ def test_outage_in_a_cut_without_a_pause_is_measured_or_marked_as_cut_short(expe
 def test_pair_that_ignores_partitions_is_not_expected_to_pause(
     experiments, stage, evidence, waited, monkeypatch, strategy, expected
 ):
-    cuts = experiments("partitions.cuts")
+    cuts = experiments("suites.partitions.cuts")
     monkeypatch.setattr(cuts, "watch_paused", lambda *_: frozenset())
     evidence.strategies["rmq2"] = strategy
 
@@ -108,7 +108,7 @@ def test_new_leader_is_awaited_while_one_queue_may_get_it(
     monkeypatch.setattr("pytest_rmqha.base.clock.now", lambda: now)
     queues = [Queue.from_api(world.has_queue(name, node=A, state="down")) for name in ("one", "two")]
 
-    led_after = experiments("baseline.queue_leader_killed")._await_leaders(
+    led_after = experiments("suites.general.queues.queue_leader_killed")._await_leaders(
         stage, queues, world.nodes[0], queues[:unreplicated]
     )
 
@@ -119,7 +119,7 @@ def test_new_leader_is_awaited_while_one_queue_may_get_it(
 def test_returning_mirror_is_awaited_while_it_may_catch_up(experiments, stage, evidence, waited, consumers, expected):
     queue = Queue.from_api(evidence.add_lagging_queue(consumers=consumers))
 
-    behind = experiments("baseline.queue_leader_killed").await_synchronised(stage, {queue: queue.replicas})
+    behind = experiments("suites.general.queues.queue_leader_killed").await_synchronised(stage, {queue: queue.replicas})
 
     assert waited() == expected
     assert behind[queue].startswith(f"was not synchronised on {B}")
@@ -133,7 +133,7 @@ def test_boot_after_a_power_cut_is_awaited_while_anything_may_recover(
     evidence.add_lagging_queue()
     world.holders = holders
 
-    problems = experiments("restart.power_cut")._await_healthy(stage, seconds(120))
+    problems = experiments("suites.restart.power_cut")._await_healthy(stage, seconds(120))
 
     assert waited() == expected
     assert problems[0].queue == ("/", "q")
@@ -144,7 +144,7 @@ def test_boot_after_a_power_cut_is_awaited_while_anything_may_recover(
 def test_confirms_of_a_queue_whose_only_broker_is_down_are_not_awaited(
     experiments, world, stage, waited, victim, expected
 ):
-    power_cut = experiments("restart.power_cut")
+    power_cut = experiments("suites.restart.power_cut")
     target = Mock(queue=Queue.from_api(world.has_queue("plain", node=A)))
     load = Mock()
     load.workload.progress.return_value = {"live.0": (5, 0)}
@@ -170,7 +170,7 @@ LONG_SESSION = format_session("amqp", "amqp", "rmq1", "2h59m")
 @pytest.fixture
 def detect(experiments, world, evidence, monkeypatch):
     """Return a function that runs G2's check with a limit of 185 s, on a stack whose clients are never disconnected."""
-    module = experiments("baseline.idle_connections")
+    module = experiments("suites.general.idle_connections")
 
     def run(*, proposed=(580, 580, 580), negotiated=(580,), sessions=SOCKET + LONG_SESSION, **changes):
         stack = MagicMock(cluster=world.cluster, balancers=world.balancers, entry_proxies=world.balancers)
@@ -233,7 +233,7 @@ def test_silent_client_is_waited_for_if_it_may_be_disconnected(detect, waited, s
 def test_idle_clients_start_again_as_soon_as_the_stack_is_repaired(experiments):
     stack = MagicMock(front="198.18.2.100", load_password="secret", needs_rebuild=True)
     stack.services.front = SimpleNamespace(port=5672, tls=False)
-    clients = experiments("baseline.idle_connections").IdleClients(stack, silent_for=seconds(185))
+    clients = experiments("suites.general.idle_connections").IdleClients(stack, silent_for=seconds(185))
 
     clients.begin()
     scenario.prepare_stack(stack)

@@ -19,6 +19,7 @@ from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, Setti
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT
+from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.upgrade.findings import (
     CHECK_NAMES,
     STEP_RAN,

@@ -124,9 +124,8 @@ def test_a_run_and_the_one_that_resumed_it_pass_together() -> None:
 def test_catalogue_lists_the_promises_of_the_suites() -> None:
     """The catalogue must match the markers, so that a partial run knows which promises it lacks."""
     ids_by_profile: dict[str, set[str]] = {profile: set() for profile in PROFILES}
-    for file in sorted(
-        {*SUITES.glob("test_*.py")} - {SUITES / "campaign/test_combined_faults.py"}
-    ):  # which is in no profile
+    in_no_profile = SUITES / "campaign/test_combined_faults.py"
+    for file in sorted({*SUITES.glob("*/test_*.py")} - {in_no_profile}):
         text = file.read_text(encoding="utf-8")
         file_profile = re.search(r'^pytestmark = (?:.+\n)*?.*rmq_profile\("(\w+)"\)', text, re.MULTILINE)
         default = ast.Constant(file_profile[1] if file_profile else "gate")

@@ -24,7 +24,7 @@ VIP = "198.18.2.100"
 
 @pytest.fixture
 def experiment() -> Any:
-    return lambda name: importlib.import_module(f"experiments.{name}")
+    return importlib.import_module
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def experiment() -> Any:
     ],
 )
 def test_preemption_window_follows_the_configured_delays(experiment: Any, lines: list[str], due: float) -> None:
-    assert experiment("baseline.balancer_failover").preemption_window(lines) == pytest.approx(due)
+    assert experiment("suites.general.balancer_failover").preemption_window(lines) == pytest.approx(due)
 
 
 @pytest.mark.parametrize(("change", "due"), [(None, 12), ("K08b", 22), ("K06", 47), ("K27", 12)])
@@ -55,7 +55,7 @@ def test_preemption_window_covers_the_files_of_every_balancer(
     files = {name: list(load_member_files([folder], name, "balancer").values()) for name in ("lb1", "lb2")}
     stage = make_stage(config_files=files)
 
-    assert experiment("baseline.balancer_failover")._read_preemption_window(stage) == due
+    assert experiment("suites.general.balancer_failover")._read_preemption_window(stage) == due
 
 
 @pytest.fixture
@@ -88,7 +88,7 @@ def test_management_only_vip_is_probed_with_management_requests(
     stage = make_stage(services=Services(amqp_at_vip=None))
     stage.stack.api.cluster_name = name
 
-    assert experiment("baseline.balancer_failover").VipRound(stage, stage.vip, None)._is_served() is bool(name)
+    assert experiment("suites.general.balancer_failover").VipRound(stage, stage.vip, None)._is_served() is bool(name)
 
 
 Counted = Callable[..., tuple[int, str | None]]
@@ -99,7 +99,7 @@ def counted(experiment: Any, fake_clock: FakeClock, timeline: Timeline) -> Count
     def count(watched: float = 22.0, taken_after: float | None = 3.5) -> tuple[int, str | None]:
         turn = SimpleNamespace(failed="lb1", successors=("lb2",), taken_after=taken_after)
         stage = make_stage(World(timeline=timeline))
-        changes, _ = experiment("baseline.balancer_failover")._watch_return(stage, turn, watched)
+        changes, _ = experiment("suites.general.balancer_failover")._watch_return(stage, turn, watched)
         return changes
 
     return count

@@ -16,7 +16,7 @@ FAIL_BACK = TrafficGap("p.load", "publish", 8.9, 25)
 
 @pytest.fixture
 def experiments():
-    return lambda name: importlib.import_module(f"experiments.balancers.{name}")
+    return lambda name: importlib.import_module(f"suites.balancers.{name}")
 
 
 def make_files(world, setting):

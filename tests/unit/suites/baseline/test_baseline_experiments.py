@@ -20,7 +20,7 @@ A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"
 
 @pytest.fixture
 def experiment() -> Any:
-    return lambda name: importlib.import_module(f"experiments.{name}")
+    return importlib.import_module
 
 
 def test_queue_is_read_once_the_broker_reports_its_policies(experiment: Any) -> None:
@@ -32,7 +32,9 @@ def test_queue_is_read_once_the_broker_reports_its_policies(experiment: Any) -> 
 
     cluster = SimpleNamespace(any_answering=lambda: SimpleNamespace(api=api))
 
-    (queue,) = experiment("workloads.user_queues").with_policies(cluster, lambda queue: queue["vhost"] == "orders")
+    (queue,) = experiment("pytest_rmqha.scenarios.user_queues.declared_queues").with_policies(
+        cluster, lambda queue: queue["vhost"] == "orders"
+    )
 
     assert queue == reported
     assert len(answers) == 1, "only theirs are waited for"
@@ -49,7 +51,7 @@ def test_queue_is_read_once_the_broker_reports_its_policies(experiment: Any) -> 
     ],
 )
 def test_distribution_is_measured_once_a_server_has_its_full_weight(experiment: Any, text: str, seconds: float) -> None:
-    assert experiment("balancers.monitoring").slowstart(["frontend amqp", text]) == seconds
+    assert experiment("suites.balancers.monitoring").slowstart(["frontend amqp", text]) == seconds
 
 
 def test_missing_declared_resources_are_named(experiment: Any) -> None:
@@ -67,8 +69,8 @@ def test_missing_declared_resources_are_named(experiment: Any) -> None:
     file = ConfigFile("definitions.json", Path("/mine/definitions.json"), "", text.encode(), 0o644)
 
     missing = list(
-        experiment("baseline.declared_resources").find_missing(
-            world.nodes[0], experiment("baseline.declared_resources").expected_entries([file], ())
+        experiment("suites.general.queues.declared_resources").find_missing(
+            world.nodes[0], experiment("suites.general.queues.declared_resources").expected_entries([file], ())
         )
     )
 
@@ -83,7 +85,7 @@ def test_queues_that_delete_themselves_and_their_bindings_need_not_exist(experim
     body = export(*queues, policy("p", "^c$", expires=1), bind("x", "kept"), bind("x", "b"))
     file = ConfigFile("d.json", Path("d.json"), "", json.dumps(body).encode(), 0o644)
 
-    expected = experiment("baseline.declared_resources").expected_entries(
+    expected = experiment("suites.general.queues.declared_resources").expected_entries(
         [file], [LossyQueues("^metrics", "by design")]
     )
 
@@ -105,6 +107,6 @@ def test_queues_that_delete_themselves_and_their_bindings_need_not_exist(experim
 def test_endpoint_is_open_if_it_admits_an_unauthorised_client(
     experiment: Any, url: str, user: str, code: int, statistics: bool, output: str
 ) -> None:
-    sentence = experiment("baseline.healthy_stack")._describe_open_endpoint(url, user, code, statistics)
+    sentence = experiment("suites.general.healthy_stack")._describe_open_endpoint(url, user, code, statistics)
 
     assert output in sentence if output else sentence == ""

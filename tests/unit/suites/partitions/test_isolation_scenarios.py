@@ -38,7 +38,7 @@ def _without_backlogs(suite, monkeypatch):
     def make_backlog(_workload, queues, *_brokers):
         return SimpleNamespace(queues=queues, at_risk=contextlib.nullcontext)
 
-    experiments = [suite(f"experiments.partitions.{name}") for name in ("cuts", "isolated_backend")]
+    experiments = [suite(f"suites.partitions.{name}") for name in ("cuts", "isolated_backend")]
     for module in (*experiments, suite("suites.partitions.test_isolated_broker")):
         monkeypatch.setattr(module, "LeaderBacklog", make_backlog)
     for module in experiments:

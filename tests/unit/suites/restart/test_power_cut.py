@@ -51,7 +51,7 @@ class FakeDisks:
 
 
 def import_experiment(name):
-    return importlib.import_module(f"experiments.restart.{name}")
+    return importlib.import_module(f"suites.restart.{name}")
 
 
 def make_point(seconds, pattern="^log$", vhost=""):

@@ -23,10 +23,12 @@ from pytest_rmqha.plugin.output.server_reports import find_junit_report
 from pytest_rmqha.plugin.stash import ACCEPTED, ASSESSMENT, ENGINE, RUN, SETTINGS, get_verbosity, is_dry_run
 from pytest_rmqha.report.allure import files as allure_files
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, WRONG_USE, get_exit_code_without_run
+from pytest_rmqha.scenarios.catalogue import SHIPPED_MODULE
 
 JUNIT_REPORT = OutputKind(
     "JUnit report of rmqha",
-    rb'\A<\?xml[^>]*>(?:<testsuites[^>]*>)?<testsuite (?:name="rmqha"|[^>]* tests="0"|.*classname="suites\.(?:\w+\.test_|test_\d_))',
+    rb'\A<\?xml[^>]*>(?:<testsuites[^>]*>)?<testsuite (?:name="rmqha"|[^>]* tests="0"|.*classname="%b)'
+    % SHIPPED_MODULE.encode(),
 )
 """It has the name from our ini file, no test at all, or the shipped scenarios."""
 ALLURE_TO_CLEAN: pytest.StashKey[Path] = pytest.StashKey()

@@ -163,6 +163,8 @@ SUBJECTS: Mapping[str, int] = {
     "resources": 9,
 }
 """The chapter of each folder of the suites. Scenarios that run with the same chapter take turns in this order."""
+SHIPPED_MODULE = rf"suites\.(?:(?:{'|'.join(SUBJECTS)})\.test_|test_\d_)"
+"""Matches the start of ``suites.general.test_reload``, or of ``suites.test_0_reload`` in the reports of older runs."""
 
 
 def _read_records(file: Path) -> Iterator[Scenario]:

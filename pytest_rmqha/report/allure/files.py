@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 from pytest_rmqha.base.outputs import OutputKind
+from pytest_rmqha.scenarios.catalogue import SHIPPED_MODULE
 
 VERDICT = "rmqha-verdict"
 """Begins the names of the verdict's files. Allure also follows the verdict through its history by this name."""
@@ -18,7 +19,7 @@ COMMAND_LABEL = "rmqha.command"
 _RESULT_MARKERS = (
     f'"name": "{COMMAND_LABEL}"',
     f'"fullName": "{VERDICT}"',
-    r'"fullName": "suites\.(?:\w+\.test_|test_\d_)',
+    f'"fullName": "{SHIPPED_MODULE}',
     '"value": "Tests of promises"',
     '"value": "Demonstrations of unsafe settings',
 )

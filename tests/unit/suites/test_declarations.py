@@ -35,6 +35,7 @@ def _search_helpers_in_package(monkeypatch):
         "_is_in_package",
         lambda function: is_in_package(function) and not function.__module__.startswith(HELPERS_IN_PACKAGE),
     )
+    monkeypatch.setattr(code_inspection, "_takes_only_stage", lambda _function: False)  # none is an experiment
 
 
 @pytest.fixture

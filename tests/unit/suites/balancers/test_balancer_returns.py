@@ -76,7 +76,7 @@ def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     """The experiment's clock, at the moment of the return."""
     fake_clock = FakeClock()
     fake_clock.at = 110.0
-    fake_clock.hold(monkeypatch, "waiting")
+    fake_clock.hold(monkeypatch, "base.waiting")
     monkeypatch.setattr(clock, "now", fake_clock.now)
     return fake_clock
 

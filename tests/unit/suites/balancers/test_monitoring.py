@@ -32,7 +32,7 @@ def suite(monkeypatch: pytest.MonkeyPatch, fake_clock: FakeClock) -> Callable[[s
 
     def imported(name: str) -> Any:
         module = importlib.import_module(name)
-        if name.startswith("experiments."):
+        if ".test_" not in name:
             patched = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
             monkeypatch.setattr(module, "await_match", patched, raising=False)
             monkeypatch.setattr(waiting, "await_match", patched)

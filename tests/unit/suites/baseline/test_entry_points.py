@@ -175,7 +175,7 @@ def test_down_state_is_not_awaited_without_haproxy(suite: Any) -> None:
 
 
 def test_vip_check_gives_no_verdict_without_a_vip(suite: Any) -> None:
-    check = suite("limits").check_vip_stays
+    check = suite("pytest_rmqha.testing").check_vip_stays
     stage = make_stage()
     stage.stack.vip = None
 

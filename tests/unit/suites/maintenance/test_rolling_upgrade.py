@@ -37,7 +37,7 @@ def test_upgrade_does_not_continue_while_a_queue_lags(module: Any, monkeypatch: 
     world, fake_clock, experiment = World(), FakeClock(stride=25), module("pytest_rmqha.rollout.rolling_restart")
     names = world.names
     queue = world.has_queue("q", type="quorum", leader=names[0], members=names, online=names[:2], state="running")
-    fake_clock.hold(monkeypatch, "steady")
+    fake_clock.hold(monkeypatch, "stack.steady")
     stage = make_stage(world, balancers=())
 
     with pytest.raises(InvariantNotUpheld, match="is not synchronised on rabbit@host3"):

@@ -22,7 +22,7 @@ OLDEST_FOLDER = $(CURDIR)/.cache/pytest-$(OLDEST_PYTEST)
 OLDEST_TESTS := $(addprefix tests/plugin/,installation/test_activation.py installation/test_guest.py runs/test_parallel.py \
   selection/test_plain_tests.py verdicts/test_command_output.py verdicts/test_fail_on_new.py verdicts/test_repetition.py)
 
-.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options rules scenarios claims report images apps engine environment sshd shellcheck clean
+.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants picture bench soak options rules scenarios claims report images apps engine environment sshd shellcheck clean
 .PHONY: check docs fast browser venv programs test-all test-slow test-browser test-images test-contract test-servers test-sabotage
 .PHONY: test-oldest
 
@@ -165,9 +165,6 @@ lines: engine environment  ## for each release series, form a cluster, send load
 mutants: images  ## run the mutants that were not measured on this commit (see tests/mutation/README.md)
 	@.venv/bin/rmqha images build --version=4.3
 	$(PY) -m tests.mutation.run_mutants --since HEAD
-
-# The released name of `make mutants`.
-gate: mutants
 
 bench: images  ## measure the harness: start-up time, message rates, ledger, a profile of the gate and overhead (RUN=folder of a run)
 	@$(PY) -m scripts.bench $(if $(RUN),--run $(RUN))

@@ -43,15 +43,6 @@ class DiagnosedError(Exception):
     is_failed_recovery = False
     """Whether a fault was removed, and the wait for the stack to recover from it has run out."""
 
-    @property
-    def measures(self) -> tuple[str, ...]:
-        """The released name of ``symptoms``."""
-        return self.symptoms
-
-    @measures.setter
-    def measures(self, value: tuple[str, ...]) -> None:
-        self.symptoms = value
-
     def __str__(self) -> str:
         first_line, newline, rest = super().__str__().partition("\n")
         if self.verdicts:  # each further verdict has a diagnosis of its own
@@ -245,7 +236,3 @@ def suggest(word: str, known: Iterable[str], otherwise: str) -> str:
     """Return a remedy that names the closest known word."""
     close = difflib.get_close_matches(word, known, n=1)
     return f"write {close[0]}" if close else otherwise
-
-
-# Released names.
-NobodyListens = PortRefused

@@ -26,7 +26,6 @@ from pytest_rmqha.model.releases.series import SERIES, format_series
 from pytest_rmqha.model.releases.upgrades import PATHS
 from pytest_rmqha.plugin.collection.applicability import explain_deselection
 from pytest_rmqha.plugin.markers import MARKS, SEVERAL, Marks, rmq_scenario
-from pytest_rmqha.report.locales import texts_zh
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.settings.settings import PROFILES, Settings, resolve
 
@@ -124,10 +123,7 @@ def derive_catalogue(tests: Sequence[pytest.Item]) -> list[catalogue.Scenario]:
         letter, number = catalogue.order(scenario.id)
         return scenario.chapter, letters.index(letter), number
 
-    return [
-        replace(scenario, profile=find_profile(scenario, tests), title_zh=texts_zh.TITLES.get(scenario.id, ""))
-        for scenario in sorted(scenarios, key=rank)
-    ]
+    return [replace(scenario, profile=find_profile(scenario, tests)) for scenario in sorted(scenarios, key=rank)]
 
 
 def find_profile(scenario: catalogue.Scenario, tests: Sequence[pytest.Item]) -> str | None:

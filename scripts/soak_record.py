@@ -12,8 +12,8 @@ from typing import Any
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.experiments import list_ids
+from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.model import SUCCESSFUL, worst
-from pytest_rmqha.results.runs import manifest as runs_manifest
 from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
 
 ENGLISH = LANGUAGES["en"]
@@ -72,7 +72,7 @@ class SoakRun:
 
 def read_outcomes(manifest: Mapping[str, Any]) -> tuple[dict[str, str], dict[str, str]]:
     """Return the outcome and the first line of the error of each scenario id in a manifest."""
-    tests = runs_manifest.parse_manifest(manifest).scenarios
+    tests = parse_manifest(manifest).scenarios
     outcomes = {}
     errors = {}
     for scenario_id in list_ids(tests):
@@ -85,7 +85,7 @@ def read_outcomes(manifest: Mapping[str, Any]) -> tuple[dict[str, str], dict[str
 
 
 def read_verdict(manifest: Mapping[str, Any]) -> RunVerdict:
-    return assess(runs_manifest.parse_manifest(manifest)).verdict
+    return assess(parse_manifest(manifest)).verdict
 
 
 def describe_verdict(verdict: RunVerdict | None) -> str:

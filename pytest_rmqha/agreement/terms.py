@@ -148,6 +148,3 @@ def apply_deviations(agreement: AgreementTerms, scenarios: Sequence[str], verdic
         if verdict.measured > Budget(deviation.seconds).seconds:
             return Acceptance(False, f"exceeds the accepted {Budget(deviation.seconds)}")
     return Acceptance(True, "; ".join(dict.fromkeys(str(deviation) for deviation in deviations)))
-
-
-Agreement = AgreementTerms  # the released name

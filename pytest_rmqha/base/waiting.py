@@ -352,8 +352,3 @@ def _limit_items(items: list[str]) -> list[str]:
 def truncate(text: str, longest: int = MAX_CHARACTERS) -> str:
     """Limit a text to ``longest`` characters, and state its full length if it was cut."""
     return text if len(text) <= longest else f"{text[:longest]} [truncated, {len(text)} characters in total]"
-
-
-# Released names.
-shortened = truncate
-Wait = ActiveWait

@@ -10,7 +10,6 @@ from pytest_rmqha.checkers.messages.delivery import (
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
     redeliveries_are_flagged,
-    repeats_say_so,
 )
 from pytest_rmqha.checkers.messages.ordering import order_is_kept
 from pytest_rmqha.checkers.messages.promotion import election, promoted
@@ -34,6 +33,5 @@ __all__ = [
     "publishing_stalls_for_at_most",
     "recording",
     "redeliveries_are_flagged",
-    "repeats_say_so",
     "verify",
 ]

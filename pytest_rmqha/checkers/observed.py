@@ -77,7 +77,3 @@ def format_seconds(times: Mapping[str, float]) -> str:
         duration = f"{seconds:.1f} s" if math.isfinite(seconds) else "never"
         parts.append(f"{name}: {duration}")
     return ", ".join(parts)
-
-
-# Released names.
-named = format_names

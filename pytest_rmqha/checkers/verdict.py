@@ -15,7 +15,7 @@ from typing import TypeVar
 
 from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.model.findings.verdict import Acceptance, Outcome, Verdict, truncate_lines
+from pytest_rmqha.model.findings.verdict import Acceptance, Outcome, Verdict
 from pytest_rmqha.workload.history import History
 
 RANGES_SHOWN = 10
@@ -168,13 +168,3 @@ def _find_ranges(numbers: Iterable[int]) -> Iterator[tuple[int, int]]:
         last = number
     if first is not None:
         yield first, last
-
-
-# Released names.
-accepting = HOOKS.accept
-revising = HOOKS.revise
-recorded = HOOKS.record
-Answer = Acceptance
-name_of = get_checker_name
-bounded = truncate_lines
-runs = format_ranges

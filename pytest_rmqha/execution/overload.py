@@ -13,8 +13,14 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from pytest_rmqha.backends import machine
-from pytest_rmqha.backends.cpu import EXHAUSTED, STARVED, add_stolen_share, count_ticks_between, parse_cpu_times
-from pytest_rmqha.backends.cpu import CpuTimes as CpuTimes
+from pytest_rmqha.backends.cpu import (
+    EXHAUSTED,
+    STARVED,
+    CpuTimes,
+    add_stolen_share,
+    count_ticks_between,
+    parse_cpu_times,
+)
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.waiting import is_timeout

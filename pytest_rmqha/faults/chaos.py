@@ -131,8 +131,6 @@ class Chaos:
         """Return the faults that were confirmed in effect, oldest first."""
         return tuple(self._confirmed)
 
-    landed = confirmed  # the released name
-
     @property
     def active(self) -> tuple[Fault, ...]:
         """Return the faults that were started and are not yet confirmed gone, oldest first."""

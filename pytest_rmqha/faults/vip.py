@@ -114,9 +114,6 @@ def host_killed(balancer: Balancer, vip: Vip) -> Fault:
     return replace(fault, gone_within=_allow_for_rise(to_budget(fault.gone_within), vip))
 
 
-killed = host_killed
-
-
 def haproxy_killed(balancer: Balancer, vip: Vip) -> Fault:
     """Kill HAProxy while the host and keepalived keep running. Only a tracking script can detect this."""
     return _make_fault(

@@ -198,10 +198,3 @@ def describe_tick_time_cost(outage: float, tick_time: float) -> str:
         f"a silent partition leaves clients without service for {outage:.0f} s; "
         f"net_ticktime {SHORT_TICK:g} reduces this to about {SHORT_TICK:g} s"
     )
-
-
-# Released names.
-measures_of = list_metrics
-told_hold = describe_consumer_timeout_cost
-told_cost = describe_tick_time_cost
-Objective = DefaultLimit

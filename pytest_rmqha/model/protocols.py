@@ -292,10 +292,3 @@ class ClientWire(Protocol):
     """The connection to the load client. Each request has one response; a failed request raises ToolFailed."""
 
     def ask(self, verb: str, within: float = 30, **arguments: Any) -> Mapping[str, Any]: ...
-
-
-class Containers(ServiceControl, ServiceFiles, Protocol):
-    """The released name of a ``ServiceControl`` with its optional part."""
-
-
-Said = CommandResult  # the released name

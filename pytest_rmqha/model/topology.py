@@ -262,7 +262,3 @@ class Services:
 
 
 DEFAULT_SERVICES = Services()
-
-
-# Released names.
-Way = ServiceEndpoint

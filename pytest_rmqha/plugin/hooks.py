@@ -20,7 +20,6 @@ from pytest_rmqha.plugin.collection.order import list_final_restarts
 from pytest_rmqha.plugin.collection.uncollected import narrowed
 from pytest_rmqha.plugin.lifecycle import ending
 from pytest_rmqha.plugin.lifecycle.beginning import IS_LATE, is_worker
-from pytest_rmqha.plugin.lifecycle.beginning import read_settings as read_settings  # released as plugin.read_settings
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
 from pytest_rmqha.plugin.output import allure_view, live, server_reports
 from pytest_rmqha.plugin.output.header import describe_tested_stack
@@ -37,7 +36,6 @@ from pytest_rmqha.plugin.runtest.recorder import (
 )
 from pytest_rmqha.plugin.stash import ACCEPTED, CHOSEN, CONFIGURATION, FINAL_RESTARTS, RUN, SETTINGS, is_dry_run
 from pytest_rmqha.plugin.usage import BY_RUNNING_TEST
-from pytest_rmqha.results.migrations.former_names import find_former_nodeid, to_present_nodeid
 from pytest_rmqha.results.model import FAILED, PASSED
 from pytest_rmqha.results.runs.records import ScenarioRecord
 
@@ -82,22 +80,6 @@ def _wants_header(config: pytest.Config) -> bool:
 
 def pytest_report_collectionfinish(config: pytest.Config, items: list[pytest.Item]) -> list[str]:
     return describe_tested_stack(config, items)
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection(session: pytest.Session) -> None:
-    """Let the command line name a renamed test by its former node id."""
-    session.config.args[:] = map(to_present_nodeid, session.config.args)
-
-
-def pytest_itemcollected(item: pytest.Item) -> None:
-    """Let -k and --deselect match a renamed test by its former name."""
-    if former := find_former_nodeid(item.nodeid):
-        _, _, former_name = former.partition("::")
-        item.extra_keyword_matches.add(former_name)
-        deselected_prefixes = tuple(item.config.option.deselect or ())
-        if former.startswith(deselected_prefixes):
-            item.config.option.deselect.append(item.nodeid)
 
 
 @pytest.hookimpl(trylast=True)

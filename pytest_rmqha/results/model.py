@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import Annotated, Any, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema, model_validator
+from pydantic.json_schema import SkipJsonSchema
 
 from pytest_rmqha.base.text.location import Location, format_locations
 from pytest_rmqha.importers.describe import Description
@@ -26,6 +27,7 @@ from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption, S
 from pytest_rmqha.model.findings.subjects import NO_SUBJECTS, Subjects
 from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.stored_number import Number
+from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.model.waits import WaitLength
 from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.scenarios.catalogue import PROMISE
@@ -60,8 +62,6 @@ WAIT_CHECKS = STALL_CHECKS | CONNECTION_CHECKS | {"ordinary_clients_are_served_w
 NO_RECOVERY = "no recovery until the fault was repaired"
 """What reports say in place of the length of an outage that has ``needed_repair`` set."""
 NO_MESSAGE = "an exception was raised without a message"
-IMPLIED_SETTINGS = {"disks": "off", "campaign_disks": False, "upgrade_first": False}
-"""How the runs behaved that were stored before these settings existed."""
 DERIVED_LISTS = ("problems", "untested", "known_failures")
 """The keys of a manifest that follow from its other keys. Older manifests lack them."""
 
@@ -621,6 +621,15 @@ class StackLayout:
     hosts: tuple[StackHost, ...] = ()
     vip: str = ""
 
+    @classmethod
+    def of(cls, topology: Topology) -> StackLayout:
+        hosts = []
+        for host in topology.hosts:
+            brokers = [broker for broker in topology.brokers if broker.address == host.address]
+            proxies = tuple(proxy.program for proxy in topology.balancers if proxy.address == host.address)
+            hosts.append(StackHost(name=host.name, address=host.address, brokers=len(brokers), proxies=proxies))
+        return cls(tuple(hosts), topology.vip or "")
+
     @property
     def broker_count(self) -> int:
         return sum(host.brokers for host in self.hosts)
@@ -756,6 +765,9 @@ class Manifest(StackIdentity):
     lacking: list[str] = Field([], description="The same gaps as plain sentences, as older formats stored them")
     altered: list[str] = Field([], description="Files that were changed or removed after their run had ended")
 
+    file_stems: SkipJsonSchema[dict[str, str]] = Field({}, exclude=True)
+    """Experiment -> the name of its chart and logs in the run's folder, if that differs. It is never stored."""
+
     @model_validator(mode="before")
     @classmethod
     def _drop_derived_lists(cls, data: Any) -> Any:
@@ -765,8 +777,8 @@ class Manifest(StackIdentity):
         return {key: value for key, value in data.items() if key not in DERIVED_LISTS}
 
     def setting(self, name: str) -> Any:
-        """Return the value of a setting. If the run did not have it, return the value that it behaved like, or None."""
-        return self.settings[name].value if name in self.settings else IMPLIED_SETTINGS.get(name)
+        """Return the value of a setting, or None if the run did not have it."""
+        return self.settings[name].value if name in self.settings else None
 
     @property
     def attempts(self) -> list[ScenarioRecord]:

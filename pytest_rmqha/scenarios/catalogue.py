@@ -42,7 +42,7 @@ TURNS = {
 
 SHIPPED_FILE = Path(__file__).with_name("shipped.jsonl")
 RESERVED_FILE = Path(__file__).with_name("reserved.jsonl")
-"""Released ids without a test. Markers, agreements and stored runs may use them; reports then show the test's name."""
+"""Ids without a test. Markers, agreements and stored runs may use them; reports then show the test's name."""
 
 PREFIX_AND_NUMBER = re.compile(r"(\D*)(\d*)")  # N13
 
@@ -119,8 +119,6 @@ class Scenario:
     """
     situation: str = ""
     """The fault in at most 45 characters, worded so that it can follow "with"."""
-    title_zh: str = ""
-    """A released field. ``make scenarios`` copies it from ``report/locales``, which is what reports read."""
     traits: tuple[Trait, ...] = ()
     expects: str = ""
     """The outcome that a plan predicts on the reference stack: a key of ``EXPECTATIONS``, or empty."""
@@ -229,7 +227,3 @@ def place(name: str) -> tuple[int, tuple[str, int]]:
     scenario = CATALOGUE.get(name)
     chapter = scenario.chapter if scenario else USER_CHAPTER
     return chapter, order(name)
-
-
-# Released names.
-promised = list_promises

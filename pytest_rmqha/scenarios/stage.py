@@ -21,9 +21,8 @@ from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.audit.logs import AllowedLog
 from pytest_rmqha.checkers.availability.ordinary_record import OrdinaryRecord
 from pytest_rmqha.checkers.availability.vip import interruptions, stretches
-from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
+from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.faults.detour import require_l7_check
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.load import Load
@@ -42,7 +41,7 @@ from pytest_rmqha.scenarios.sharing import FaultSharing
 from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node
-from pytest_rmqha.stack.links import Detour, Links
+from pytest_rmqha.stack.links import Links
 from pytest_rmqha.stack.vip import Vip
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import LoadRun
@@ -66,8 +65,8 @@ class Stage:
     workloads: list[Workload] = field(default_factory=list)
     is_broken_off: bool = False
     """Whether the scenario was aborted."""
-    is_used_up: bool = False
-    """The released name of ``is_rebuild_requested``, under which the constructor takes it."""
+    is_rebuild_requested: bool = False
+    """Whether the stack is rebuilt after the scenario, even if it is healthy."""
     demonstrates: bool = True
     """Whether demonstrations of unsafe settings run. They do only on the reference configuration."""
     lossy_queues: tuple[LossyQueues, ...] = ()
@@ -141,10 +140,6 @@ class Stage:
         """
         self.judges_classic_queues = not self.series.has_mirrors
 
-    @property
-    def is_rebuild_requested(self) -> bool:
-        return self.is_used_up
-
     def begin_disturbance(self) -> None:
         """Declare that a change under test begins which is not a fault. The experiment is never repeated after it."""
         self.is_disturbed = True
@@ -152,11 +147,11 @@ class Stage:
 
     def request_rebuild(self) -> None:
         """Have the stack rebuilt after this scenario, even if it is healthy then."""
-        self.is_used_up = True
+        self.is_rebuild_requested = True
 
     def cancel_rebuild(self) -> None:
         """Withdraw ``request_rebuild``. An unhealthy stack is rebuilt all the same."""
-        self.is_used_up = False
+        self.is_rebuild_requested = False
 
     def discard_stack(self) -> None:
         """Declare that the scenario damages the copy for good. It is rebuilt, and not expected to recover."""
@@ -236,11 +231,6 @@ class Stage:
         return self.stack.series if self.may_mirror else replace(self.stack.series, may_mirror=False)
 
     @property
-    def line(self) -> Series:
-        """The released name of ``series``."""
-        return self.series
-
-    @property
     def timeline(self) -> Timeline:
         return self.stack.timeline
 
@@ -251,11 +241,6 @@ class Stage:
         if disposable is None or disposable.upgrade_series is None:
             raise HarnessError("--rmq-upgrade-to is not set; mark the scenario with rmq_requires('upgrade')")
         return disposable.upgrade_series
-
-    @property
-    def upgrade_line(self) -> Series:
-        """The released name of ``upgrade_series``."""
-        return self.upgrade_series
 
     def upgrade(self, node: Node) -> None:
         """Upgrade a stopped broker to the next version towards ``--rmq-upgrade-to``. It stays stopped."""
@@ -411,23 +396,6 @@ class Stage:
     def quorum(self, name: str, *, home: Node | None = None) -> str:
         """Declare a quorum queue with a member on every node."""
         return scenario_queues.declare_quorum(self.cluster, name, home)
-
-    def detour_to_the_vip(self) -> Detour:
-        """Return a detour from the load client to the VIP's AMQP port, for ``faults.detour.detoured``."""
-        endpoint = self.services.amqp_at_vip
-        if endpoint is None or endpoint.tls:
-            raise NoVerdict(
-                "the VIP does not serve AMQP without TLS, so traffic through a link proxy cannot be verified"
-            )
-        return require_disposable(self.stack.disposable).detour(
-            self.stack.client.service, f"{self.vip.address}:{endpoint.port}"
-        )
-
-    def detour_between(self, balancer: Balancer, broker: Node) -> Detour:
-        """Return a detour from a balancer to a broker's AMQP port. Raise NoVerdict unless it has an L7 check."""
-        address = f"{broker.address}:{broker.services.amqp.port}"
-        require_l7_check(balancer, broker, address)
-        return require_disposable(self.stack.disposable).detour(balancer.service, address)
 
     def name_through_the_vip(self) -> str:
         """Return the cluster name as reported by the management API at the entry point's first address."""

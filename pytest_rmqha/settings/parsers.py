@@ -383,6 +383,3 @@ def ssh_config(text: str, base: Path) -> Path | None:
     if not path.is_file():
         raise BadValue("an existing file in the format of ssh_config", "correct the path")
     return path
-
-
-Shard = ShardSelection  # the released name

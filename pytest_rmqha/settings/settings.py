@@ -32,12 +32,9 @@ from pytest_rmqha.settings.image_spec import ImageSpec, image_specs
 from pytest_rmqha.settings.options import LANGUAGES as LANGUAGES
 from pytest_rmqha.settings.options import OPTIONS as OPTIONS
 from pytest_rmqha.settings.options import PROFILES as PROFILES
-from pytest_rmqha.settings.options import WHEN as WHEN
 from pytest_rmqha.settings.options import Option as Option
 from pytest_rmqha.settings.parsers import BadValue, ShardSelection
 from pytest_rmqha.upgrade.steps import UpgradeStep
-
-KNOBS = OPTIONS  # public alias
 
 # The sources of a value. That of an environment variable is followed by its name.
 FROM_OPTION = "option"
@@ -208,11 +205,6 @@ class Settings:
         self.refuse_other_store()
         release = self.release if remove_patch(self.release) == self.version else ""  # an upgrade leaves it behind
         return Series(self.version, self.store or "", release=release, is_assumed=self.is_series_assumed)
-
-    @property
-    def line(self) -> Series:
-        """The released name of ``series``."""
-        return self.series
 
     def refuse_unknown_series(self) -> None:
         """Raise UserInputError for a series without shipped images and files."""

@@ -61,7 +61,7 @@ class Balancer(HostedMember):
     service: str
     hostname: str
     address: str
-    containers: ServiceControl = field(repr=False, compare=False)
+    service_control: ServiceControl = field(repr=False, compare=False)
     page: BackendStates = field(repr=False, compare=False)
     """HAProxy's statistics."""
     filter: Filter = field(repr=False, compare=False)

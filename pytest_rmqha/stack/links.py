@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import Protocol
 
 from pytest_rmqha.model.protocols import LinkProxies
 from pytest_rmqha.stack.cluster import Node
@@ -19,7 +18,6 @@ SILENT = "rmqha-silent"
 LATENCY = "rmqha-latency"
 RATE = "rmqha-rate"
 ONEWAY = "rmqha-oneway"
-LIMIT = "rmqha-limit"
 
 STREAMS = ("upstream", "downstream")
 """The directions of a connection: from the side that opened it, and towards that side."""
@@ -56,11 +54,6 @@ class ProxiedPath:
     def narrow(self, kilobytes_per_second: int) -> None:
         """Limit the bandwidth of each direction."""
         self._add_toxics("bandwidth", RATE, {"rate": kilobytes_per_second})
-
-    def break_off_after(self, sent: int) -> None:
-        """Close each connection after the connecting side has sent ``sent`` bytes."""
-        for proxy in self.proxies:
-            self.server.add_toxic(proxy, f"{LIMIT}-upstream", "limit_data", "upstream", {"bytes": sent})
 
     def restore(self) -> None:
         """Remove all toxics and enable the proxies. This is idempotent."""
@@ -170,49 +163,3 @@ def apply_in_parallel(links: Iterable[Link], verb: Callable[[Link], None]) -> No
         futures = [pool.submit(verb, link) for link in chosen]
         for future in futures:
             future.result()
-
-
-class Redirect(Protocol):
-    """A NAT rule in one member's network namespace. Adding or removing it breaks the affected connections."""
-
-    def put(self) -> None:
-        """Install the rule."""
-
-    def lift(self) -> None:
-        """Remove the rule."""
-
-    def connections(self) -> int | None:
-        """Return how many connections have been redirected, or None if the rule is not installed."""
-
-
-@dataclass(frozen=True)
-class Detour(ProxiedPath):
-    """A redirection of service ``source``'s traffic for ``target`` through ``via``, both ``address:port``."""
-
-    source: str
-    target: str
-    via: str
-    proxies: tuple[str, ...]
-    server: LinkProxies = field(repr=False, compare=False)
-    redirect: Redirect = field(repr=False, compare=False)
-
-    def __str__(self) -> str:
-        return f"{self.source}→{self.target}"
-
-    def put(self) -> None:
-        """Install the detour. The proxy comes first, so that no connection is redirected to a closed port."""
-        self.server.create(self.proxies[0], listen=self.via, upstream=self.target)
-        self.redirect.put()
-
-    def lift(self) -> None:
-        """Remove the detour, breaking the connections that use it. This is idempotent."""
-        self.redirect.lift()
-        self.server.delete(self.proxies[0])
-
-    def is_in_use(self) -> bool:
-        """Return whether at least one connection has been redirected."""
-        connections = self.redirect.connections()
-        return connections is not None and connections > 0
-
-    def is_lifted(self) -> bool:
-        return self.redirect.connections() is None

@@ -24,13 +24,8 @@ class Member:
     """The base of ``Node``, ``Balancer`` and ``ClientHost``."""
 
     service: str
-    containers: ServiceControl
-    """The released name of ``service_control``, under which the constructors take it."""
-
-    @property
-    def service_control(self) -> ServiceControl:
-        """Controls the service, whether it is a container or a set of systemd units."""
-        return self.containers
+    service_control: ServiceControl
+    """Controls the service, whether it is a container or a set of systemd units."""
 
     @property
     def clock(self) -> RemoteClock:
@@ -117,4 +112,4 @@ class ClientHost(Member):
     """The host of the load client, from which a scenario sees the stack as an application does."""
 
     service: str
-    containers: ServiceControl
+    service_control: ServiceControl

@@ -90,7 +90,7 @@ class Node(HostedMember):
     hostname: str
     address: str
     api: BrokerApi = field(repr=False, compare=False)
-    containers: ServiceControl = field(repr=False, compare=False)
+    service_control: ServiceControl = field(repr=False, compare=False)
     hosts: Hosts | None = field(default=None, repr=False, compare=False)
     """Probes its ports and, if it has ``HostPower``, switches its host off and on."""
     called: str = ""
@@ -121,11 +121,6 @@ class Node(HostedMember):
         """Return the release series of the running version, assuming that series' default metadata store."""
         version = self.version
         return Series(find_series(version) or version)
-
-    @property
-    def line(self) -> Series:
-        """The released name of ``series``."""
-        return self.series
 
     @property
     def without_disk(self) -> str:

@@ -11,8 +11,6 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.preemption import DelayedPreemption
 from pytest_rmqha.model.protocols import ServiceState
-from pytest_rmqha.stack.advertisements import VRRP_PROTOCOL as VRRP_PROTOCOL
-from pytest_rmqha.stack.advertisements import match_advertisements as match_advertisements
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.preemption import end_delay
 from pytest_rmqha.stack.readiness import (

@@ -21,7 +21,6 @@ from pytest_rmqha.checkers.messages.delivery import (
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
     redeliveries_are_flagged,
-    repeats_say_so,
 )
 from pytest_rmqha.checkers.messages.ordering import order_is_kept
 from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, format_seconds, loss_is_seen
@@ -94,7 +93,7 @@ from pytest_rmqha.model.objectives import (
 )
 from pytest_rmqha.model.protocols import BrokerApi, CommandResult, ServiceState
 from pytest_rmqha.model.releases import KHEPRI
-from pytest_rmqha.model.releases.series import Line, Series
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.scenarios.catalogue import Scenario
 from pytest_rmqha.scenarios.checks import (
@@ -197,7 +196,6 @@ __all__ = [
     "History",
     "InvariantNotUpheld",
     "LeasedStack",
-    "Line",
     "Location",
     "NoVerdict",
     "Node",
@@ -299,7 +297,6 @@ __all__ = [
     "rebalanced",
     "rebooted",
     "redeliveries_are_flagged",
-    "repeats_say_so",
     "require",
     "require_confirmed",
     "require_testable",

@@ -251,8 +251,6 @@ class History:
         streams = tuple(_mark_unseen(stream) for stream in self.streams)
         return dataclasses.replace(self, streams=streams, is_broken_off=True)
 
-    broken_off = as_aborted  # the released name
-
     def only(self, wanted: Callable[[str], bool]) -> History:
         """Return the history without the messages and waits of the other streams, chosen by name."""
         other_names = [stream.name for stream in self.streams if not wanted(stream.name)]
@@ -297,6 +295,3 @@ def _read_latencies(rows: Iterable[Any]) -> LatenciesBySecond:
         histogram = tuple((int(microseconds), int(count)) for microseconds, count in steps)
         latencies.append((float(second), histogram))
     return tuple(latencies)
-
-
-Gap = TrafficGap  # the released name

@@ -221,7 +221,7 @@ class VipRound:
         """Kill the balancer's host. Every VIP that it holds must move."""
         self._await_calm()
         held = [vip for vip in (self.vip, *self.stage.other_vips) if vip.held_by(balancer)]
-        self._fail_over(vip_faults.killed(balancer, self.vip), TakeoverCause.HOST_KILLED, balancer, held)
+        self._fail_over(vip_faults.host_killed(balancer, self.vip), TakeoverCause.HOST_KILLED, balancer, held)
 
     def try_each_balancer(self) -> None:
         """Let each balancer hold the VIP, and freeze its HAProxy then, because each has its own check script."""

@@ -55,9 +55,9 @@ GUEST_PATH = "/api/whoami"
 # without connection.tune (10.30) the login was refused; without connection.open-ok (10.41), only the vhost was.
 GUEST_BY_AMQP = """
 import json, sys
-from rmqha_client.amqp.patience import opened
+from rmqha_client.amqp.patience import open_connection
 try:
-    opened({**json.loads(sys.argv[1]), "user": "guest", "password": "guest", "vhost": "/"}, "probe")
+    open_connection({**json.loads(sys.argv[1]), "user": "guest", "password": "guest", "vhost": "/"}, "probe")
     print("in")
 except Exception as error:
     print("out" if "10.30" in str(error) else "in" if "10.41" in str(error) else "unknown", error)

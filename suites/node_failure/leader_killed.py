@@ -459,6 +459,3 @@ def only_victim_was_down(stage: Stage, servers: Mapping[str, frozenset[str]]) ->
     for balancer in stage.balancers:
         excused.update(f"{balancer}/{name}" for name in balancer.elsewhere)
     return all(event.subject in excused for event in list_down_events(stage.events))
-
-
-the_leaders_node_is_killed = kill_leader_node  # the released name

@@ -1,4 +1,4 @@
-"""The contract of ``Containers``, tested on a real container and on the fake of the unit tests."""
+"""The contract of ``ServiceControl``, tested on a real container and on the fake of the unit tests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.model.protocols import Containers
+from pytest_rmqha.model.protocols import ServiceControl
 from tests.contract.small_run import SmallRun
 from tests.support.doubles.fakes import Answer, FakeContainers
 from tests.support.waits import wait_until
@@ -24,27 +24,27 @@ def answer_command(_service: str, command: tuple[str, ...]) -> Answer:
 
 
 @pytest.fixture(scope="module")
-def member(small_run: SmallRun) -> Iterator[Containers]:
+def member(small_run: SmallRun) -> Iterator[ServiceControl]:
     small_run.member(SERVICE, "balancer", "-c", "printf 'first\\nlast\\n'; exec sleep 600", entrypoint=["sh"])
     yield small_run.engine
     small_run.remove(SERVICE)
 
 
 @pytest.fixture(params=["fake", pytest.param("real", marks=pytest.mark.slow)])
-def containers(request: pytest.FixtureRequest) -> Containers:
+def containers(request: pytest.FixtureRequest) -> ServiceControl:
     """Provide each implementation, with one running container."""
     if request.param == "fake":
         fake = FakeContainers(SERVICE)
         fake.says, fake.lines[SERVICE] = answer_command, ["first", "last"]
         return fake
-    engine: Containers = request.getfixturevalue("member")
+    engine: ServiceControl = request.getfixturevalue("member")
     engine.unpause(SERVICE)
     engine.start(SERVICE)
     await_state(engine, "running")
     return engine
 
 
-def await_state(containers: Containers, state: str) -> None:
+def await_state(containers: ServiceControl, state: str) -> None:
     await_match(
         lambda: containers.state(SERVICE),
         lambda current: current == state,
@@ -54,21 +54,21 @@ def await_state(containers: Containers, state: str) -> None:
     )
 
 
-def test_a_killed_container_is_exited_and_can_be_started_again(containers: Containers) -> None:
+def test_a_killed_container_is_exited_and_can_be_started_again(containers: ServiceControl) -> None:
     containers.kill(SERVICE)
     await_state(containers, "exited")
     containers.start(SERVICE)
     await_state(containers, "running")
 
 
-def test_killing_a_dead_container_is_no_error(containers: Containers) -> None:
+def test_killing_a_dead_container_is_no_error(containers: ServiceControl) -> None:
     containers.kill(SERVICE)
     await_state(containers, "exited")
     containers.kill(SERVICE)
     assert containers.state(SERVICE) == "exited"
 
 
-def test_last_exit_distinguishes_a_kill_from_other_exits(containers: Containers) -> None:
+def test_last_exit_distinguishes_a_kill_from_other_exits(containers: ServiceControl) -> None:
     assert containers.exit_code(SERVICE) == 0
     containers.kill(SERVICE)
     await_state(containers, "exited")
@@ -79,37 +79,37 @@ def test_last_exit_distinguishes_a_kill_from_other_exits(containers: Containers)
     assert containers.exit_code(SERVICE) != 137
 
 
-def test_harmless_signal_leaves_the_container_running(containers: Containers) -> None:
+def test_harmless_signal_leaves_the_container_running(containers: ServiceControl) -> None:
     containers.kill(SERVICE, signal="SIGCONT")
     assert containers.state(SERVICE) == "running"
 
 
-def test_a_paused_container_can_be_killed(containers: Containers) -> None:
+def test_a_paused_container_can_be_killed(containers: ServiceControl) -> None:
     containers.pause(SERVICE)
     containers.kill(SERVICE)
     await_state(containers, "exited")
 
 
-def test_a_stopped_container_is_exited_and_may_be_stopped_again(containers: Containers) -> None:
+def test_a_stopped_container_is_exited_and_may_be_stopped_again(containers: ServiceControl) -> None:
     containers.stop(SERVICE, grace=5)
     await_state(containers, "exited")
     containers.stop(SERVICE, grace=5)
     assert containers.state(SERVICE) == "exited"
 
 
-def test_starting_a_running_container_succeeds(containers: Containers) -> None:
+def test_starting_a_running_container_succeeds(containers: ServiceControl) -> None:
     containers.start(SERVICE)
     assert containers.state(SERVICE) == "running"
 
 
-def test_container_is_reported_as_paused_until_it_is_unpaused(containers: Containers) -> None:
+def test_container_is_reported_as_paused_until_it_is_unpaused(containers: ServiceControl) -> None:
     containers.pause(SERVICE)
     assert containers.state(SERVICE) == "paused"
     containers.unpause(SERVICE)
     assert containers.state(SERVICE) == "running"
 
 
-def test_unpausing_a_container_that_is_not_paused_succeeds(containers: Containers) -> None:
+def test_unpausing_a_container_that_is_not_paused_succeeds(containers: ServiceControl) -> None:
     containers.unpause(SERVICE)
     assert containers.state(SERVICE) == "running"
     containers.kill(SERVICE)
@@ -119,7 +119,7 @@ def test_unpausing_a_container_that_is_not_paused_succeeds(containers: Container
 
 
 @pytest.mark.parametrize("state", ["paused", "exited"])
-def test_only_a_running_container_can_be_paused(containers: Containers, state: str) -> None:
+def test_only_a_running_container_can_be_paused(containers: ServiceControl, state: str) -> None:
     {"paused": containers.pause, "exited": containers.kill}[state](SERVICE)
     await_state(containers, state)
     with pytest.raises(ToolFailed):
@@ -127,29 +127,29 @@ def test_only_a_running_container_can_be_paused(containers: Containers, state: s
     assert containers.state(SERVICE) == state
 
 
-def test_a_paused_container_is_not_started(containers: Containers) -> None:
+def test_a_paused_container_is_not_started(containers: ServiceControl) -> None:
     containers.pause(SERVICE)
     with pytest.raises(ToolFailed):
         containers.start(SERVICE)
     assert containers.state(SERVICE) == "paused"
 
 
-def test_exit_code_of_a_command_is_returned(containers: Containers) -> None:
+def test_exit_code_of_a_command_is_returned(containers: ServiceControl) -> None:
     answer = containers.exec(SERVICE, *FAILING_COMMAND)
     assert (answer.code, answer.out, answer.err) == (3, "said\n", "complained\n")
 
 
-def test_checked_command_returns_its_output(containers: Containers) -> None:
+def test_checked_command_returns_its_output(containers: ServiceControl) -> None:
     assert containers.must(SERVICE, *HOLDS) == "held\n"
 
 
-def test_checked_command_that_fails_is_a_tool_failure_with_its_output(containers: Containers) -> None:
+def test_checked_command_that_fails_is_a_tool_failure_with_its_output(containers: ServiceControl) -> None:
     with pytest.raises(ToolFailed, match=r"3.*complained"):
         containers.must(SERVICE, *FAILING_COMMAND)
 
 
 @pytest.mark.parametrize("state", ["paused", "exited"])
-def test_command_needs_a_running_container(containers: Containers, state: str) -> None:
+def test_command_needs_a_running_container(containers: ServiceControl, state: str) -> None:
     {"paused": containers.pause, "exited": containers.kill}[state](SERVICE)
     await_state(containers, state)
     for ask in (containers.exec, containers.must):
@@ -157,7 +157,7 @@ def test_command_needs_a_running_container(containers: Containers, state: str) -
             ask(SERVICE, *HOLDS)
 
 
-def test_command_on_the_host_of_a_stopped_service_returns_its_output(containers: Containers) -> None:
+def test_command_on_the_host_of_a_stopped_service_returns_its_output(containers: ServiceControl) -> None:
     containers.kill(SERVICE)
     await_state(containers, "exited")
     assert containers.on_host_of(SERVICE, *HOLDS) == "held\n"
@@ -165,12 +165,12 @@ def test_command_on_the_host_of_a_stopped_service_returns_its_output(containers:
         containers.on_host_of(SERVICE, *FAILING_COMMAND)
 
 
-def test_command_on_the_host_of_a_running_service_is_refused(containers: Containers) -> None:
+def test_command_on_the_host_of_a_running_service_is_refused(containers: ServiceControl) -> None:
     with pytest.raises(ToolFailed, match="running"):
         containers.on_host_of(SERVICE, *HOLDS)
 
 
-def test_log_outlives_the_process_and_can_be_tailed(containers: Containers) -> None:
+def test_log_outlives_the_process_and_can_be_tailed(containers: ServiceControl) -> None:
     await_match(
         lambda: containers.logs(SERVICE),
         lambda text: 0 < text.count("first") == text.count("last"),
@@ -184,7 +184,7 @@ def test_log_outlives_the_process_and_can_be_tailed(containers: Containers) -> N
     assert "first" not in containers.logs(SERVICE, tail=1)
 
 
-QUESTIONS: dict[str, Callable[[Containers], object]] = {
+QUESTIONS: dict[str, Callable[[ServiceControl], object]] = {
     "state": lambda containers: containers.state("nobody"),
     "kill": lambda containers: containers.kill("nobody"),
     "stop": lambda containers: containers.stop("nobody"),
@@ -199,13 +199,13 @@ QUESTIONS: dict[str, Callable[[Containers], object]] = {
 
 
 @pytest.mark.parametrize("question", QUESTIONS)
-def test_unknown_service_is_a_tool_failure(containers: Containers, question: str) -> None:
+def test_unknown_service_is_a_tool_failure(containers: ServiceControl, question: str) -> None:
     with pytest.raises(ToolFailed):
         QUESTIONS[question](containers)
 
 
 @pytest.mark.slow
-def test_hanging_command_is_named_and_killed_with_its_children(small_run: SmallRun, member: Containers) -> None:
+def test_hanging_command_is_named_and_killed_with_its_children(small_run: SmallRun, member: ServiceControl) -> None:
     engine = small_run.engine
     engine.unpause(SERVICE)
     engine.start(SERVICE)
@@ -222,7 +222,7 @@ def test_hanging_command_is_named_and_killed_with_its_children(small_run: SmallR
 
 @pytest.mark.slow
 def test_pausing_a_container_during_a_command_does_not_block_the_caller(
-    small_run: SmallRun, member: Containers
+    small_run: SmallRun, member: ServiceControl
 ) -> None:
     engine = small_run.engine
     engine.unpause(SERVICE)

@@ -21,7 +21,7 @@ from pytest_rmqha.backends.containers.docker import leftovers
 from pytest_rmqha.backends.containers.docker.engine import SERVICE, Engine
 from pytest_rmqha.backends.containers.network.addresses import render_hosts_file
 from pytest_rmqha.backends.containers.network.hosts import SWITCH, ContainerHosts, Host
-from pytest_rmqha.backends.containers.network.netfilter import NetworkRedirect, PacketFilter
+from pytest_rmqha.backends.containers.network.netfilter import PacketFilter
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed
@@ -267,17 +267,13 @@ def test_the_real_switch_keeps_its_mac_address_when_a_port_is_added(sealed: Run)
 @pytest.mark.slow
 def test_real_rules_are_set_on_the_host_of_a_service(sealed: Run) -> None:
     target = f"{sealed.second}:{PORTS['rmq2']}"
-    redirect = NetworkRedirect(sealed.engine, "rmq1", target, f"{sealed.first}:{PORTS['beside']}")
     drops = PacketFilter(sealed.engine, "rmq2")
     dialling.use_tunnel(sealed.tunnel.locate)
 
     with contextlib.ExitStack() as cleanup:
-        cleanup.callback(redirect.lift)
         cleanup.callback(drops.lift)
-        redirect.put()
         drops.drop([("input", f"tcp dport {PORTS['rmq2']}")])
 
-        assert (sealed.execute("rmq1", READ, target), redirect.connections()) == ([sealed.greeting("beside")], 1)
         assert dialling.probe(sealed.second, PORTS["rmq2"], 0.3) == "silent"
         assert drops.dropped()
     assert sealed.execute("rmq1", READ, target) == [sealed.greeting("rmq2")]

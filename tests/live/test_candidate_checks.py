@@ -100,7 +100,7 @@ def watched(rmq_stage: Stage) -> Iterator[Watched]:
     text = configuration(
         candidates(workload.access, queue), {node.service: node.address for node in stage.cluster.nodes}, PAGE
     )
-    lb.containers.must(
+    lb.service_control.must(
         lb.service, "sh", "-c", f"cat >/tmp/candidates.cfg <<'END'\n{text}END\nhaproxy -D -f /tmp/candidates.cfg"
     )
     observations = Watched(lb.address)
@@ -114,12 +114,12 @@ def watched(rmq_stage: Stage) -> Iterator[Watched]:
     thread.start()
     yield observations
     observations.finished.set()
-    lb.containers.must(lb.service, "pkill", "-f", "candidates.cfg")
+    lb.service_control.must(lb.service, "pkill", "-f", "candidates.cfg")
 
 
 def read_cpu_seconds(stage: Stage) -> float:
     """Return the CPU time that the brokers have used."""
-    return sum(int(node.containers.must(node.service, "sh", "-c", USED)) for node in stage.cluster.nodes) / 1e9
+    return sum(int(node.service_control.must(node.service, "sh", "-c", USED)) for node in stage.cluster.nodes) / 1e9
 
 
 def measure_costs(stage: Stage, watched: Watched, names: list[str]) -> dict[str, float]:
@@ -131,7 +131,7 @@ def measure_costs(stage: Stage, watched: Watched, names: list[str]) -> dict[str,
             act = "enable" if name == name_filter else "disable"
             orders = "".join(f"{act} health {name}/{node.service}\n" for node in stage.cluster.nodes)
             for order in orders.splitlines():
-                lb.containers.must(lb.service, "sh", "-c", f"echo '{order}' | socat - /tmp/candidates.sock")
+                lb.service_control.must(lb.service, "sh", "-c", f"echo '{order}' | socat - /tmp/candidates.sock")
         time.sleep(1)
         before, at = read_cpu_seconds(stage), time.monotonic()
         time.sleep(CPU)
@@ -141,7 +141,7 @@ def measure_costs(stage: Stage, watched: Watched, names: list[str]) -> dict[str,
     costs = {name: used(name) - idle for name in names}
     for name in names:
         for node in stage.cluster.nodes:
-            lb.containers.must(
+            lb.service_control.must(
                 lb.service, "sh", "-c", f"echo 'enable health {name}/{node.service}' | socat - /tmp/candidates.sock"
             )
     return costs

@@ -108,7 +108,7 @@ CASES = {
         lambda stage: page_answers(stage, 0) and page_answers(stage, 1),
     ),
     "balancer killed": Case(
-        lambda stage: vip.killed(stage.balancers[0], stage.vip), lambda stage: page_answers(stage, 0)
+        lambda stage: vip.host_killed(stage.balancers[0], stage.vip), lambda stage: page_answers(stage, 0)
     ),
     "haproxy killed": Case(
         lambda stage: vip.haproxy_killed(stage.balancers[1], stage.vip), lambda stage: page_answers(stage, 1)

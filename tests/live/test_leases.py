@@ -16,7 +16,7 @@ STARTED: dict[str, dict[str, str]] = {}
 def _read_strategies(stage: Stage) -> set[str]:
     """Ask each running broker for its ``cluster_partition_handling``."""
     ask = "{ok, S} = application:get_env(rabbit, cluster_partition_handling), S."
-    return {node.containers.must(node.service, "rabbitmqctl", "eval", ask).strip() for node in stage.cluster.nodes}
+    return {node.service_control.must(node.service, "rabbitmqctl", "eval", ask).strip() for node in stage.cluster.nodes}
 
 
 def containers(stack: Stack) -> dict[str, str]:

@@ -11,8 +11,8 @@ from typing import Any
 
 from pytest_rmqha.base.text.location import format_locations
 from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
+from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, ScenarioRecord
-from pytest_rmqha.results.runs.manifest import parse_manifest
 from pytest_rmqha.results.verdict.assessment import RunVerdict, assess
 from pytest_rmqha.results.verdict.open_items import OpenReason
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids

@@ -1,7 +1,9 @@
-"""Reads the code blocks of the manual."""
+"""Reads the code blocks and the tables of names in the manual."""
 
 from __future__ import annotations
 
+import dataclasses
+import pkgutil
 import re
 from pathlib import Path
 
@@ -24,3 +26,29 @@ def blocks(page: str) -> Blocks:
 
 def list_python_blocks(page: Path) -> list[str]:
     return [code for language, code in BLOCK.findall(page.read_text(encoding="utf-8")) if language == "python"]
+
+
+def list_api_entries(page: Path) -> list[str]:
+    """Return the code in the first column of each table. A member, such as ``.inject``, gets its heading's class."""
+    entries = []
+    owner = ""
+    for line in page.read_text(encoding="utf-8").splitlines():
+        if line.startswith("### `"):
+            owner = line.split("`")[1]
+        elif line.startswith("| `"):
+            for code in re.findall(r"`(.*?)`", line.split(" | ")[0]):
+                entries.append(owner + code if code.startswith(".") else code)
+    return entries
+
+
+def can_import(path: str) -> bool:
+    """Return whether a dotted name from the manual is a module, or something within one."""
+    owner_path, _, name = path.rpartition(".")
+    try:
+        pkgutil.resolve_name(path)
+    except ImportError:
+        return False
+    except AttributeError:  # a field without a default is no attribute of its class
+        owner = pkgutil.resolve_name(owner_path)
+        return dataclasses.is_dataclass(owner) and name in {field.name for field in dataclasses.fields(owner)}
+    return True

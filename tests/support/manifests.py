@@ -9,9 +9,10 @@ from typing import Any
 
 import jsonschema
 
+from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs import merge as merging
-from pytest_rmqha.results.runs.manifest import SCHEMA, parse_manifest
+from pytest_rmqha.results.runs.manifest import SCHEMA
 
 NOT_CHOSEN = "not chosen on the command line (-k, -m or --deselect)"
 SETTINGS = {

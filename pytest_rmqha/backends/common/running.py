@@ -25,7 +25,7 @@ from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.protocols import ClientWire, ServiceControl
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import ServiceEndpoint, Services, Topology
-from pytest_rmqha.results.layout import build_layout
+from pytest_rmqha.results.model import StackLayout
 from pytest_rmqha.results.runs import saved_config
 from pytest_rmqha.results.runs.commit import read_commit
 from pytest_rmqha.results.runs.records import Facts
@@ -72,20 +72,6 @@ class RunningStack:
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} of run {self.run}>"
-
-    @property
-    def line(self) -> Series:
-        """The released name of ``series``."""
-        return self.series
-
-    @property
-    def worn(self) -> bool:
-        """The released name of ``needs_rebuild``."""
-        return self.needs_rebuild
-
-    @worn.setter
-    def worn(self, value: bool) -> None:
-        self.needs_rebuild = value
 
     @property
     def services(self) -> Services:
@@ -135,7 +121,7 @@ class RunningStack:
     def describe_files(self) -> Facts:
         """Return the manifest entries that need no running stack: its layout, digests, and the user's commit."""
         digests = {member: compute_masked_digests(files) for member, files in self.config_files.items()}
-        facts: Facts = {"layout": build_layout(self.topology), "config_sha256": digests}
+        facts: Facts = {"layout": StackLayout.of(self.topology), "config_sha256": digests}
         if self.imported is not None:
             facts["imported_sha256"] = compute_masked_digests([self.imported])
         if self.configuration.own is not None:

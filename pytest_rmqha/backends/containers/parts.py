@@ -41,7 +41,7 @@ from pytest_rmqha.backends.containers.members.project import Document
 from pytest_rmqha.backends.containers.network.addresses import LinkAddress
 from pytest_rmqha.backends.containers.network.arp_cache import ClientArpCache
 from pytest_rmqha.backends.containers.network.hosts import SWITCH
-from pytest_rmqha.backends.containers.network.netfilter import NetworkRedirect, PacketFilter
+from pytest_rmqha.backends.containers.network.netfilter import PacketFilter
 from pytest_rmqha.backends.containers.network.toxiproxy import Proxies
 from pytest_rmqha.backends.containers.upkeep import BalancerUpkeep
 from pytest_rmqha.base import dialling
@@ -68,13 +68,13 @@ from pytest_rmqha.settings.image_spec import find_haproxy_series
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.client_link import ClientLink
 from pytest_rmqha.stack.cluster import Cluster, Node
-from pytest_rmqha.stack.links import Detour, Link, Links
+from pytest_rmqha.stack.links import Link, Links
 from pytest_rmqha.stack.readiness import Readiness
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip
 
 DIGEST = "rmqha.digest"
-FIRST_DETOUR_PORT = 21000
+FIRST_CLIENT_LINK_PORT = 21000
 
 
 @dataclass(repr=False)
@@ -138,7 +138,7 @@ class Parts(RunningStack):
     """Set if the copy may lack what keepalived's scripts need, or if these may stop it."""
     _variants: dict[str | None, Configuration] = field(init=False, repr=False, compare=False)
     """The variants loaded so far, by name. The key None has the plain configuration."""
-    _detour_ports: dict[str, int] = field(init=False, repr=False, compare=False)
+    _client_link_ports: dict[str, int] = field(init=False, repr=False, compare=False)
     _tunnel: tunnel.Tunnel | None = field(init=False, repr=False, compare=False)
     link_map: Sequence[LinkAddress] = field(init=False, repr=False, compare=False)
 
@@ -268,7 +268,7 @@ class Parts(RunningStack):
             queue_count=self.configuration.queue_count,
             opaque_proxies=tuple(proxy for proxy in self.entry_proxies if proxy not in self.balancers),
         )
-        self._detour_ports = {}
+        self._client_link_ports = {}
         self.watchers = Watchers(
             self.timeline,
             self.balancers,
@@ -302,7 +302,7 @@ class Parts(RunningStack):
             hostname=spec.hostname,
             address=spec.address,
             api=Management(spec.address, ADMIN, self.secrets.admin, way=services.management, amqp=services.amqp),
-            containers=self.engine,
+            service_control=self.engine,
             hosts=self.composition.hosts,
             called=self.configuration.node_names[spec.service],
             distribution_port=self.configuration.distribution_ports[spec.service],
@@ -341,7 +341,7 @@ class Parts(RunningStack):
             service=spec.service,
             hostname=spec.hostname,
             address=spec.address,
-            containers=self.engine,
+            service_control=self.engine,
             page=page,
             filter=self.filter_on(spec.service),
             elsewhere=elsewhere,
@@ -356,16 +356,6 @@ class Parts(RunningStack):
 
     def filter_on(self, service: str) -> PacketFilter:
         return PacketFilter(self.engine, service)
-
-    def detour(self, source: str, target: str) -> Detour:
-        """Return the detour from service ``source`` to ``target`` (``address:port``). A pair keeps its proxy port."""
-        server = self._require_proxies()
-        name = f"{source}>{target}"
-        address, _, target_port = target.rpartition(":")
-        host, port = self._reserve_proxy(name, (address, int(target_port)))
-        via = f"{host}:{port}"
-        redirect = NetworkRedirect(self.engine, source, target, via)
-        return Detour(source=source, target=target, via=via, proxies=(name,), server=server, redirect=redirect)
 
     def open_arp_cache(self) -> ArpCache:
         return ClientArpCache(self.engine)
@@ -392,8 +382,8 @@ class Parts(RunningStack):
 
     def _reserve_proxy(self, name: str, upstream: dialling.Address) -> dialling.Address:
         """Return the address on which the proxy of this name listens."""
-        next_free_port = FIRST_DETOUR_PORT + len(self._detour_ports)
-        via = (self.composition.addresses.switch, self._detour_ports.setdefault(name, next_free_port))
+        next_free_port = FIRST_CLIENT_LINK_PORT + len(self._client_link_ports)
+        via = (self.composition.addresses.switch, self._client_link_ports.setdefault(name, next_free_port))
         if upstream in self.expect_proxy:  # the link proxy passes the header on
             self.announce_proxy_endpoints({*self.expect_proxy, via})
         return via

@@ -350,10 +350,3 @@ def _overlaps_fault(wait: Wait, budget: Budget, faults: Sequence[ExcusedPeriod])
     return any(
         begin - MARGIN_BEFORE_FAULT <= deadline and wait.opened <= end + MARGIN_AFTER_FAULT for begin, end in faults
     )
-
-
-# Released names.
-Spell = ExcusedPeriod
-FaultInterval = ExcusedPeriod
-spells = find_excused_periods
-find_fault_intervals = find_excused_periods

@@ -314,6 +314,3 @@ def _name_unconfirmed(history: History) -> str:
 def _list_examples(count: int, examples: tuple[str, ...]) -> tuple[str, ...]:
     rest = count - len(examples)
     return (*examples, f"and {rest} more") if rest > 0 else examples
-
-
-repeats_say_so = redeliveries_are_flagged  # the released name

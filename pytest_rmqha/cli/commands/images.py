@@ -43,11 +43,9 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     parser.add_argument(
         "--version",
         "--rmq-version",
-        "--line",
         dest="series",
         metavar="SERIES",
-        help=f"RabbitMQ release series: {', '.join(SERIES)} "
-        "(default: that of --broker-image, if known; --line is an alias)",
+        help=f"RabbitMQ release series: {', '.join(SERIES)} (default: that of --broker-image, if known)",
     )
     parser.add_argument(
         "--deployment",
@@ -56,7 +54,6 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         help="use the images and the series of this deployment (default: RMQ_DEPLOYMENT)",
     )
     parser.add_argument("--all-lines", action="store_true", help=f"every locally built series: {', '.join(PACKAGED)}")
-    parser.add_argument("--runner", action="store_true", help=argparse.SUPPRESS)  # released, but has no effect
     registry = os.environ.get("RMQ_REGISTRY", "").strip() or None
     parser.add_argument("--registry", default=registry, help="registry and path to pull from")
     for role in ROLES:
@@ -89,8 +86,6 @@ class _ImageRequest:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    if arguments.runner:
-        print("rmqha: --runner has no effect, because 'rmqha run' needs no image", file=sys.stderr)
     registry = parse_value(parsers.registry, "--registry", arguments.registry)
     request = _resolve_request(arguments, registry)
 

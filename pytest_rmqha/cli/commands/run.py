@@ -17,19 +17,12 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         description="Run pytest on this machine. Scenarios need Docker, whose engine may be remote.\n"
         "Before --, the options of 'rmqha verify', such as --deployment, are accepted too.",
     )
-    # These two have no effect, but released scripts may pass them.
-    parser.add_argument("--engine-socket", metavar="PATH", help=argparse.SUPPRESS)
-    parser.add_argument("--registry", help=argparse.SUPPRESS)
     parser.add_argument("pytest_arguments", nargs=argparse.REMAINDER, metavar="[--] PYTEST-ARGUMENTS")
     parser.set_defaults(run=run)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Replace this process with pytest, so that pytest owns the signals, the terminal and the exit code."""
-    for option, value in (("--engine-socket", arguments.engine_socket), ("--registry", arguments.registry)):
-        if value is not None:
-            print(f"rmqha: {option} has no effect, because pytest runs on this machine", file=sys.stderr, flush=True)
-
     words = list(arguments.pytest_arguments)
     settings = getattr(arguments, "settings", ())  # the --rmq- options, which cli.py has set aside
     if _may_have_misspelt_option([*settings, *words]):

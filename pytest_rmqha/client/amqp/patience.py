@@ -213,8 +213,5 @@ def main(settings_path: str, log_path: str) -> None:
             threading.Thread(target=run_client, args=(kind, number, settings, log)).start()
 
 
-opened = open_connection  # the name that the suites' probe scripts import
-
-
 if __name__ == "__main__":
     main(*sys.argv[1:])

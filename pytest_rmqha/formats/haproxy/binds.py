@@ -464,6 +464,3 @@ def _parse_bound_addresses(words: Sequence[str]) -> list[str]:
         case ["listen" | "frontend", _, addresses, *_] if addresses != "from":
             return addresses.split(",")
     return []
-
-
-MANAGEMENT = MANAGEMENT_PORT  # the released name

@@ -68,14 +68,6 @@ class Symptom(StrEnum):
     DEFAULT_LOGIN = "default login"  # guest can log in with the default password
     OPEN_PAGE = "open page"  # a page needs no login
 
-    # Released names.
-    FORMED = CLUSTER_FORMATION
-    UP = NOT_MARKED_UP
-    DECLARED_THINGS = LOST_DECLARATIONS
-
-
-Measure = Symptom  # the released name
-
 
 @dataclass(frozen=True)
 class Problem:

@@ -272,6 +272,3 @@ class Series:
         if releases.MIRRORS_REMOVED.is_in(self.name):
             return "4.0"
         return REFERENCE if releases.FORMATION_LOCK.is_in(self.name) else "3.8"
-
-
-Line = Series  # the released name

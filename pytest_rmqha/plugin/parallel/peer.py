@@ -15,9 +15,10 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.plugin.parallel import remote
 from pytest_rmqha.plugin.parallel.messages import ALLURE, RESULTS, WorkerMessage
 from pytest_rmqha.report.allure import files as allure_files
+from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs import mirror
-from pytest_rmqha.results.runs.manifest import parse_manifest, read_manifest
+from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.runs.records import Run
 
 STOP_TIMEOUT = 120.0

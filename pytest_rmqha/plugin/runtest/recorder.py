@@ -37,7 +37,6 @@ from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.stash import CHOSEN, DESELECTED, EARLIER, MEASURED, RECORDS, RUN, SETTINGS
 from pytest_rmqha.report.allure.verdict import write_verdict
 from pytest_rmqha.report.wording.upgrade import list_step_properties
-from pytest_rmqha.results.migrations.former_names import find_former_nodeid
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
@@ -339,7 +338,6 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
         runbook=item.stash.get(RUNBOOK, ()),
         upgrade=item.stash.get(UPGRADE_STEP, None),
         campaign=item.stash.get(CAMPAIGN, None),
-        former_nodeid=find_former_nodeid(item.nodeid),
     )
     if record.outcome == FAILED and OBSERVED in item.stash:
         record = replace(record, observed=item.stash[OBSERVED].abnormal_state)
@@ -353,8 +351,6 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
     """Return the record as JUnit properties."""
     rows: list[tuple[str, object]] = [("rmq.scenario", name) for name in record.ids]
     rows += [("rmq.kind", record.kind), ("rmq.outcome", record.outcome)]
-    if record.former_nodeid:
-        rows.append(("rmq.former_nodeid", record.former_nodeid))
     if record.measured.outage is not None:
         rows.append(("rmq.outage.seconds", round(record.measured.outage, 3)))
     if record.measured.needed_repair:

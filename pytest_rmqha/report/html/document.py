@@ -15,7 +15,6 @@ from pytest_rmqha.report.wording.caveats import describe_audit
 from pytest_rmqha.report.wording.upgrade import UpgradeView, view_upgrade
 from pytest_rmqha.results.compare.outcomes import NOT_RUN
 from pytest_rmqha.results.experiments import Impact
-from pytest_rmqha.results.migrations.former_names import EXPERIMENT, list_former_names
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
@@ -143,13 +142,11 @@ class Document:
         return sorted(dict.fromkeys(ids), key=catalogue.place)
 
     def find_files(self, experiment: str) -> list[tuple[str, str]]:
-        """Return the experiment's chart and logs, by kind. In a stored run, they may have its former name."""
+        """Return the experiment's chart and logs, by kind."""
         if not experiment:
             return []
-        candidates = []
-        for name in (experiment, *list_former_names(EXPERIMENT, experiment)):
-            candidates.append(("plot", f"scenarios/{name}.svg"))
-            candidates.append(("logs", f"evidence/{name}"))
+        name = self.manifest.file_stems.get(experiment, experiment)
+        candidates = [("plot", f"scenarios/{name}.svg"), ("logs", f"evidence/{name}")]
         return [(kind, file) for kind, file in candidates if self.evidence.has(file)]
 
     def find_plot(self, experiment: str) -> str:

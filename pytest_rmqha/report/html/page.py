@@ -23,8 +23,7 @@ from pytest_rmqha.report.wording.caveats import list_assumptions, list_substitut
 from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.untested import translate_untested
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS
-from pytest_rmqha.results.layout import find_layout
-from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.model import Manifest, StackLayout
 from pytest_rmqha.results.runs.manifest import DOCUMENT
 
 KIND = OutputKind("sign-off document", rb"\A<!DOCTYPE html>.*>rmqha report verdict ")
@@ -41,7 +40,7 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
         doc=doc,
         words=doc.words,
         cover=build_cover(doc),
-        diagram=build_stack_diagram(doc.words, find_layout(manifest)),
+        diagram=build_stack_diagram(doc.words, manifest.layout or StackLayout()),
         contents=Contents(),
         assumptions=list_assumptions(manifest),
         substitutions=list_substitutions(manifest),

@@ -129,7 +129,7 @@ def _explain_excess(words: Words, item: ComparedFailure, entry: KnownFailure) ->
 
 
 def locate_item(item: ComparedFailure) -> str:
-    file = item.shown_path or item.file  # an old run has only the full path
+    file = item.shown_path or item.file  # the findings of a saved plan have only one path
     return f"{file}:{item.line}" if item.line else file
 
 

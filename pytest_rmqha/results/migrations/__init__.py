@@ -1,1 +1,1 @@
-"""Brings the manifests of earlier formats up to date."""
+"""All that knows how earlier versions stored a run. ``chain.parse_manifest`` is the only way in."""

@@ -1,4 +1,4 @@
-"""The former names of shipped tests, checks and experiments, which command lines and stored runs may still use."""
+"""The former names of shipped tests, checks and experiments, which stored runs may still use."""
 
 from __future__ import annotations
 
@@ -28,11 +28,6 @@ def read_table(kind: str) -> Mapping[str, str]:
     return {former: present for row_kind, former, present in rows if row_kind == kind}
 
 
-def list_former_names(kind: str, name: str) -> list[str]:
-    """Return the names that a test, check or experiment had before ``name``."""
-    return [former for former, present in read_table(kind).items() if present == name]
-
-
 def _to_present_name(kind: str, name: str) -> str:
     return read_table(kind).get(name, name)
 
@@ -46,15 +41,6 @@ def to_present_nodeid(nodeid: str) -> str:
     return f"{match['file']}::{name}"
 
 
-def find_former_nodeid(nodeid: str) -> str:
-    """Return the node id that a renamed test had, or an empty string."""
-    match = SHIPPED_TEST.fullmatch(nodeid)
-    if match is None:
-        return ""
-    names = list_former_names(TEST, match["name"])
-    return f"{match['file']}::{names[0]}" if names else ""
-
-
 def rename(manifest: Manifest) -> Manifest:
     """Return a stored run with the present names, so that it can be compared and merged with later runs."""
     shipped = {record.measured.experiment for record in manifest.scenarios if SHIPPED_TEST.fullmatch(record.nodeid)}
@@ -65,6 +51,7 @@ def rename(manifest: Manifest) -> Manifest:
         "not_reached": [to_present_nodeid(nodeid) for nodeid in manifest.not_reached],
         "gaps": [replace(gap, nodeid=to_present_nodeid(gap.nodeid)) for gap in manifest.gaps],
         "outages": {experiments.get(name, name): faults for name, faults in manifest.outages.items()},
+        "file_stems": {present: stored for stored, present in experiments.items() if present != stored},
     }
 
     # An update marks a field as set, and so adds it to what is stored.
@@ -80,7 +67,7 @@ def _rename_record(record: ScenarioRecord) -> ScenarioRecord:
     return replace(
         record,
         nodeid=nodeid,
-        former_nodeid=find_former_nodeid(nodeid),
+        former_nodeid=record.former_nodeid if nodeid == record.nodeid else record.nodeid,
         measured=replace(record.measured, play=experiment),
         checks=tuple(_rename_check(check) for check in record.checks),
     )

@@ -1,7 +1,6 @@
-"""Reads old manifests: formats 1 and 2, which stored results as sentences, and later ones that lack some facts.
+"""Reads the manifests of formats 1 and 2, which stored results as sentences.
 
-This is the only module that parses the project's own messages. Its patterns are frozen copies of what those versions
-wrote, so they must not follow changes of wording elsewhere.
+Its patterns are frozen copies of what those versions wrote, so they must not follow changes of wording elsewhere.
 """
 
 from __future__ import annotations
@@ -15,18 +14,10 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.timeline import EventKind
-from pytest_rmqha.checkers.messages.delivery import LOSS
-from pytest_rmqha.model.findings.notes import format_count
-from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.results.model import (
-    FAILED,
     FORMAT,
-    NO_DISKS,
-    PASSED,
-    SUCCESSFUL,
     AgreedDeviation,
     Check,
     Deselected,
@@ -40,55 +31,13 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     requires_profile,
 )
-from pytest_rmqha.scenarios.catalogue import CATALOGUE, PROMISE
+
+FORMATS = (1, 2)
 
 _FIRST_PROMISES = [f"G{number}" for number in range(1, 12)]
 """Format 1 did not list the promises of its profile. Every version had these."""
-_MAY_LOSE = frozenset({"S2", "S11", "B9", "C3", "K11", "L8", "L11", "R7", "R10", "R11"})
-"""The promises whose experiments could lose messages on purpose before scenarios had to declare that."""
 _MINIMUM_CHECKS = frozenset({"idle_client_survives", "loss_is_seen"})
 _OUTCOMES: Mapping[str, Literal["passed", "failed"]] = {"HELD": "passed", "BROKEN": "failed", "ACCEPTED": "failed"}
-
-_SEVERITIES = {
-    "nothing_confirmed_is_lost": Severity.LOSS,
-    "application_loses_nothing": Severity.LOSS,
-    "pods_keep_their_data": Severity.LOSS,
-    "nothing_comes_from_nowhere": Severity.INCONSISTENCY,
-    "one_holder_outside_transitions": Severity.INCONSISTENCY,
-    "members_are_whole": Severity.INCONSISTENCY,
-    "one_holder_is_left": Severity.INCONSISTENCY,
-    "enough_brokers_remain": Severity.OUTAGE,
-    "pods_start_after_a_full_stop": Severity.OUTAGE,
-    "connections_through_the_vip": Severity.OUTAGE,
-    "its_clients_are_served": Severity.OUTAGE,
-    "its_clients_move": Severity.OUTAGE,
-    "every_port_outlives_each_broker": Severity.OUTAGE,
-    "every_broker_routes_alike": Severity.OUTAGE,
-    "somebody_can_log_in": Severity.OUTAGE,
-    "certificates_are_valid": Severity.OUTAGE,
-    "the_vip_moves_once": Severity.OUTAGE,
-    "the_return_interrupts_nobody": Severity.OUTAGE,
-    "idle_client_survives": Severity.OUTAGE,
-    "each_queue_has_its_replicas": Severity.RISK,
-    "in_sync_after_the_return": Severity.RISK,
-    "overflow_settings_apply": Severity.RISK,
-    "length_limits_outlast_a_failover": Severity.RISK,
-    "confirmed_messages_wait_for_the_longest_outage": Severity.RISK,
-    "declared_things_are_there": Severity.RISK,
-    "silent_client_is_noticed": Severity.RISK,
-    "no_open_doors": Severity.EXPOSURE,
-}
-"""The severities of the checks in runs that did not store them. A new check needs no entry."""
-_RISKING_LOSS = frozenset(
-    {
-        "each_queue_has_its_replicas",
-        "each_queue_gets_a_new_leader",
-        "in_sync_after_the_return",
-        "overflow_settings_apply",
-        "length_limits_outlast_a_failover",
-        "confirmed_messages_wait_for_the_longest_outage",
-    }
-)
 
 _CHECK = re.compile(r"(HELD|UNDECIDED|BROKEN|ACCEPTED) (.*?): (.*)", re.DOTALL)
 """Matches ``HELD checker(15 s): a sentence``."""
@@ -179,61 +128,6 @@ def upgrade(data: Mapping[str, object], folder: Path | None = None) -> Manifest:
     if folder is not None and "outages" not in stated:
         parsed["outages"] = _read_ledgers(folder)
     return old.model_copy(update=parsed)
-
-
-def fail_unjudged_losses(manifest: Manifest) -> Manifest:
-    """Fail each shipped promise that lost messages, but ended without a verdict before it checked for loss."""
-    records = manifest.scenarios
-    if not manifest.judges_every_loss:
-        records = [_fail_unjudged_loss(record) for record in records]
-    return manifest.model_copy(update={"scenarios": records})
-
-
-def _fail_unjudged_loss(record: ScenarioRecord) -> ScenarioRecord:
-    lost = record.measured.lost
-    has_verdict = record.outcome in (FAILED, *SUCCESSFUL)
-    forbids_loss = record.kind == PROMISE and all(name in CATALOGUE and name not in _MAY_LOSE for name in record.ids)
-    if not lost or has_verdict or not forbids_loss:
-        return record
-
-    messages = format_count(lost, "confirmed message")
-    message = f"the workload lost {messages}, which the run recorded but did not judge"
-    check = Check(checker=LOSS, outcome="failed", message=message, value=lost, unit="messages", limit=0)
-    verdicts = (f"BROKEN {LOSS}: {message}", *record.verdicts)
-    return replace(record, outcome=FAILED, checks=(check, *record.checks), verdicts=verdicts)
-
-
-def mark_missing_disks(manifest: Manifest) -> Manifest:
-    """Give their own code to the tests that lacked disks. Earlier runs stored them as not applicable."""
-    left_out = []
-    for test in manifest.left_out:
-        lacked_disks = test.code == "not_applicable" and test.reason.startswith("requires disks: ")
-        left_out.append(replace(test, code=NO_DISKS) if lacked_disks else test)
-    return manifest.model_copy(update={"left_out": left_out})
-
-
-def rate_problems(manifest: Manifest) -> Manifest:
-    """Give failed checks their severity, and mark the exceptions that repeat one, unless the run has stored both."""
-    if manifest.rates_problems:
-        return manifest
-    return manifest.model_copy(update={"scenarios": [_rate_record(record) for record in manifest.scenarios]})
-
-
-def _rate_record(record: ScenarioRecord) -> ScenarioRecord:
-    checks = tuple(_rate_check(check) for check in record.checks)
-    error = record.exception
-    has_problem = any(check.outcome != PASSED and not check.accepted for check in checks)
-    if error and error.message and has_problem:
-        # A check that did not pass ended its test with an exception whose message is the start of the check's line.
-        repeats_check = any(clean(line).startswith(error.message) for line in record.verdicts)
-        error = replace(error, repeats_check=error.repeats_check or repeats_check)
-    return replace(record, checks=checks, exception=error)
-
-
-def _rate_check(check: Check) -> Check:
-    if check.outcome != FAILED or check.severity:
-        return check
-    return replace(check, severity=_SEVERITIES.get(check.name), risks_loss=check.name in _RISKING_LOSS)
 
 
 def _upgrade_record(record: ScenarioRecord, deviations: Sequence[AgreedDeviation]) -> ScenarioRecord:

@@ -22,7 +22,7 @@ from pytest_rmqha.base import outputs
 from pytest_rmqha.base.masking.known import mask_file, masked_data
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.known.entries import ComparedFailure
-from pytest_rmqha.results.migrations import former_names, late_waits, legacy
+from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, RunProblem, ScenarioRecord, Untested
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.records import Run
@@ -41,7 +41,6 @@ SCHEMA = Path(__file__).with_name("manifest.schema.json")
 """The output of ``rmqha report schema``, shipped for other programs."""
 REQUIRED_KEYS = frozenset({"run", "settings", "scenarios", "left_out"})
 """Every format has had these keys."""
-LEGACY_FORMATS = (1, 2)
 
 
 @dataclass(frozen=True)
@@ -207,17 +206,6 @@ def _compute_checksum(folder: Path, name: str) -> str:
         return file_sha256(folder / name)
     except OSError:
         return ""
-
-
-def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manifest:
-    """Return the model of a manifest of any known format, or raise ValidationError."""
-    is_legacy = data.get("format", 1) in LEGACY_FORMATS  # format 1 had no number
-    manifest = legacy.upgrade(data, folder) if is_legacy else Manifest.model_validate(data)
-    manifest = legacy.fail_unjudged_losses(manifest)
-    manifest = legacy.mark_missing_disks(manifest)
-    manifest = late_waits.remove_late_waits(manifest)
-    manifest = legacy.rate_problems(former_names.rename(manifest))
-    return repairs.mark_run(manifest)
 
 
 def read_verified(folder: Path, *, asked_by: str) -> Manifest:

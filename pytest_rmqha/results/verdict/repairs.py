@@ -18,7 +18,6 @@ from pytest_rmqha.base.timeline import Event
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.results.metrics.gaps import SHORTEST_WAIT_FOR_REPAIR
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import (
     CONNECTION_CHECKS,
     FAILED,
@@ -127,13 +126,13 @@ def find_unrecovered(faults: Sequence[FaultOutage]) -> list[FaultOutage]:
 
 
 def _mark_check(check: Check, unrecovered: Sequence[FaultOutage]) -> Check:
-    if check.needed_repair or not any(_quotes_outage(check, fault) for fault in unrecovered):
+    if check.needed_repair or not any(quotes_outage(check, fault) for fault in unrecovered):
         return check
     return replace(check, needed_repair=True, message=f"{NO_RECOVERY}: {check.message}")
 
 
 def _mark_lower_limit(check: Check, cut_short: Sequence[FaultOutage]) -> Check:
-    is_lower_limit = any(_quotes_outage(check, fault) or _failed_for_outage(check, fault) for fault in cut_short)
+    is_lower_limit = any(quotes_outage(check, fault) or _failed_for_outage(check, fault) for fault in cut_short)
     return replace(check, is_lower_limit=is_lower_limit)
 
 
@@ -144,7 +143,7 @@ def _failed_for_outage(check: Check, fault: FaultOutage) -> bool:
     return abs(check.value - fault.seconds) <= SAME_OUTAGE
 
 
-def _quotes_outage(check: Check, fault: FaultOutage) -> bool:
+def quotes_outage(check: Check, fault: FaultOutage) -> bool:
     """Return whether the value of the check is a client's wait for the repair of this fault."""
     if check.value is None:
         return False
@@ -167,27 +166,12 @@ def _needed_repair(fault: FaultOutage, promises: Sequence[ScenarioRecord]) -> bo
     checks: list[Check] = []
     for promise in promises:
         checks.extend(promise.checks)
-    if fault.waited_until_repair is None and _is_unjudged_stall(fault, checks):
-        return False
     return any(_has_run_out(check, waited) for check in checks) or any(map(_has_given_up, promises))
 
 
 def _read_wait(fault: FaultOutage) -> float:
-    """Return the seconds for which a client had waited at the repair. For an older run, the phases show them."""
-    if fault.waited_until_repair is not None:
-        return fault.waited_until_repair
-    waited = 0.0
-    for phase in fault.phases:
-        waited += phase.seconds
-        if phase.label == PhaseKind.FAULT_LASTS:
-            return waited
-    return 0.0
-
-
-def _is_unjudged_stall(fault: FaultOutage, checks: Sequence[Check]) -> bool:
-    """Return whether the checks of stalls left this one out. In an older run, only that shows a pinned client."""
-    stall_checks = [check for check in checks if check.name in STALL_CHECKS]
-    return bool(stall_checks) and not any(_quotes_outage(check, fault) for check in stall_checks)
+    """Return the seconds for which a client had waited at the repair."""
+    return fault.waited_until_repair or 0.0
 
 
 def _has_run_out(check: Check, waited: float) -> bool:

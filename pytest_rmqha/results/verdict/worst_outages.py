@@ -13,7 +13,6 @@ from enum import StrEnum
 from itertools import pairwise
 
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
-from pytest_rmqha.results.layout import find_layout
 from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import FaultOutage, Manifest, ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import CATALOGUE, WHOLE_CLUSTER, Trait
@@ -98,7 +97,7 @@ def is_cluster_restart(records: Sequence[ScenarioRecord]) -> bool:
 
 
 def _has_one_broker(experiment: Experiment, manifest: Manifest) -> bool:
-    if find_layout(manifest).broker_count == 1:
+    if manifest.layout and manifest.layout.broker_count == 1:
         return True
     scenarios = [CATALOGUE[name] for name in list_ids(experiment.records) if name in CATALOGUE]
     return any(Trait.SINGLE_BROKER in scenario.traits for scenario in scenarios)

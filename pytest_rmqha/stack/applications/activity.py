@@ -288,6 +288,3 @@ def _parse_consumer(row: Mapping[str, Any], connection_of: Mapping[str, Connecti
 def _format_atom(name: str) -> str:
     """Return an Erlang expression for an atom. It is spelled in bytes, so that no character needs quoting."""
     return f"binary_to_atom(<<{format_erlang_bytes(name)}>>, utf8)"
-
-
-Consumer = ObservedConsumer  # the released name

@@ -15,7 +15,7 @@ CLIENT, PUBLISHER = "rmqha-client", "p.quorum.load"
 
 def find_publisher_port(stage):
     """Return the port of the publisher that has sent the most. Behind HAProxy, the brokers do not know it."""
-    sockets = stage.vip.holder().containers.must(
+    sockets = stage.vip.holder().service_control.must(
         CLIENT, "ss", "-Htni", "state", "established", "dst", stage.vip.address
     )
     sent = {int(port): int(size) for port, size in re.findall(r":(\d+) +\S+:\d+\s+[^\n]*?bytes_sent:(\d+)", sockets)}

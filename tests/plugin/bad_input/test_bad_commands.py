@@ -13,7 +13,7 @@ NO_SOCKET = (
 )
 CASES = {
     "an unknown line": (
-        ("images", "list", "--line=3.7"),
+        ("images", "list", "--version=3.7"),
         (
             "rmqha: RabbitMQ release series: got 3.7; "
             "expected 3.8, 3.9, 3.10, 3.11, 3.12, 3.13, 4.0, 4.1, 4.2, 4.3*. To do: *"

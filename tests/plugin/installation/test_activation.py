@@ -197,9 +197,3 @@ def test_override_of_a_fixture_outlasts_activation(pytester):
 
 def test_every_marker_activates_the_plugin():
     assert set(usage.MARKERS) == set(MARKERS)
-
-
-def test_names_of_the_hooks_module_are_importable_from_the_plugin():
-    from pytest_rmqha.plugin import hooks, read_settings
-
-    assert read_settings is hooks.read_settings

@@ -1,7 +1,6 @@
-"""Former names of shipped tests, checks and experiments keep working on the command line and in stored runs."""
+"""Former names of shipped tests, checks and experiments are translated when a stored run or a schedule is read."""
 
 import json
-import os
 import re
 from pathlib import Path
 
@@ -10,45 +9,22 @@ import pytest
 from pytest_rmqha import cli
 from pytest_rmqha.campaign import schedule
 from pytest_rmqha.campaign.schedule_model import FORMER_CHECKS
-from pytest_rmqha.plugin.runtest.recorder import properties
-from pytest_rmqha.results.migrations import former_names
-from pytest_rmqha.results.migrations.former_names import CHECK, EXPERIMENT, KINDS, TEST, read_table, to_present_nodeid
+from pytest_rmqha.results.migrations.former_names import CHECK, EXPERIMENT, KINDS, read_table, to_present_nodeid
 from pytest_rmqha.results.model import UNIVERSAL_CHECKS
 from pytest_rmqha.results.runs.manifest import read_manifest, write
-from tests.plugin.bad_input import machine
 
 ROOT = Path(__file__).parents[3]
 STORED = ROOT / "tests/unit/results/runs/old_runs/format-3"
 FORMER = "suites/test_0_promises.py::test_the_remaining_brokers_carry_everybody"
-PRESENT = to_present_nodeid(FORMER)
 SOURCE = "\n".join(path.read_text() for path in (ROOT / "suites").rglob("*.py"))
 SOURCE += "\n".join(UNIVERSAL_CHECKS)
-
-
-def collect(*arguments):
-    result = machine.run("session", ["--collect-only", "-q", "-p", "no:cacheprovider", *arguments], ROOT, os.environ)
-    assert result.code == 0, result.text
-    return [line for line in result.out.splitlines() if re.fullmatch(r"suites/\S+::\S+", line)]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("arguments", [[FORMER], ["suites/test_0_promises.py", "-k", "brokers_carry_everybody"]])
-def test_former_name_selects_the_renamed_test(arguments):
-    assert PRESENT != FORMER
-    assert collect(*arguments) == [PRESENT]
-
-
-@pytest.mark.slow
-def test_former_name_deselects_the_renamed_test():
-    file = FORMER.partition("::")[0]
-
-    assert set(collect(file)) - set(collect(file, "--deselect", FORMER)) == {PRESENT}
 
 
 def test_user_test_of_the_same_name_is_left_alone():
     user_test = FORMER.replace("suites/test_0_promises", "tests/test_mine")
 
-    assert (to_present_nodeid(user_test), former_names.find_former_nodeid(user_test)) == (user_test, "")
+    assert to_present_nodeid(FORMER) != FORMER
+    assert to_present_nodeid(user_test) == user_test
 
 
 @pytest.mark.slow
@@ -58,10 +34,6 @@ def test_every_successor_exists_and_no_former_name_is_reused(kind):
 
     assert table and not table.keys() & set(table.values())
     assert [name for name in table.values() if not re.search(rf"\b{name.partition('[')[0]}\b", SOURCE)] == []
-
-
-def test_each_test_has_one_former_name():
-    assert len(set(read_table(TEST).values())) == len(read_table(TEST))
 
 
 def test_no_check_that_a_schedule_can_name_was_renamed():
@@ -91,7 +63,7 @@ def test_stored_run_opens_with_the_present_names():
 
     pairs = [(old["nodeid"], new) for old, new in zip(stored["scenarios"], run.scenarios, strict=True)]
     former, renamed = next((nodeid, record) for nodeid, record in pairs if record.nodeid != nodeid)
-    assert renamed.former_nodeid == former and ("rmq.former_nodeid", former) in properties(renamed)
+    assert renamed.former_nodeid == former
     assert run.outages.keys() == {record.measured.play for record in run.scenarios} != stored["outages"].keys()
     assert not run.outages.keys() & read_table(EXPERIMENT).keys()
     assert not {check.name for record in run.scenarios for check in record.checks} & read_table(CHECK).keys()

@@ -13,7 +13,8 @@ from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.comparison import format_comparison
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
-from pytest_rmqha.results.runs.manifest import DOCUMENT, parse_manifest, read_manifest
+from pytest_rmqha.results.migrations.chain import parse_manifest
+from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest
 from pytest_rmqha.results.runs.merge import merge
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT

@@ -163,11 +163,11 @@ def test_a_vip_held_twice(rmq_stage: Stage) -> None:
     vip = rmq_stage.vip
     other = vip.other(vip.holder())
     address = (f"{vip.address}/24", "dev", "eth0")
-    other.containers.must(other.service, "ip", "addr", "add", *address)
+    other.service_control.must(other.service, "ip", "addr", "add", *address)
     try:
         ordinary_vip(rmq_stage)
     finally:
-        other.containers.must(other.service, "ip", "addr", "del", *address)
+        other.service_control.must(other.service, "ip", "addr", "del", *address)
 
 
 def test_a_request_that_times_out_before_the_fault(rmq_stage: Stage) -> None:
@@ -191,7 +191,7 @@ def test_a_broker_that_crashes_and_restarts(rmq_stage: Stage) -> None:
     workload = rmq_stage.workload(rmq_stage.mirrored("ha.load"))
 
     with workload.running():
-        victim.containers.must(victim.service, "sh", "-c", "kill -KILL $(pidof beam.smp)")
+        victim.service_control.must(victim.service, "sh", "-c", "kill -KILL $(pidof beam.smp)")
         await_match(victim.answers, lambda answers: not answers, what=f"{victim} dead", within=seconds(5))
         rmq_stage.cluster.await_rejoined(victim)
 

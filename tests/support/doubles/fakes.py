@@ -30,7 +30,7 @@ from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.stack.balancers import LIST_PROCESSES_SCRIPT, Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node
-from pytest_rmqha.stack.links import Detour, Link, Links
+from pytest_rmqha.stack.links import Link, Links
 from pytest_rmqha.stack.member import ClientHost
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip
@@ -199,22 +199,6 @@ class FakePage:
         return frozenset()
 
 
-class FakeRedirect:
-    """An in-memory redirection. ``count`` is the number of redirected connections, or None if it is not installed."""
-
-    def __init__(self) -> None:
-        self.count: int | None = None
-
-    def put(self) -> None:
-        self.count = 0
-
-    def lift(self) -> None:
-        self.count = None
-
-    def connections(self) -> int | None:
-        return self.count
-
-
 class FakeHosts:
     """One host per service. ``off`` holds the services whose host is powered off."""
 
@@ -345,7 +329,7 @@ class FakeStack:
 
     def __init__(self, world: World, wire: FakeClient | None = None) -> None:
         self.cluster = world.cluster
-        self.client = ClientHost("rmqha-client", world.cluster.nodes[0].containers)
+        self.client = ClientHost("rmqha-client", world.cluster.nodes[0].service_control)
         self.balancers = self.entry_proxies = world.balancers
         self.vip: Vip | None = world.vip
         self.other_vips: tuple[Vip, ...] = ()
@@ -409,9 +393,6 @@ class FakeStack:
 
     def replace_stalled_watchers(self) -> tuple[str, ...]:
         return self.blind
-
-    def detour(self, source: str, target: str) -> Detour:
-        return Detour(source, target, "198.18.2.200:21000", (f"{source}>{target}",), FakeProxies(), FakeRedirect())
 
     def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
         reports = []

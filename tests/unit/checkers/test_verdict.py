@@ -7,7 +7,7 @@ import math
 import pytest
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.checkers.verdict import Checker, Hooks, format_ranges, judge, recorded, recording, verify
+from pytest_rmqha.checkers.verdict import HOOKS, Checker, Hooks, format_ranges, judge, recording, verify
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.findings.verdict import Acceptance, Outcome, Verdict, truncate_lines
 from pytest_rmqha.workload.history import History
@@ -80,7 +80,7 @@ def test_nested_recordings_get_every_verdict_even_if_verify_raises() -> None:
     verify(EMPTY, make_checker(Outcome.HELD, "c"))
     assert [verdict.checker for verdict in inner] == ["a"]
     assert [verdict.checker for verdict in outer] == ["a", "b"]
-    assert recorded == []
+    assert HOOKS.record == []
 
 
 def test_judge_evaluates_and_records_existing_verdicts() -> None:

@@ -19,7 +19,7 @@ def world() -> World:
 
 
 BALANCER_FAULTS = [
-    vip.killed,
+    vip.host_killed,
     vip.haproxy_killed,
     vip.haproxy_frozen,
     vip.keepalived_stopped,
@@ -42,7 +42,7 @@ def test_a_healthy_balancer_has_no_fault_and_a_heal_restarts_nothing(
 
 
 def test_balancer_kill_needs_a_silent_page_and_is_healed_once(world: World) -> None:
-    fault = vip.killed(world.balancers[0], world.vip)
+    fault = vip.host_killed(world.balancers[0], world.vip)
 
     fault.inject()
     assert not fault.in_effect(), "its page still answers"
@@ -198,7 +198,7 @@ def test_engine_failure_does_not_count_as_recovery(world: World, monkeypatch: py
 
     monkeypatch.setattr(world.containers, "state", fail)
 
-    assert not vip.killed(world.balancers[0], world.vip).is_gone()
+    assert not vip.host_killed(world.balancers[0], world.vip).is_gone()
 
 
 def test_haproxy_has_not_recovered_before_its_first_health_checks(world: World) -> None:

@@ -6,34 +6,20 @@ import inspect
 import json
 import pkgutil
 import re
-from collections.abc import Iterator
 
 import pytest
 
 from pytest_rmqha import testing
 from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.plugin import fixtures, hookspecs
-from tests.support.doc_blocks import DOCS
+from tests.support.doc_blocks import DOCS, can_import, list_api_entries
 
 PAGE = (DOCS / "api.md").read_text(encoding="utf-8")
-HELPERS_PAGE = (DOCS / "contributing" / "helpers.md").read_text(encoding="utf-8")
+ENTRIES = list_api_entries(DOCS / "api.md") + list_api_entries(DOCS / "contributing" / "helpers.md")
 
 
-def find_entries() -> Iterator[str]:
-    """Yield the code in the first column of each table. A member, such as ``.inject``, follows its heading."""
-    owner = ""
-    for line in (PAGE + HELPERS_PAGE).splitlines():
-        if line.startswith("### `"):
-            owner = line.split("`")[1]
-        elif line.startswith("| `"):
-            for code in re.findall(r"`(.*?)`", line.split(" | ")[0]):
-                yield owner + code if code.startswith(".") else code
-
-
-def resolve(path: str) -> object:
-    if "." not in path:
-        return getattr(testing, path)
-    return pkgutil.resolve_name(f"pytest_rmqha.{path}")
+def to_full_name(path: str) -> str:
+    return f"pytest_rmqha.{path}" if "." in path else f"{testing.__name__}.{path}"
 
 
 def format_default(value: object) -> str:
@@ -61,18 +47,16 @@ class Code:
         return format_default(self.value)
 
 
-ENTRIES = list(find_entries())
-
-
 @pytest.mark.parametrize("entry", [entry for entry in ENTRIES if not entry.startswith(("rmq_", "pytest_rmqha_"))])
 def test_a_name_exists_and_has_the_documented_signature(entry: str) -> None:
     path, bracket, rest = entry.partition("(")
+    name = to_full_name(path)
 
-    assert resolve(path) is not None
+    assert can_import(name)
     if bracket and rest.endswith("...)"):
-        assert format_parameters(resolve(path)).startswith(bracket + rest.removesuffix("...)"))
+        assert format_parameters(pkgutil.resolve_name(name)).startswith(bracket + rest.removesuffix("...)"))
     elif bracket:
-        assert format_parameters(resolve(path)) == bracket + rest
+        assert format_parameters(pkgutil.resolve_name(name)) == bracket + rest
 
 
 def test_every_name_of_the_testing_module_is_documented() -> None:
@@ -99,9 +83,3 @@ def test_every_hook_is_documented_with_its_signature() -> None:
     hooks = {name + format_parameters(hook) for name, hook in vars(hookspecs).items() if name.startswith("pytest_")}
 
     assert {entry for entry in ENTRIES if entry.startswith("pytest_rmqha_")} == hooks
-
-
-def test_an_alias_is_the_same_object_as_its_preferred_name() -> None:
-    rows = re.findall(r"^\| `(.*?)` \| `(.*?)` \|$", HELPERS_PAGE.partition("## Aliases")[2], re.MULTILINE)
-
-    assert rows and all(resolve(alias) is resolve(preferred) for alias, preferred in rows)

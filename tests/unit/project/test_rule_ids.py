@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest_rmqha
 from pytest_rmqha.checkers.audit.logs import KNOWN_BUGS
-from pytest_rmqha.results.migrations import legacy
+from pytest_rmqha.results.migrations import missing_fields
 from pytest_rmqha.results.model import SAFETY_CHECKS
 from pytest_rmqha.rules.catalogue import ALL_RULES
 
@@ -31,9 +31,11 @@ def test_results_and_execution_name_no_rule() -> None:
 
 def test_only_the_reader_of_older_runs_rates_checks_by_name() -> None:
     # The safety checks are the framework's own, and run after every scenario.
-    checks_of_scenarios = legacy._SEVERITIES.keys() - SAFETY_CHECKS
+    checks_of_scenarios = missing_fields._SEVERITIES.keys() - SAFETY_CHECKS
 
-    assert find_files_naming(checks_of_scenarios, "results") == {"results/migrations/legacy.py"}
+    files = find_files_naming(checks_of_scenarios, "results")
+
+    assert files == {"results/migrations/legacy.py", "results/migrations/missing_fields.py"}
 
 
 def test_known_bugs_name_only_rules_that_exist() -> None:

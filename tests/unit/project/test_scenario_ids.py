@@ -10,7 +10,7 @@ from pytest_rmqha.scenarios.catalogue import CATALOGUE, Trait, find_ids
 PACKAGE = Path(pytest_rmqha.__file__).parent
 MAY_NAME_IDS = {
     "report/locales/texts_zh.py",  # the translated titles
-    "results/migrations/legacy.py",  # facts about the runs of earlier versions, which today's tests must not change
+    "results/migrations/missing_fields.py",  # facts about earlier versions, which today's tests must not change
 }
 
 

@@ -29,7 +29,6 @@ from pytest_rmqha.backends.containers.members.member_files import find_changed_f
 from pytest_rmqha.backends.containers.members.member_files import list_line_changes
 from pytest_rmqha.backends.containers.members.member_files import read_broker_ids as read_broker_ids
 from pytest_rmqha.backends.containers.members.member_files import require_unchanged_files as require_unchanged_files
-from pytest_rmqha.backends.containers.members.member_setup import parse_user_ids as parse_user_ids  # public name
 from pytest_rmqha.backends.containers.members.project import TOXIPROXY, read_ulimits
 from pytest_rmqha.backends.containers.network.hosts import SWITCH
 from pytest_rmqha.backends.containers.parts import Parts

@@ -110,7 +110,7 @@ def test_a_silent_client_must_be_noticed_in_time(waits: Any, faults: Any, outcom
 
 def test_a_connection_is_opened_with_the_heartbeat_that_is_offered() -> None:
     broker = HandshakeBroker(heartbeat=17)
-    wire, heartbeat = patience.opened(broker.asked(), "waiting")
+    wire, heartbeat = patience.open_connection(broker.asked(), "waiting")
     wire.close()
 
     assert heartbeat == 17
@@ -120,7 +120,7 @@ def test_a_connection_is_opened_with_the_heartbeat_that_is_offered() -> None:
 @pytest.mark.parametrize(("before", "named"), [(patience.TUNE, "10.30"), (patience.OPEN_OK, "10.41")])
 def test_refusal_names_the_handshake_step_that_was_reached(before: int, named: str) -> None:
     with pytest.raises(patience.HandshakeFailed, match=rf"expected method {named}, got 10\.50.*ACCESS_REFUSED"):
-        patience.opened(HandshakeBroker(closes_before=before).asked(), "refused")
+        patience.open_connection(HandshakeBroker(closes_before=before).asked(), "refused")
 
 
 def test_heartbeats_are_sent_until_the_close_is_reported() -> None:
@@ -154,7 +154,7 @@ def test_tls_connection_accepts_any_certificate(tmp_path: Path) -> None:
     context.load_cert_chain(tmp_path / "made.pem")
     broker = HandshakeBroker(tls=context)
 
-    wire, heartbeat = patience.opened(broker.asked(tls=True), "waiting")
+    wire, heartbeat = patience.open_connection(broker.asked(tls=True), "waiting")
     wire.close()
 
     assert heartbeat == 20

@@ -87,7 +87,7 @@ def test_first_run_takes_the_series_from_the_pulled_image(present, monkeypatch):
         ((), "4.3", "4.3"),
         (("--broker-image=rabbitmq:4.2-management",), "", "4.2"),
         (("--broker-image=rabbitmq:4.2-management",), "4.0", "4.0"),
-        (("--broker-image=rabbitmq:4.2-management", "--line=4.1"), "", "4.1"),
+        (("--broker-image=rabbitmq:4.2-management", "--version=4.1"), "", "4.1"),
         (("--broker-image=team/rabbit:1",), "", "3.10"),
     ],
 )

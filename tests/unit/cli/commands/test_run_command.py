@@ -1,4 +1,4 @@
-"""``rmqha run`` starts pytest locally, and still accepts the options of the former runner container."""
+"""``rmqha run`` starts pytest locally."""
 
 import subprocess
 import sys
@@ -22,20 +22,11 @@ def test_exit_code_and_arguments_are_those_of_pytest(tmp_path):
     assert (selected.returncode, selected.stderr, unfiltered.returncode) == (0, "", 1)
 
 
-@pytest.mark.parametrize("option", ["--engine-socket", "--registry"])
-def test_former_option_says_that_it_has_no_effect(monkeypatch, capsys, option):
+def test_options_before_the_separator_become_those_of_the_plugin(monkeypatch):
     started = []
     monkeypatch.setattr("os.execv", lambda _, words: started.append(words[3:]) or sys.exit(0))
 
     with pytest.raises(SystemExit):
-        cli.main(["run", option, "value", "--plan", "--", "a", "--", "b"])
+        cli.main(["run", "--plan", "--", "a", "--", "b"])
 
     assert started == [["--rmq-plan", "a", "--", "b"]]
-    assert f"{option} has no effect" in capsys.readouterr().err
-
-
-def test_images_command_accepts_the_runner_option(monkeypatch, capsys):
-    monkeypatch.setattr("pytest_rmqha.cli.commands.images.find_missing", list)
-
-    assert cli.main(["images", "list", "--runner"]) == 0
-    assert "--runner has no effect" in capsys.readouterr().err

@@ -18,7 +18,7 @@ from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.cover import LINES, build_cover
 from pytest_rmqha.report.locales.translator import ENGLISH, LANGUAGES
 from pytest_rmqha.report.wording.overview import summarise_risk
-from pytest_rmqha.results.layout import build_layout, find_layout
+from pytest_rmqha.results.migrations.missing_fields import infer_layout
 from pytest_rmqha.results.model import (
     AgreedDeviation,
     Agreement,
@@ -209,9 +209,11 @@ def test_recorded_layout_equals_the_one_that_an_older_run_implies() -> None:
     deployment = make_manifest(deployment=Description("d", rows, "VIP 10.0.0.9", ""))
     reference = make_manifest(config_sha256={"mq": {"rabbitmq.conf": ""}, "lb": {"haproxy.cfg": ""}})
 
-    assert build_layout(topology) == StackLayout((StackHost("a", "10.0.0.1", 1, ("haproxy",)),), "10.0.0.9")
-    assert find_layout(deployment) == build_layout(topology)
-    assert find_layout(reference) == StackLayout((StackHost("mq", brokers=1), StackHost("lb", proxies=("haproxy",))))
+    assert StackLayout.of(topology) == StackLayout((StackHost("a", "10.0.0.1", 1, ("haproxy",)),), "10.0.0.9")
+    assert infer_layout(deployment).layout == StackLayout.of(topology)
+    assert infer_layout(reference).layout == StackLayout(
+        (StackHost("mq", brokers=1), StackHost("lb", proxies=("haproxy",)))
+    )
 
 
 @pytest.mark.parametrize("lang", ["en", "zh"])

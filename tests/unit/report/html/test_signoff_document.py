@@ -18,9 +18,10 @@ from pytest_rmqha.plugin.output.allure_view import render_scenario
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.rendering import TEMPLATES
 from pytest_rmqha.report.terminal.final_line import format_final_lines
+from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.migrations.legacy import parse_check
 from pytest_rmqha.results.model import Check, ScenarioRecord
-from pytest_rmqha.results.runs.manifest import DOCUMENT, parse_manifest
+from pytest_rmqha.results.runs.manifest import DOCUMENT
 from pytest_rmqha.results.verdict.assessment import assess
 from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
 from tests.support.manifests import left_out, scenario

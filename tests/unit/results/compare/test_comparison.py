@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.results.compare.times import RULE, Time
-from pytest_rmqha.results.runs.manifest import parse_manifest
+from pytest_rmqha.results.migrations.chain import parse_manifest
 from tests.support.manifests import left_out, merge, scenario
 from tests.support.run_folders import EXPERIMENT, LOST, STACK_FACTS, STALL, measured, old_manifest, write_run
 

@@ -10,8 +10,8 @@ from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld, NotHealed,
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.plugin.runtest.recorder import to_error
 from pytest_rmqha.report.html.document import build_document
+from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.model import Check, Error, FaultOutage, Manifest, Setting
-from pytest_rmqha.results.runs.manifest import parse_manifest
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.causes import CauseKind
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION

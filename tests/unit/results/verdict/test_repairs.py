@@ -27,8 +27,9 @@ from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.compare.matrix import matrix
 from pytest_rmqha.results.known.observations import observe
 from pytest_rmqha.results.metrics.milestones import outages
+from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.model import Check, Error, FaultOutage, Manifest, Phase, ScenarioRecord
-from pytest_rmqha.results.runs.manifest import parse_manifest, serialise
+from pytest_rmqha.results.runs.manifest import serialise
 from pytest_rmqha.results.verdict.problems import collect_test_problems
 from pytest_rmqha.results.verdict.repairs import add_waits, mark_faults
 from pytest_rmqha.workload.history import Connect, History, Interval, TrafficGap
@@ -135,9 +136,11 @@ def test_wait_that_aborts_the_scenario_counts_but_an_audit_does_not(audit: str, 
 @pytest.mark.parametrize(("judged", "expected"), [(11.8, True), (2.0, False)])
 def test_older_run_is_judged_by_its_phases_unless_the_client_was_pinned(judged: float, expected: bool) -> None:
     phases = (Phase("client notices", 8.0), Phase("fault lasts", 3.6), Phase("reconnect", 0.3))
-    record = make_failed_record("X1", TAKEOVER, replace(STALL, value=judged))
+    record = make_failed_record("X1", TAKEOVER, replace(STALL, value=judged), play="freeze")
 
-    assert mark_faults([FaultOutage("frozen", 11.9, phases)], [record])[0].needed_repair is expected
+    run = make_run(record, FaultOutage("frozen", 11.9, phases))
+
+    assert run.outages["freeze"][1].needed_repair is expected
 
 
 def test_figures_are_kept_and_reading_again_changes_nothing() -> None:

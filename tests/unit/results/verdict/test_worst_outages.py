@@ -12,8 +12,8 @@ from pytest_rmqha.execution.experiments.measurement import to_fault_outages
 from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.results.metrics.milestones import outages
+from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.model import Check, FaultOutage, Manifest, Phase, StackHost, StackLayout
-from pytest_rmqha.results.runs.manifest import parse_manifest
 from pytest_rmqha.results.verdict.worst_outages import find_worst_outages
 from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.workload.history import History

@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.containers.startup.bring_up import parse_user_ids, require_statistics, select_metadata_store
+from pytest_rmqha.backends.containers.members.member_setup import parse_user_ids
+from pytest_rmqha.backends.containers.startup.bring_up import require_statistics, select_metadata_store
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.releases.series import Series
 from tests.support.doubles.fakes import FakeClock

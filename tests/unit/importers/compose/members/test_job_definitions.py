@@ -7,7 +7,7 @@ from unittest.mock import MagicMock, Mock
 import pytest
 import yaml
 
-from pytest_rmqha.agreement.terms import Agreement
+from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.importers.describe import describe
 from pytest_rmqha.importers.loader import load_deployment
@@ -113,7 +113,7 @@ def test_stated_export_has_every_queue_judged(tmp_path):
 
 def test_stage_exempts_the_unjudged_queues_besides_those_of_the_agreement(tmp_path, monkeypatch):
     stack = Mock(configuration=Configuration.of_deployment(load(tmp_path, IMPORT + POLICY)), series=Series("4.1"))
-    config = Mock(stash={SETTINGS: Mock(), AGREEMENT: Agreement(lossy_queues=(LossyQueues("quorum", "a cache"),))})
+    config = Mock(stash={SETTINGS: Mock(), AGREEMENT: AgreementTerms(lossy_queues=(LossyQueues("quorum", "a cache"),))})
     item = Mock(config=config, stash={MARKS: Marks()})
     monkeypatch.setattr(stage_fixture, "open_stage", lambda *_, **__: nullcontext(MagicMock()))
     for name in ("get_objectives", "may_mirror", "is_scenario"):

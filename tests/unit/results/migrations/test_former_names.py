@@ -13,10 +13,11 @@ from pytest_rmqha.results.migrations.former_names import CHECK, EXPERIMENT, KIND
 from pytest_rmqha.results.model import UNIVERSAL_CHECKS
 from pytest_rmqha.results.runs.manifest import read_manifest, write
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[4]
 STORED = ROOT / "tests/unit/results/runs/old_runs/format-3"
 FORMER = "suites/test_0_promises.py::test_the_remaining_brokers_carry_everybody"
-SOURCE = "\n".join(path.read_text() for path in (ROOT / "suites").rglob("*.py"))
+SOURCE_FILES = [*ROOT.glob("suites/**/*.py"), *ROOT.glob("pytest_rmqha/upgrade/**/*.py")]
+SOURCE = "\n".join(path.read_text() for path in SOURCE_FILES)
 SOURCE += "\n".join(UNIVERSAL_CHECKS)
 
 

@@ -23,7 +23,6 @@ STEPS: tuple[Callable[[Manifest], Manifest], ...] = (
     former_names.rename,
     missing_fields.rate_problems,
     missing_fields.infer_waits_until_repair,
-    missing_fields.add_subjects_of_lines,
 )
 """The steps within format 3, in order. Each may rely on those before it."""
 

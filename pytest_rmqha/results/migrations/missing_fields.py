@@ -9,9 +9,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.checkers.messages.delivery import LOSS
-from pytest_rmqha.model.findings.known_failures import FileDefect
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.topology import HAPROXY
@@ -202,26 +200,3 @@ def _infer_wait(fault: FaultOutage, stall_checks: Sequence[Check]) -> FaultOutag
     # A stall that the checks have left out is that of a pinned client, which is not expected to recover.
     was_pinned = bool(stall_checks) and not any(quotes_outage(check, waiting) for check in stall_checks)
     return fault if was_pinned else waiting
-
-
-def add_subjects_of_lines(manifest: Manifest) -> Manifest:
-    """Say which of a check's queues each suspect line is about. Only the files' defects used to store that."""
-    if manifest.baseline is None:
-        return manifest
-    records = []
-    for record in manifest.scenarios:
-        checks = tuple(_add_subjects(check, manifest.baseline.defects) for check in record.checks)
-        records.append(replace(record, checks=checks))
-    return manifest.model_copy(update={"scenarios": records})
-
-
-def _add_subjects(check: Check, defects: Sequence[FileDefect]) -> Check:
-    if any(location.subject for location in check.locations):
-        return check
-
-    locations: list[Location] = []
-    for location in check.locations:
-        on_line = [defect for defect in defects if (defect.rule, defect.line) == (location.rule, location.line)]
-        subjects = dict.fromkeys(defect.subject for defect in on_line if defect.subject in check.subjects.failed)
-        locations += [replace(location, subject=subject) for subject in subjects] or [location]
-    return replace(check, locations=tuple(locations))

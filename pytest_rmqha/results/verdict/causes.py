@@ -22,6 +22,7 @@ from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.model.findings.leads import MAX_LEADS, Lead
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.results.experiments import list_ids
+from pytest_rmqha.results.known.entries import find_cause
 from pytest_rmqha.results.model import FAILED, WAIT_CHECKS, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.rules.engine.steps import find_step, keep_steps_together
@@ -137,7 +138,7 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem]) -> list[C
         for identity, locations in attribution.items():
             problems_by_cause.setdefault(identity, []).append(problem)
             locations_by_cause.setdefault(identity, []).extend(locations)
-        for identity, subjects in _share_subjects(problem, attribution):
+        for identity, subjects in _share_subjects(problem, attribution, manifest):
             shares_by_cause.setdefault(identity, {})[problem] = subjects
 
     causes = []
@@ -179,7 +180,9 @@ def _list_partners(cause: Cause, causes: Sequence[Cause]) -> tuple[str, ...]:
     return tuple(other.rule for other in causes if other.step == cause.step and other.rule != cause.rule)
 
 
-def _share_subjects(problem: RunProblem, attribution: _Attribution) -> Iterator[tuple[_Identity, tuple[str, ...]]]:
+def _share_subjects(
+    problem: RunProblem, attribution: _Attribution, manifest: Manifest
+) -> Iterator[tuple[_Identity, tuple[str, ...]]]:
     """Yield each cause that explains only some of the problem's subjects, with those.
 
     A cause whose lines name none of them, such as a policy, has those that no other cause names.
@@ -188,13 +191,21 @@ def _share_subjects(problem: RunProblem, attribution: _Attribution) -> Iterator[
         return
     named: dict[_Identity, set[str]] = {}
     for identity, locations in attribution.items():
-        named[identity] = {location.subject for location in locations}.intersection(problem.subjects)
+        named[identity] = _name_subjects(identity, locations, manifest).intersection(problem.subjects)
     unnamed = set(problem.subjects).difference(*named.values())
 
     for identity, subjects in named.items():
         share = tuple(subject for subject in problem.subjects if subject in (subjects or unnamed))
         if 0 < len(share) < len(problem.subjects):
             yield identity, share
+
+
+def _name_subjects(identity: _Identity, locations: Sequence[Location], manifest: Manifest) -> set[str]:
+    """Return what a cause's lines are about. If they do not say so themselves, the files' defects do."""
+    subjects = {location.subject for location in locations if location.subject}
+    if subjects or manifest.baseline is None:
+        return subjects
+    return {defect.subject for defect in manifest.baseline.defects if find_cause(defect.rule) == identity.rule}
 
 
 def _join_consequences(

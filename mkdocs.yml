@@ -48,6 +48,7 @@ nav:
   - For contributors:
       - contributing/index.md
       - contributing/architecture.md
+      - contributing/sessions.md
       - contributing/importers.md
       - contributing/containers.md
       - contributing/servers.md

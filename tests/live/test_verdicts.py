@@ -86,7 +86,7 @@ def test_a_sound_topology_passes_and_everything_in_it_is_accounted_for(tmp_path,
     assert list_noted_names(records["G4"], "not_tested") >= {"events"}
     assert list_noted_names(records["G15"], "not_tested") == {"unused"}
     assert list_noted_names(records["G4"], "loss_by_design") == {"metrics.cpu"}
-    assert list_noted_names(records["G10"], "known_risk") == ({"ha"} if kind == "classic" else set())
+    assert list_noted_names(records["G10"], "known_risk") == set()
 
 
 def test_each_setting_that_drops_messages_is_named(tmp_path):

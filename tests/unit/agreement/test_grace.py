@@ -28,7 +28,7 @@ def test_grace_is_the_time_allowed_beyond_the_defaults(agreement, grace):
 def test_grace_extends_the_wait_for_a_takeover(monkeypatch, request):
     world = World()
     world.holders.clear()
-    FakeClock().hold(monkeypatch, "vip")
+    FakeClock().hold(monkeypatch, "stack.vip")
     request.addfinalizer(lambda: grant_grace(0))
     grant_grace(4)
 

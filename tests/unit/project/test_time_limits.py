@@ -36,7 +36,7 @@ def test_no_public_parameter_takes_only_a_budget():
 
 
 def test_wait_takes_a_number(monkeypatch):
-    FakeClock().hold(monkeypatch, "cluster")
+    FakeClock().hold(monkeypatch, "stack.cluster")
 
     with pytest.raises(BudgetSpent, match="timed out after 15 s"):
         World().cluster.await_synced("absent", copies=3, within=15)

@@ -39,7 +39,7 @@ from tests.support.leases import VHOST, open_lease
 def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     """A fake clock that covers sixty seconds in three sleeps."""
     fake_clock = FakeClock(stride=25)
-    for module in ("steady", "cluster", "workload.workload", "workload.outstanding"):
+    for module in ("stack.steady", "stack.cluster", "workload.workload", "workload.outstanding"):
         fake_clock.hold(monkeypatch, module)
     return fake_clock
 

@@ -12,7 +12,7 @@ from tests.support.leases import VHOST, open_lease
 @pytest.fixture
 def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     fake_clock = FakeClock(stride=25)
-    fake_clock.hold(monkeypatch, "steady")
+    fake_clock.hold(monkeypatch, "stack.steady")
     return fake_clock
 
 

@@ -71,7 +71,7 @@ def test_partition_does_not_wait_and_a_kill_within_it_skips_the_isolated_broker(
 
 
 def test_queue_that_is_never_found_on_disk_is_noted_and_the_fault_goes_ahead(world, chaos, monkeypatch):
-    FakeClock(stride=5).hold(monkeypatch, "cluster")
+    FakeClock(stride=5).hold(monkeypatch, "stack.cluster")
     Disks(world).code = 1
 
     with chaos.inject(make_fault(FaultKind.BROKER)):

@@ -26,7 +26,7 @@ def world() -> World:
 @pytest.fixture
 def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     fake_clock = FakeClock()
-    fake_clock.hold(monkeypatch, "cluster")
+    fake_clock.hold(monkeypatch, "stack.cluster")
     return fake_clock
 
 

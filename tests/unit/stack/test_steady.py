@@ -363,7 +363,7 @@ def test_harness_error_is_not_a_problem_of_the_stack(
 def test_timeout_names_the_remaining_problems(
     world: World, steady: SteadyState, monkeypatch: pytest.MonkeyPatch, error: type[Exception]
 ) -> None:
-    FakeClock(stride=5).hold(monkeypatch, "steady")
+    FakeClock(stride=5).hold(monkeypatch, "stack.steady")
     world.holders.clear()
 
     with pytest.raises(error, match=r"^the stack did not become healthy within 20 s: no balancer holds the VIP"):
@@ -427,7 +427,7 @@ def test_each_address_that_the_balancers_move_has_one_holder(world: World) -> No
 
 
 def test_start_does_not_wait_for_a_health_check_that_is_not_configured(world, steady, monkeypatch) -> None:
-    FakeClock(stride=1).hold(monkeypatch, "steady")
+    FakeClock(stride=1).hold(monkeypatch, "stack.steady")
     world.pages["lb1"].servers = {"amqp_brokers/rmq1": "no"}
 
     with pytest.raises(StackNotUp, match=r"lb1 has no health check .*; the wait ended after \d s"):

@@ -409,7 +409,7 @@ def test_slow_failover_points_at_the_slow_balancer(released, acquired, slow):
 @pytest.mark.parametrize("program", ["haproxy", "keepalived"])
 def test_bring_up_stops_waiting_for_a_program_that_exited(world, monkeypatch, program):
     fake_clock = FakeClock(stride=1)
-    fake_clock.hold(monkeypatch, "steady")
+    fake_clock.hold(monkeypatch, "stack.steady")
     began, monitor = fake_clock.now(), ExitMonitor(world.nodes, world.balancers, fake_clock.now)
     world.holders.clear()
     world.stopped.add(("lb2", program))

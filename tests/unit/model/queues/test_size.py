@@ -54,7 +54,7 @@ def test_a_fault_gets_no_more_time_to_take_effect():
 )
 def test_steady_state_is_polled_less_often_and_for_longer(monkeypatch, queues, within, waited, polls):
     world, fake_clock, pauses = World(), FakeClock(), []
-    fake_clock.hold(monkeypatch, "steady")
+    fake_clock.hold(monkeypatch, "stack.steady")
     fake_clock.then = lambda: pauses.append(fake_clock.at)
     world.has_queue("orders", type="quorum", state="down")
     steady = SteadyState(world.cluster, (), None, None, queue_count=queues)

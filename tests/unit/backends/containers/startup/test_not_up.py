@@ -153,7 +153,7 @@ def catch_steady_error(break_stack: Callable[[World], None], patch: pytest.Monke
     """Return the error of the wait for steady state on a stack with this problem."""
     world = World()
     break_stack(world)
-    FakeClock(stride=30).hold(patch, "steady")
+    FakeClock(stride=30).hold(patch, "stack.steady")
     with pytest.raises(StackNotUp) as raised:
         SteadyState(world.cluster, world.balancers, world.vip, world.links).wait(
             within=seconds(60), error=StackNotUp, what="the stack in steady state"

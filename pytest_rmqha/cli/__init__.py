@@ -12,6 +12,7 @@ import sys
 from collections.abc import Sequence
 
 from pytest_rmqha.base.masking.known import clean, learn_environment
+from pytest_rmqha.cli.command_line import SHORT, map_spellings, parse_command_line, refuse_empty_values
 from pytest_rmqha.cli.examples import add_examples
 from pytest_rmqha.cli.index import SUMMARIES, add_command, get_module_name
 from pytest_rmqha.cli.output.spelling import print_remark
@@ -24,7 +25,6 @@ from pytest_rmqha.cli.parser import (
     describe_unknown_option,
     refuse_undeclared_options,
 )
-from pytest_rmqha.cli.words import SHORT, expand_short_options, refuse_empty_values
 from pytest_rmqha.errors import HarnessError, UserInputError
 
 COMMANDS = tuple(dict.fromkeys(get_module_name(command) for command in SUMMARIES))
@@ -92,8 +92,9 @@ def _parse_arguments(argv: Sequence[str]) -> argparse.Namespace:
         # argparse would print the version for "rmqha --version 4.3 verify", and exit with 0.
         parser.error(f"got {command.partition('=')[0]} first; expected a command: write the options after it")
     if command == "run":
-        refuse_empty_values(argv)
-        argv = expand_short_options(argv)
+        line = parse_command_line("rmqha run", argv[1:])
+        refuse_empty_values(line)
+        argv = [command, *line.list_pytest_arguments()]
     if not asks_for_help(argv):
         refuse_undeclared_options(parser, argv)
 
@@ -113,7 +114,7 @@ def _describe_surplus_word(command: str, word: str) -> UserInputError:
     if not OPTION_NAME.fullmatch(name):
         remedy = f"omit it, or put a path with spaces in quotes; see 'rmqha {command} --help'"
         return UserInputError("operand", repr(word), "no further one", remedy)
-    if name.replace(LONG_PREFIX, "--", 1) in SHORT:
+    if name in map_spellings(f"rmqha {command}"):
         return UserInputError("option", f"{name} first", "the operand first", "write the options after it")
     return describe_unknown_option(name, SHORT, f"rmqha {command}")
 

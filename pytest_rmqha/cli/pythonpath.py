@@ -13,8 +13,7 @@ from typing import Any
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.short_paths import shorten_path
-from pytest_rmqha.cli.output.spelling import shorten_options
-from pytest_rmqha.cli.words import recover_command
+from pytest_rmqha.cli.command_line import unwrap_arguments
 
 SECTIONS = (
     ("pytest.toml", "pytest"),
@@ -34,7 +33,7 @@ def explain_missing_modules(missing_modules: Mapping[Path, str], arguments: Sequ
 
     ``missing_modules`` maps each file or folder of tests to the module that it lacks. ``arguments`` are pytest's.
     """
-    program, words = recover_command(arguments)
+    line = unwrap_arguments(arguments)
     for importer, module in missing_modules.items():
         file, folders = next(_find_pythonpaths(importer), (None, []))
         if file is None or not _provides(folders, module):
@@ -45,8 +44,8 @@ def explain_missing_modules(missing_modules: Mapping[Path, str], arguments: Sequ
             entries.append(present_value)
         cause = f"{module} was not found, because this command ignores {shorten_path(file)} and its pythonpath"
         variable = f"PYTHONPATH={shlex.quote(os.pathsep.join(entries))}"
-        command = f"{variable} {program} {shorten_options(shlex.join(words))}"
-        return [clean(f"{program}: {cause}. Run:"), clean(f"  {command}")]
+        command = f"{variable} {line.command} {shlex.join(line.list_typed_words())}"
+        return [clean(f"{line.command}: {cause}. Run:"), clean(f"  {command}")]
     return []
 
 

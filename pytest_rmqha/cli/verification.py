@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import sys
 import warnings
 from collections.abc import Generator, Sequence
 from pathlib import Path
@@ -14,8 +13,8 @@ from types import ModuleType
 import pytest
 
 from pytest_rmqha.base.outputs import OutputKind, require_writable
-from pytest_rmqha.cli.output.spelling import format_message, shorten_options
-from pytest_rmqha.cli.words import recover_command
+from pytest_rmqha.cli.command_line import unwrap_arguments
+from pytest_rmqha.cli.output.spelling import print_remark, spell_options
 from pytest_rmqha.errors import ConsentRequired, UserInputError
 from pytest_rmqha.plugin import pytest_internals
 from pytest_rmqha.plugin.collection.uncollected import list_collection_errors
@@ -46,10 +45,10 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
         return (yield)
     except pytest.UsageError as error:
         if isinstance(error.__cause__, ConsentRequired):
-            print(shorten_options(str(error)))
+            print(spell_options(str(error)))
         else:
             for message in error.args:
-                print(format_message(config.getoption("rmqha_command"), str(message)), file=sys.stderr)
+                print_remark(str(message), config.getoption("rmqha_command"))
         return WRONG_USE
 
 
@@ -155,8 +154,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def _format_rerun_command(config: pytest.Config) -> str:
     """Return the ``rmqha`` command that repeats the run."""
-    program, user_words = recover_command([str(argument) for argument in config.invocation_params.args])
-    return shorten_options(config.stash[SETTINGS].rerun_command(user_words, program))
+    line = unwrap_arguments([str(argument) for argument in config.invocation_params.args])
+    return config.stash[SETTINGS].rerun_command(line.list_typed_words(), line.command, seed_option="--seed")
 
 
 @pytest.hookimpl(wrapper=True)

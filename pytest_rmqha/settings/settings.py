@@ -302,7 +302,7 @@ class Settings:
             return True
         return self.sources[name] != DEFAULT
 
-    def rerun_command(self, arguments: Sequence[str], program: str = "pytest") -> str:
+    def rerun_command(self, arguments: Sequence[str], program: str = "pytest", seed_option: str = "--rmq-seed") -> str:
         """Return a command line that repeats this run, including environment settings and the seed."""
         words = []
         for option in OPTIONS:
@@ -313,7 +313,7 @@ class Settings:
         words.append(program)
         words.extend(shlex.quote(argument) for argument in arguments)
         if self.sources["seed"] != FROM_OPTION:
-            words.append(f"--rmq-seed={self.seed}")
+            words.append(f"{seed_option}={self.seed}")
         return " ".join(words)
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import argparse
 
+from pytest_rmqha.cli.command_line import CommandLine
 from pytest_rmqha.cli.commands import verify
 from pytest_rmqha.cli.examples import add_examples
-from pytest_rmqha.cli.output.spelling import ACCEPT
+from pytest_rmqha.cli.output.spelling import ACCEPT, spell_options
 from pytest_rmqha.cli.parser import RunParser, add_unparsed_command, asks_for_help
-from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.settings.options import OPTIONS, TASKS
 
 HELP = """\
@@ -28,47 +28,31 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Translate the arguments into those of ``rmqha verify``, and run that."""
     if asks_for_help(arguments.words):
         build_help_parser().show_help(arguments.words)
-    try:
-        known, others = _build_parser().parse_known_args(arguments.words)
-    except UserInputError as error:
-        return verify.refuse(error, arguments.words, ACCEPT)
+    return verify.start(ACCEPT, arguments.words, _name_servers)
 
-    words = [f"--rmq-servers={known.folder}"]
-    for option in SHOWN_OPTIONS:
-        value = getattr(known, option.name)
-        if value is None:
-            continue
-        if option.is_flag:
-            words.append(option.option)
-        elif isinstance(value, list):
-            words.append(f"{option.option}={','.join(value)}")
-        else:
-            words.append(f"{option.option}={value}")
-    return verify.run(argparse.Namespace(words=[*words, *others]), command=ACCEPT)
+
+def _name_servers(line: CommandLine) -> CommandLine:
+    """Replace the first operand with ``--servers``."""
+    words = line.list_pytest_arguments()
+    positions = [position for position, word in enumerate(words) if not word.startswith("-")]
+    if not positions:
+        build_help_parser().error("the following arguments are required: DIR")
+    return line.remove(positions[0]).prepend({"servers": words[positions[0]]})
 
 
 def build_help_parser() -> RunParser:
-    parser = _build_parser()
-    verify.add_output_options_to_help(parser)
-    return parser
-
-
-def _build_parser() -> RunParser:
     parser = RunParser(ACCEPT, "DIR", add_examples(HELP, "accept"))
     parser.epilog = "The exit codes are those of rmqha verify."
     further = parser.add_argument_group("further options")
     parser.add_argument("folder", metavar="DIR", help="a folder that rmqha collect has written")
     for option in SHOWN_OPTIONS:
         group = parser.common if option.name in COMMON_OPTIONS else further
-        names = (option.short, option.option)
-        text = option.help.removeprefix("with --rmq-servers, ").replace("--rmq-", "--")
+        text = spell_options(option.help.removeprefix("with --rmq-servers, "))
         if option.is_flag:
-            group.add_argument(*names, action="store_true", default=None, help=text)
-        elif option.is_repeatable:
-            group.add_argument(*names, action="append", metavar=option.metavar, help=text)
+            group.add_argument(option.short, action="store_true", help=text)
         else:
-            group.add_argument(*names, metavar=option.metavar, help=text)
+            group.add_argument(option.short, metavar=option.metavar, help=text)
+    verify.add_output_options_to_help(parser)
     return parser

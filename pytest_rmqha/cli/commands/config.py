@@ -144,7 +144,7 @@ def run_check(arguments: argparse.Namespace) -> int:
     try:
         settings = resolve_series(settings, topology)
     except UserInputError as error:
-        raise _rename_options(error) from None
+        raise _blame_operand(error) from None
     files = load_configuration(settings, topology)
     validate_files(files)
 
@@ -241,18 +241,18 @@ def _report_findings(findings: Sequence[Finding]) -> int:
     return NOT_FULLY_CHECKED if counts[UNCHECKED] else VALID
 
 
-def _rename_options(error: UserInputError) -> UserInputError:
-    """Return the error with the names of this command's options in place of pytest's."""
-    own_names = {option.option: option.short for option in OPTIONS}
-    own_names["--rmq-config"] = "DIR"
+def _blame_operand(error: UserInputError) -> UserInputError:
+    """Return an error in the configuration folder as one in DIR, which may be a deployment. Return any other as is."""
+    if error.what != "--rmq-config":
+        return error
     remedy = error.remedy
-    if error.what == "--rmq-config" and os.access(str(error.got), os.R_OK):
+    if os.access(str(error.got), os.R_OK):
         remedy = join_lines([end_sentence(remedy), "If this is a deployment, name it with --deployment"])
-    return UserInputError(own_names.get(error.what, error.what), error.got, error.allowed, remedy)
+    return UserInputError("DIR", error.got, error.allowed, remedy)
 
 
 def _resolve_settings(**given: str | None) -> Settings:
-    """Read only the given settings, each from its option or else its variable. Errors name this command's options."""
+    """Read only the given settings, each from its option or else its variable."""
     variables = [option.environment for option in OPTIONS if option.name in given]
     environment = {variable: os.environ.get(variable, "") for variable in variables}
     try:
@@ -261,4 +261,4 @@ def _resolve_settings(**given: str | None) -> Settings:
             settings.refuse_other_store()
         return settings
     except UserInputError as error:
-        raise _rename_options(error) from None
+        raise _blame_operand(error) from None

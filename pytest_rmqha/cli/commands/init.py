@@ -6,7 +6,7 @@ import argparse
 from pathlib import Path
 
 from pytest_rmqha.base.text.escaping import join_lines
-from pytest_rmqha.cli.output.spelling import quote_operand, shorten_options
+from pytest_rmqha.cli.output.spelling import quote_operand, spell_options
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.describe import describe, format_description
@@ -69,7 +69,7 @@ def run(arguments: argparse.Namespace) -> int:
         if not error.overridable:  # the file would not help
             raise
         deployment = None
-        lines = f"The deployment cannot be tested yet: {shorten_options(str(error))}".splitlines()
+        lines = f"The deployment cannot be tested yet: {spell_options(str(error))}".splitlines()
 
     try:
         with path.open("x", encoding="utf-8") as stream:

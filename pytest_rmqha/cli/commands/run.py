@@ -7,8 +7,8 @@ import os
 import sys
 from collections.abc import Sequence
 
+from pytest_rmqha.cli.command_line import SHORT, CommandLine, refuse_unknown_options
 from pytest_rmqha.cli.parser import find_similar_option, list_before_separator
-from pytest_rmqha.cli.words import SHORT, refuse_unknown_options
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -26,7 +26,7 @@ def run(arguments: argparse.Namespace) -> int:
     words = list(arguments.pytest_arguments)
     settings = getattr(arguments, "settings", ())  # the --rmq- options, which cli.py has set aside
     if _may_have_misspelt_option([*settings, *words]):
-        refuse_unknown_options([*settings, *words], [], own_options=[], command="rmqha run")
+        refuse_unknown_options(CommandLine("rmqha run", (*settings, *words)), pytest_options=[], own_options=[])
     if words and words[0] == "--":
         del words[0]
     os.execv(sys.executable, [sys.executable, "-m", "pytest", *settings, *words])  # noqa: S606

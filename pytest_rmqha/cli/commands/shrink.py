@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import argparse
 import os
+from functools import partial
 
+from pytest_rmqha.cli.command_line import CommandLine
 from pytest_rmqha.cli.commands import verify
+from pytest_rmqha.cli.output.spelling import VERIFY
 from pytest_rmqha.cli.parser import asks_for_help
-from pytest_rmqha.cli.words import expand_short_options
 
 DEFAULT_MINUTES = "15"
 HELP = """\
@@ -35,8 +37,10 @@ def run(arguments: argparse.Namespace) -> int:
     if asks_for_help(arguments.words):
         arguments.parser.print_help()
         raise SystemExit(0)
-    typed_names = {word.partition("=")[0] for word in expand_short_options(arguments.words)}
-    has_minutes = "--rmq-shrink" in typed_names or os.environ.get("RMQ_SHRINK")
-    default = [] if has_minutes else [f"--rmq-shrink={DEFAULT_MINUTES}"]
-    arguments.words = [f"--rmq-replay={arguments.file}", *default, *arguments.words]
-    return verify.run(arguments)
+    return verify.start(VERIFY, arguments.words, partial(_replay, arguments.file))
+
+
+def _replay(file: str, line: CommandLine) -> CommandLine:
+    has_minutes = line.list_values("shrink") or os.environ.get("RMQ_SHRINK")
+    default = {} if has_minutes else {"shrink": DEFAULT_MINUTES}
+    return line.prepend({"replay": file, **default})

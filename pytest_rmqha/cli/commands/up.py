@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from pytest_rmqha.backends.containers.docker import endpoint, engine_check, leftovers
 from pytest_rmqha.cli.operand import apply_operand
-from pytest_rmqha.cli.output.spelling import print_remark, shorten_options
+from pytest_rmqha.cli.output.spelling import print_remark, spell_options
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.lifecycle import STACK_OPTIONS, load_files, open_stack, read_settings
 from pytest_rmqha.model.releases.support import describe_asked_patch
@@ -25,7 +25,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     up.add_argument("path", metavar="DEPLOYMENT", nargs="?", help="as for rmqha verify (default: the reference stack)")
     for setting in OPTIONS:
         if setting.name in STACK_OPTIONS:
-            up.add_argument(setting.short, setting.option, metavar=setting.metavar, help=shorten_options(setting.help))
+            up.add_argument(setting.short, setting.option, metavar=setting.metavar, help=spell_options(setting.help))
     up.set_defaults(run=run_up)
 
     down = subparsers.add_parser("down", description="Remove a stack that was left running. This needs Docker.")

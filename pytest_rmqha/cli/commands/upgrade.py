@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import argparse
 
+from pytest_rmqha.cli.command_line import BY_NAME, CommandLine
 from pytest_rmqha.cli.commands import verify
 from pytest_rmqha.cli.examples import add_examples
 from pytest_rmqha.cli.output.spelling import UPGRADE
 from pytest_rmqha.cli.parser import RunParser, add_unparsed_command, asks_for_help
-from pytest_rmqha.cli.words import UPGRADE_FIRST
-from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.settings.options import OPTIONS
 
 HELP = """\
 Upgrade a copy of DEPLOYMENT step by step under load, report what will break,
@@ -29,46 +27,29 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Translate the arguments into those of ``rmqha verify``, and run that."""
     if asks_for_help(arguments.words):
         build_help_parser().show_help(arguments.words)
-    try:
-        words = _translate(arguments.words)
-    except UserInputError as error:
-        return verify.refuse(error, arguments.words, UPGRADE)
-    return verify.run(argparse.Namespace(words=words), command=UPGRADE)
+    return verify.start(UPGRADE, arguments.words, _upgrade_first)
 
 
-def _translate(typed_words: list[str]) -> list[str]:
-    parser = _build_parser()
-    known, others = parser.parse_known_args(typed_words)
-    if known.to is None:
-        verify.read_words(others, UPGRADE)  # it may be misspelt
-        parser.error("the following arguments are required: --to")
-
-    words = [*others, UPGRADE_FIRST, f"--rmq-upgrade-to={known.to}"]
-    if known.via:
-        words.append(f"--rmq-upgrade-via={','.join(known.via)}")
-    return words
+def _upgrade_first(line: CommandLine) -> CommandLine:
+    if not line.list_values("upgrade_to"):
+        verify.check_words(line)  # --to may be misspelt
+        build_help_parser().error("the following arguments are required: --to")
+    return line.prepend({"upgrade_first": None})
 
 
-def _build_parser() -> RunParser:
+def build_help_parser() -> RunParser:
     parser = RunParser(UPGRADE, "[DEPLOYMENT] --to SERIES|IMAGE", add_examples(HELP, "upgrade"))
     parser.epilog = EPILOGUE
     parser.common.add_argument("--to", metavar="SERIES|IMAGE", help="the version to upgrade to")
     text = "a version on the way; may be repeated"
     parser.common.add_argument("--via", action="append", metavar="SERIES|IMAGE", help=text)
-    return parser
-
-
-def build_help_parser() -> RunParser:
-    parser = _build_parser()
     verify.add_deployment(parser)
     further = parser.add_argument_group("further options")
-    options = {option.name: option for option in OPTIONS}
     for name in COMMON_OPTIONS:
-        verify.add_to_help(parser.common, options[name])
+        verify.add_to_help(parser.common, BY_NAME[name])
     for name in FURTHER_OPTIONS:
-        verify.add_to_help(further, options[name])
+        verify.add_to_help(further, BY_NAME[name])
     verify.add_output_options_to_help(parser)
     return parser

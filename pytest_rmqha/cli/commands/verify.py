@@ -12,22 +12,23 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from pytest_rmqha.cli.examples import add_examples
-from pytest_rmqha.cli.output.refusal import describe_refusal
-from pytest_rmqha.cli.output.spelling import UPGRADE, VERIFY, print_remark
-from pytest_rmqha.cli.parser import CHECK_VARIABLE, HELP_ALL, RunParser, add_unparsed_command, asks_for_help
-from pytest_rmqha.cli.words import (
+from pytest_rmqha.cli.command_line import (
     PLUGIN,
-    expand_short_options,
+    CommandLine,
     has_only_own_options,
     may_add_tests,
-    name_deployment,
+    parse_command_line,
     refuse_empty_values,
     refuse_missing_values,
     refuse_single_dashes,
-    refuse_swallowed_deployment,
     refuse_unknown_options,
+    wrap_arguments,
 )
+from pytest_rmqha.cli.examples import add_examples
+from pytest_rmqha.cli.operand import name_deployment, refuse_swallowed_deployment
+from pytest_rmqha.cli.output.refusal import describe_refusal
+from pytest_rmqha.cli.output.spelling import VERIFY, print_remark, spell_options
+from pytest_rmqha.cli.parser import CHECK_VARIABLE, HELP_ALL, RunParser, add_unparsed_command, asks_for_help
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.results.runs.folder import refuse_unwritable
@@ -38,6 +39,8 @@ from pytest_rmqha.settings.settings import DEFAULT, Option, Settings, resolve_wi
 
 INSTALL = "--install-engine"
 JSON = "--json"
+OWN_OPTIONS = (INSTALL, JSON, HELP_ALL)
+"""The options that are not passed on to pytest."""
 INFO_OPTIONS = {
     "--collect-only",
     "--collectonly",
@@ -72,6 +75,9 @@ help, --fixtures and --markers exit with 0."""
 EXIT_CODES = """\
 exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted;
             3 UNDECIDED or INCOMPLETE; 4 usage error; 5 nothing ran"""
+
+Completion = Callable[[CommandLine], CommandLine]
+"""Adds the options for which another command stands, such as ``--upgrade-first`` for ``rmqha upgrade``."""
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -124,7 +130,7 @@ def add_help_option(parser: RunParser) -> None:
 
 
 def add_to_help(group: argparse._ArgumentGroup, option: Option) -> None:
-    text = option.help.replace("--rmq-", "--")
+    text = spell_options(option.help)
     if option.is_flag:
         group.add_argument(option.short, action="store_true", help=text)
     else:
@@ -132,18 +138,21 @@ def add_to_help(group: argparse._ArgumentGroup, option: Option) -> None:
         group.add_argument(option.short, metavar=option.metavar, help=text + default)
 
 
-def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
-    """Prepare the machine and replace this process with pytest. Return an exit code only if that fails."""
+def run(arguments: argparse.Namespace) -> int:
     if asks_for_help(arguments.words):
         build_help_parser().show_help(arguments.words)
+    return start(VERIFY, arguments.words)
 
+
+def start(command: str, typed_words: Sequence[str], complete: Completion = lambda line: line) -> int:
+    """Prepare the machine and replace this process with pytest. Return an exit code only if that fails."""
     try:
-        start = _prepare_pytest(arguments.words, command)
+        arguments = _prepare_pytest(command, typed_words, complete)
     except UserInputError as error:
-        return refuse(error, arguments.words, command)
-    if isinstance(start, int):
-        return end_without_result(start, arguments.words)
-    return _become_pytest([JSON, *start] if JSON in arguments.words else start)
+        return refuse(error, typed_words, command)
+    if isinstance(arguments, int):
+        return end_without_result(arguments, typed_words)
+    return _become_pytest([JSON, *arguments] if JSON in typed_words else arguments)
 
 
 def refuse(error: UserInputError, words: Sequence[str], command: str) -> int:
@@ -161,20 +170,17 @@ def end_without_result(exit_code: int, words: Sequence[str]) -> int:
     return exit_code
 
 
-def read_words(typed_words: Sequence[str], command: str) -> list[str]:
-    """Return the user's words as arguments of pytest. Raise UserInputError if one of them is misspelt or empty."""
-    own_options = [INSTALL, JSON, HELP_ALL, *(("--to", "--via") if command == UPGRADE else ())]
-    refuse_single_dashes(typed_words, own_options, command)
-    words = [word for word in typed_words if word not in (INSTALL, JSON)]
-    refuse_missing_values(words)
-    refuse_empty_values(words)
-    words = name_deployment(expand_short_options(words), _list_fixed_options(), partial(print_remark, command=command))
-    pytest_arguments = [str(shipped.suites_folder()), *_list_fixed_options(), "-p", PLUGIN]
-    refuse_unknown_options(words, pytest_arguments, own_options, command)
-    return words
+def check_words(line: CommandLine) -> CommandLine:
+    """Return the line with an option in place of the operand. Raise UserInputError if a word is misspelt or empty."""
+    refuse_single_dashes(line, OWN_OPTIONS)
+    refuse_missing_values(line)
+    refuse_empty_values(line)
+    line = name_deployment(line, _list_fixed_options(), partial(print_remark, command=line.command))
+    refuse_unknown_options(line, [str(shipped.suites_folder()), *_list_fixed_options(), "-p", PLUGIN], OWN_OPTIONS)
+    return line
 
 
-def _prepare_pytest(typed_words: Sequence[str], command: str) -> list[str] | int:
+def _prepare_pytest(command: str, typed_words: Sequence[str], complete: Completion) -> list[str] | int:
     """Prepare the machine, and return pytest's arguments. Raise UserInputError for a mistake in the input.
 
     If the run cannot start for another reason, say why and return the exit code.
@@ -182,15 +188,16 @@ def _prepare_pytest(typed_words: Sequence[str], command: str) -> list[str] | int
     log = partial(print_remark, command=command)
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # treat it like Ctrl-C
     try:
-        words = read_words(typed_words, command)
-        settings = parse_settings(words)
+        words = [word for word in typed_words if word not in (INSTALL, JSON)]
+        line = check_words(complete(parse_command_line(command, words)))
+        settings = _read_settings(line)
         if _tests_reference_by_default(settings):
             refuse_swallowed_deployment([word for word in typed_words if word != JSON])
-            if not may_add_tests(words):
+            if not may_add_tests(line):
                 _refuse_change_without_files(settings)
-        runs_scenarios = not settings.plan and INFO_OPTIONS.isdisjoint(words)
+        runs_scenarios = not settings.plan and INFO_OPTIONS.isdisjoint(line.other_words)
         if runs_scenarios:
-            _prepare_run(words, settings, log, install_engine=INSTALL in typed_words)
+            _prepare_run(line, settings, log, install_engine=INSTALL in typed_words)
     except UserInputError:
         raise
     except HarnessError as error:
@@ -206,7 +213,7 @@ def _prepare_pytest(typed_words: Sequence[str], command: str) -> list[str] | int
         signal.signal(signal.SIGTERM, previous_handler)
 
     writes_reports = runs_scenarios and not _lacks_consent(settings)
-    return [f"--rmqha-command={command}", *command_line(words, settings, reports=writes_reports)]
+    return list_pytest_arguments(line, settings, reports=writes_reports)
 
 
 def _tests_reference_by_default(settings: Settings) -> bool:
@@ -226,11 +233,11 @@ def _lacks_consent(settings: Settings) -> bool:
     return settings.servers is not None and settings.confirm is None
 
 
-def _prepare_run(words: Sequence[str], settings: Settings, log: Callable[[str], None], *, install_engine: bool) -> None:
+def _prepare_run(line: CommandLine, settings: Settings, log: Callable[[str], None], *, install_engine: bool) -> None:
     """Refuse evident mistakes first, and then get the engine and the images ready, which may take minutes."""
     if _tests_reference_by_default(settings):
         _refuse_empty_stack_variable()
-    _refuse_unknown_names(words, settings)
+    _refuse_unknown_names(line, settings)
     if not _lacks_consent(settings):
         refuse_unwritable(settings.reports)
     if settings.servers is None:
@@ -245,9 +252,9 @@ def _refuse_empty_stack_variable() -> None:
             raise UserInputError(f"environment {variable}", "an empty value", "the folder to test", remedy)
 
 
-def _refuse_unknown_names(words: Sequence[str], settings: Settings) -> None:
+def _refuse_unknown_names(line: CommandLine, settings: Settings) -> None:
     """Raise UserInputError for an unknown scenario, before any image is built."""
-    if settings.scenario and not may_add_tests(words):
+    if settings.scenario and not may_add_tests(line):
         from pytest_rmqha.plugin.collection.selection import refuse_unknown_ids
         from pytest_rmqha.scenarios.catalogue import CATALOGUE
 
@@ -278,11 +285,16 @@ def _become_pytest(arguments: Sequence[str]) -> int:
 
 
 def parse_settings(words: Sequence[str]) -> Settings:
-    """Return the settings as the pytest session will read them. Raise UserInputError for a bad value."""
+    """Return the settings of ``rmqha verify`` with these words. Raise UserInputError for a bad value."""
+    return _read_settings(parse_command_line(VERIFY, words))
+
+
+def _read_settings(line: CommandLine) -> Settings:
+    """Return the settings as the pytest session will read them, which also takes defaults from PYTEST_ADDOPTS."""
     added_words = list_added_words()
     given = {}
     for option in OPTIONS:
-        given[option.name] = combine_values(option, find_values(added_words, option), find_values(words, option))
+        given[option.name] = combine_values(option, find_values(added_words, option), line.list_values(option.name))
     return resolve_without_ini(given, os.environ)
 
 
@@ -293,18 +305,18 @@ def _list_fixed_options() -> list[str]:
     return [*isolation, "-o", f"cache_dir={Path.cwd() / '.pytest_cache'}", "-p", "rmqha", "-p", "allure_pytest"]
 
 
-def command_line(words: Sequence[str], settings: Settings, *, reports: bool) -> list[str]:
-    """Return pytest's arguments."""
+def list_pytest_arguments(line: CommandLine, settings: Settings, *, reports: bool) -> list[str]:
+    """Return the arguments with which pytest runs the shipped suites for this command line."""
     arguments = [str(shipped.suites_folder()), *_list_fixed_options()]
     if settings.plan:
         arguments.append("--assert=plain")  # no test runs, and pytest's import hook is slow
-    if settings.plan and has_only_own_options(words) and not may_add_tests(words):
+    if settings.plan and has_only_own_options(line) and not may_add_tests(line):
         arguments += ["-p", "no:hypothesispytest"]  # where it is installed, it imports Hypothesis in every session
     if reports:
         arguments.append(f"--junitxml={settings.reports / 'junit.xml'}")
-        if not any(word.startswith("--alluredir") for word in words):  # never clean a user-supplied folder
+        if not any(word.startswith("--alluredir") for word in line.other_words):  # never clean a user-supplied folder
             arguments += _list_allure_options(settings)
-    return [*arguments, "-p", PLUGIN, *words]
+    return wrap_arguments(line, arguments)
 
 
 def _list_allure_options(settings: Settings) -> list[str]:

@@ -13,6 +13,7 @@ import pytest
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.base.text.text_layout import get_width, wrap, wrap_all
+from pytest_rmqha.cli.command_line import COMMAND_OPTION
 from pytest_rmqha.cli.output.plan import RunPlan, build_plan, describe_size, format_faults
 from pytest_rmqha.cli.output.spelling import VERIFY, spell_options
 from pytest_rmqha.plugin import pytest_internals
@@ -43,7 +44,6 @@ from pytest_rmqha.plugin.stash import (
 from pytest_rmqha.report.terminal.findings import format_problems
 from pytest_rmqha.results.model import SUCCESSFUL, name_outcome
 
-COMMAND_OPTION = "--rmqha-command"
 """The option by which the plugin knows which command was typed."""
 SILENT = -2
 """The verbosity of ``-qq``, at which pytest prints neither its header nor its counts."""
@@ -140,7 +140,7 @@ class Console:
             self._write(format_outlook(config))
 
     def _spell(self, text: str) -> str:
-        return spell_options(get_command(self._config), text)
+        return spell_options(text, get_command(self._config))
 
     def _write(self, lines: Sequence[str], colour: str | None = None) -> None:
         reporter = self._config.pluginmanager.get_plugin("terminalreporter")

@@ -168,7 +168,7 @@ def describe_result(assessment: Assessment, folder: Path, command: str) -> Docum
     changes = [{"fix": cause["fix"], "lines": cause["lines"], "ids": cause["ids"]} for cause in causes if cause["fix"]]
     return {
         "verdict": name_result(assessment.verdict),
-        "summary": spell_options(command, " ".join(format_final_lines(assessment))),
+        "summary": spell_options(" ".join(format_final_lines(assessment)), command),
         "report": str(report) if report.is_file() else None,
         "manifest": str(folder / MANIFEST),
         "experiments": [_describe_experiment(experiment) for experiment in group_experiments(records)],

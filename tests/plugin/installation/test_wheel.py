@@ -132,8 +132,10 @@ def test_no_path_leads_from_the_current_folder_into_the_installation(
     """The command line is that of ``rmqha verify``. A plugin fails the scenario before it needs an engine."""
     (tmp_path / "no_engine.py").write_text(CONFTEST + NO_ENGINE)
     script = (
-        "import subprocess, sys; from pytest_rmqha.cli.commands.verify import command_line, parse_settings; "
-        "words = command_line(sys.argv[1:], parse_settings(sys.argv[1:]), reports=False); "
+        "import subprocess, sys; from pytest_rmqha.cli.commands.verify import list_pytest_arguments, parse_settings; "
+        "from pytest_rmqha.cli.command_line import parse_command_line; "
+        "line = parse_command_line('rmqha verify', sys.argv[1:]); "
+        "words = list_pytest_arguments(line, parse_settings(sys.argv[1:]), reports=False); "
         "subprocess.run([sys.executable, '-m', 'pytest', *words])"
     )
     arguments = ("-p", "no_engine", "-k", "test_each_durable_queue_has", *options)

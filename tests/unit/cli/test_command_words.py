@@ -95,7 +95,7 @@ def test_other_commands_refuse_an_empty_deployment(capsys, words):
 @pytest.mark.parametrize(
     ("words", "expected"),
     [
-        ("--deployment x --reg r suites --co --plan", "--rmq-deployment=x suites --co --rmq-plan"),
+        ("--deployment x suites --co --plan", "--rmq-deployment=x suites --co --rmq-plan"),
         ("--plan -- tests --app mine", "--rmq-plan tests --app mine"),
     ],
 )

@@ -6,8 +6,8 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.cli import index
+from pytest_rmqha.cli.command_line import parse_command_line
 from pytest_rmqha.cli.examples import EXAMPLES
-from pytest_rmqha.cli.words import expand_short_options
 
 ALL_EXAMPLES = [example for examples in EXAMPLES.values() for example in examples]
 
@@ -32,7 +32,7 @@ def test_help_shows_examples_before_the_options(command, capsys):
 def test_example_is_accepted_by_its_command(example):
     _, command, *words = shlex.split(example)
     if command == "run":
-        words = [word for word in expand_short_options(words) if not word.startswith("--rmq-")]
+        words = parse_command_line("rmqha run", words).other_words
 
     _, unknown = index.build_help_parser(command).parse_known_args(words)
 

@@ -44,8 +44,9 @@ def test_every_option_refuses_a_second_value(command, capsys):
     for words, action in list_options_with_value(index.build_help_parser(command), [command]):
         name = action.option_strings[0]
         first, second = list(action.choices or "12")[:2]
+        required = [] if name == "--to" else operands
 
-        exit_code = cli.main([*words, name, first, f"{name}={second}", *operands])
+        exit_code = cli.main([*words, name, first, f"{name}={second}", *required])
 
         assert f"{name}: got '{first}' and '{second}'; expected one value" in capsys.readouterr().err
         assert exit_code == (4 if command in ("verify", "accept", "upgrade", "fix") else 2)

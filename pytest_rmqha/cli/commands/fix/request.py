@@ -20,7 +20,7 @@ from pytest_rmqha.cli.commands import verify
 from pytest_rmqha.cli.commands.fix.runs import read_trial
 from pytest_rmqha.cli.examples import add_examples
 from pytest_rmqha.cli.operand import apply_operand
-from pytest_rmqha.cli.output.spelling import print_remark, shorten_options
+from pytest_rmqha.cli.output.spelling import print_remark, spell_options
 from pytest_rmqha.cli.parser import RunParser
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.files.folder import compute_digests
@@ -113,7 +113,7 @@ def build_parser() -> RunParser:
     for option in OPTIONS:
         if option.name in ACCEPTED_OPTIONS and not option.is_flag:
             group = common if option.name in COMMON_OPTIONS else further
-            group.add_argument(option.short, option.option, metavar=option.metavar, help=shorten_options(option.help))
+            group.add_argument(option.short, option.option, metavar=option.metavar, help=spell_options(option.help))
     verify.add_json_option(parser)
     verify.add_help_option(parser)
     return parser

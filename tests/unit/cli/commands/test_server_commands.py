@@ -35,7 +35,8 @@ def test_accept_passes_its_options_and_combines_repeated_names(monkeypatch):
 
     cli.main(["accept", "stack", "--also-affect", "a,b", "--no-reboot", "--also-affect=c", "--ssh-config", "config"])
 
-    assert arguments[-3:] == ["--rmq-also-affect=a,b,c", "--rmq-no-reboot", "--rmq-ssh-config=config"]
+    settings = verify.parse_settings(arguments)
+    assert (settings.also_affect, settings.no_reboot, settings.ssh_config.name) == ("a,b,c", True, "config")
 
 
 def test_accept_combines_repeated_scenarios(monkeypatch):
@@ -44,7 +45,7 @@ def test_accept_combines_repeated_scenarios(monkeypatch):
 
     cli.main(["accept", "stack", "--scenario", "G4,G5", "--scenario=V1"])
 
-    assert arguments[-1] == "--rmq-scenario=G4,G5,V1"
+    assert verify.parse_settings(arguments).scenario == "G4,G5,V1"
 
 
 @pytest.mark.parametrize(

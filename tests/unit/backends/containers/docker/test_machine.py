@@ -17,6 +17,7 @@ from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers.docker import doctor, machine
 from pytest_rmqha.backends.containers.docker.doctor import MachineRequirement
 from pytest_rmqha.backends.containers.maintenance.next_version import resolve_upgrade
+from pytest_rmqha.cli.command_line import parse_command_line
 from pytest_rmqha.cli.commands import verify
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
@@ -165,7 +166,9 @@ def test_settings_are_read_as_pytest_reads_them(monkeypatch: pytest.MonkeyPatch)
 @pytest.mark.usefixtures("no_settings")
 def test_reports_are_written_beside_the_run_by_default(tmp_path: Path) -> None:
     def reports(*words: str) -> list[str]:
-        line = verify.command_line(words, verify.parse_settings(words), reports=True)
+        line = verify.list_pytest_arguments(
+            parse_command_line(verify.VERIFY, words), verify.parse_settings(words), reports=True
+        )
         return [word for word in line if word.startswith(("--junitxml", "--alluredir", "--clean"))]
 
     assert reports("--rmq-reports=x") == [

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -25,6 +24,8 @@ class Background:
 
         After ``close``, the step runs in the calling thread.
         """
+        import asyncio  # slow to import, and loaded already wherever this runs
+
         if self.is_closed:
             step()
             return

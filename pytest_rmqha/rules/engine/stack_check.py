@@ -145,14 +145,16 @@ def _describe_brokers(brokers: Mapping[str, Files]) -> dict[str, Files]:
     described: dict[str, Files] = {}
     for service, files in brokers.items():
         member = get_member(files)
-        described[service] = MemberFiles(
-            files,
-            host=member.host,
-            address=member.address,
-            environment=member.environment,
-            is_broker=True,
-            unread_settings=member.unread_settings,
-        )
+        if not member.is_broker:  # otherwise it is kept, with what has been parsed
+            member = MemberFiles(
+                files,
+                host=member.host,
+                address=member.address,
+                environment=member.environment,
+                is_broker=True,
+                unread_settings=member.unread_settings,
+            )
+        described[service] = member
     return described
 
 
@@ -162,10 +164,10 @@ def _describe_balancers(
     """Attach each balancer's address and short host name to its files. The host name defaults to the service."""
     described: dict[str, Files] = {}
     for service, files in balancers.items():
-        described[service] = MemberFiles(
-            files,
-            host=hosts.get(service, service).partition(".")[0],
-            address=facts.balancer_addresses.get(service, ""),
-            environment=get_member(files).environment,
-        )
+        member = get_member(files)
+        host = hosts.get(service, service).partition(".")[0]
+        address = facts.balancer_addresses.get(service, "")
+        if member.host != host or member.address != address:
+            member = MemberFiles(files, host=host, address=address, environment=member.environment)
+        described[service] = member
     return described

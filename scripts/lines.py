@@ -12,7 +12,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from pytest_rmqha.settings.image_spec import PACKAGED
+from pytest_rmqha.model.releases import PACKAGED
 
 ROOT = Path(__file__).parent.parent
 

@@ -15,13 +15,13 @@ from pathlib import Path
 
 from pytest_rmqha.cli.commands.report import show
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.releases import PACKAGED
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.report.html import matrix_page
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.matrix import matrix, name_series
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.manifest import read_verified
-from pytest_rmqha.settings.image_spec import PACKAGED
 from pytest_rmqha.settings.settings import PROFILES
 from scripts.soak import LONGEST, ROOT, Interrupted, interrupts, run_for
 from scripts.soak_record import find_last_error

@@ -24,7 +24,6 @@ from pytest_rmqha.formats.config_file import (
     find_file_at,
     read_file,
 )
-from pytest_rmqha.formats.haproxy.parser import SECONDS as SECONDS
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, is_settings_file, read_settings
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.topology import Topology

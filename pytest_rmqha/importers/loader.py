@@ -40,7 +40,7 @@ from pytest_rmqha.importers.servers.folder.archives import format_unpack_command
 from pytest_rmqha.importers.servers.folder.environments import explain_environments
 from pytest_rmqha.importers.servers.importer import import_servers
 from pytest_rmqha.model.findings.difference import make_guess, make_substitution
-from pytest_rmqha.model.releases.series import parse_version
+from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec
 
 if TYPE_CHECKING:

@@ -20,7 +20,8 @@ from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import describe_tick_time_cost
 from pytest_rmqha.rules.catalogue import RULES
-from pytest_rmqha.scenarios.stage import LeasedStack, Stage
+from pytest_rmqha.scenarios.leased_stack import LeasedStack
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 

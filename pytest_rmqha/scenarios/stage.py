@@ -34,8 +34,7 @@ from pytest_rmqha.model.topology import Services
 from pytest_rmqha.scenarios import clients
 from pytest_rmqha.scenarios import queues as scenario_queues
 from pytest_rmqha.scenarios.at_risk import record_at_risk
-from pytest_rmqha.scenarios.leased_stack import Guard, require_disposable
-from pytest_rmqha.scenarios.leased_stack import LeasedStack as LeasedStack
+from pytest_rmqha.scenarios.leased_stack import Guard, LeasedStack, require_disposable
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
 from pytest_rmqha.scenarios.sharing import FaultSharing
 from pytest_rmqha.stack.applications.application import Application

@@ -18,7 +18,8 @@ from pytest_rmqha.deployment.files.folder import find_unused_files, list_config_
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.formats.config_file import BALANCER_TARGETS, BROKER_TARGETS
 from pytest_rmqha.formats.quantities import parse_seconds
-from pytest_rmqha.model.releases.series import normalise_version, parse_version, remove_patch
+from pytest_rmqha.model.releases import parse_version
+from pytest_rmqha.model.releases.series import normalise_version, remove_patch
 
 EXPECTED_RUN = "the name of a run in the reports folder, or the path of a run's folder, with its manifest.json"
 MAX_SHARDS = 99

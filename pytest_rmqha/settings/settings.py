@@ -29,7 +29,6 @@ from pytest_rmqha.model.releases.series import (
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings import exported
 from pytest_rmqha.settings.image_spec import ImageSpec, image_specs
-from pytest_rmqha.settings.options import LANGUAGES as LANGUAGES
 from pytest_rmqha.settings.options import OPTIONS as OPTIONS
 from pytest_rmqha.settings.options import PROFILES as PROFILES
 from pytest_rmqha.settings.options import Option as Option

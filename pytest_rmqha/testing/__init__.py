@@ -111,6 +111,7 @@ from pytest_rmqha.scenarios.checks import (
     skip_diagnosis,
 )
 from pytest_rmqha.scenarios.experiment import experiment, observes
+from pytest_rmqha.scenarios.leased_stack import LeasedStack
 from pytest_rmqha.scenarios.lookups import (
     count_confirmed,
     find_clients,
@@ -131,7 +132,7 @@ from pytest_rmqha.scenarios.oracle import (
     require_confirmed,
     require_testable,
 )
-from pytest_rmqha.scenarios.stage import LOAD_USER, LeasedStack, Stage
+from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.client_link import ClientLink

@@ -7,7 +7,6 @@ from pytest_rmqha.deployment.facts.alarm_checks import AlarmCheck, find_alarm_ch
 from pytest_rmqha.deployment.facts.broker_routes import ProxyRoute, list_proxy_routes, resolve
 from pytest_rmqha.deployment.files.certificates import find_missing_certificates
 from pytest_rmqha.deployment.files.haproxy_paths import HaproxyPaths, find_haproxy_paths, read_crt_list
-from pytest_rmqha.deployment.origin import SECONDS
 from pytest_rmqha.formats.config_file import (
     ConfigFile,
     Export,
@@ -18,7 +17,6 @@ from pytest_rmqha.formats.config_file import (
 from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE
 from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
 from pytest_rmqha.formats.haproxy.binds import (
-    DEFAULT_AMQP_PORTS,
     WILDCARD_HOSTS,
     Bind,
     ListeningPorts,
@@ -31,6 +29,8 @@ from pytest_rmqha.formats.haproxy.binds import (
 from pytest_rmqha.formats.haproxy.check_timers import CheckTimers, read_check_timers
 from pytest_rmqha.formats.haproxy.dependencies import list_needed_sections
 from pytest_rmqha.formats.haproxy.parser import (
+    DEFAULT_AMQP_PORTS,
+    SECONDS,
     get_word,
     list_backends,
     parse_duration,

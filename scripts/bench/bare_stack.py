@@ -21,7 +21,8 @@ from typing import Any, cast
 import requests
 
 from pytest_rmqha.backends.clients.run_owner import RUN_LABEL
-from pytest_rmqha.backends.containers.docker.engine import FileToPut
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.backends.containers.members import member_files
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.base import dialling
@@ -63,7 +64,7 @@ class ArchivingEngine:
 
 
 def files_of(stack: Stack, passwd: bytes) -> dict[str, bytes]:
-    """Return, for each service, a tar archive of the files that ``bring_up.copy_files`` would copy."""
+    """Return, for each service, a tar archive of the files that ``member_files.copy_files`` would copy."""
     files = ArchivingEngine(passwd)
 
     class StackWithoutEngine:
@@ -79,7 +80,7 @@ def files_of(stack: Stack, passwd: bytes) -> dict[str, bytes]:
         upkeep = None
         changes_release = False
 
-    bring_up.copy_files(cast(Stack, StackWithoutEngine))
+    member_files.copy_files(cast(Stack, StackWithoutEngine))
     return files.archives
 
 

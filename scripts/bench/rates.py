@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.backends.containers.docker.engine import FileToPut
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.messages.delivery import (

@@ -17,7 +17,8 @@ from docker.models.networks import Network
 from pytest_rmqha.backends.clients import run_owner
 from pytest_rmqha.backends.clients.run_owner import RUN_LABEL
 from pytest_rmqha.backends.clients.tunnel import Tunnel
-from pytest_rmqha.backends.containers.docker.engine import Engine, FileToPut
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.backends.containers.docker.engine import Engine
 from pytest_rmqha.base import dialling
 from pytest_rmqha.errors import ToolFailed
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 from pytest_rmqha.backends.clients.haproxy import StatisticsPage
-from pytest_rmqha.backends.containers.docker.engine import FileToPut
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import ToolFailed

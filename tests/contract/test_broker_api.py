@@ -12,7 +12,7 @@ import pytest
 from pytest_rmqha.backends.clients.management import Management
 from pytest_rmqha.backends.clients.tunnel import Tunnel
 from pytest_rmqha.backends.common.accounts import ADMIN
-from pytest_rmqha.backends.containers.docker.engine import FileToPut
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
 from pytest_rmqha.backends.containers.startup.bring_up import ADD_ADMIN
 from pytest_rmqha.base import dialling
 from pytest_rmqha.base.clock import now

@@ -17,7 +17,8 @@ import docker
 from pytest_rmqha.backends.containers.images.building import build
 from pytest_rmqha.backends.containers.images.pulling import Puller
 from pytest_rmqha.backends.containers.images.store import check_programs, ensure_base, require_present
-from pytest_rmqha.settings.image_spec import PACKAGED, ImageSpec, image_specs
+from pytest_rmqha.model.releases import PACKAGED
+from pytest_rmqha.settings.image_spec import ImageSpec, image_specs
 
 OFFICIAL = Path(__file__).parent / "official"
 BALANCERS = ("haproxy", "nginx")

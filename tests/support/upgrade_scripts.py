@@ -6,7 +6,8 @@ import os
 import subprocess
 from pathlib import Path
 
-from pytest_rmqha.model.releases.series import KHEPRI, KHEPRI_FLAG, Series
+from pytest_rmqha.model.releases import KHEPRI
+from pytest_rmqha.model.releases.series import KHEPRI_FLAG, Series
 from pytest_rmqha.stack.features import FeatureFlag
 from pytest_rmqha.upgrade.corrections import plan_corrections
 from pytest_rmqha.upgrade.script.plan import Installation, ScriptPlan

@@ -9,9 +9,9 @@ from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import BrokerSoftware
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.releases import PACKAGED
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rollout.steps import list_obstacles
-from pytest_rmqha.settings.image_spec import PACKAGED
 from pytest_rmqha.settings.inputs import replace_own_files
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.upgrade.steps import UpgradeStep, select_broker_steps

@@ -18,6 +18,7 @@ from pytest_rmqha.backends.clients.run_owner import RUN_LABEL
 from pytest_rmqha.backends.common.accounts import SECRETS_FILE, Secrets
 from pytest_rmqha.backends.containers.docker import leftovers
 from pytest_rmqha.backends.containers.docker.engine import Engine
+from pytest_rmqha.backends.containers.members import member_files
 from pytest_rmqha.backends.containers.members.disks import find_stray_data
 from pytest_rmqha.backends.containers.members.loop_disks import SYNCED
 from pytest_rmqha.backends.containers.network.hosts import SWITCH
@@ -166,7 +167,7 @@ def _require_same_digest(stack: Parts) -> None:
 
 def _require_same_files(stack: Parts) -> None:
     for member in stack.config_files:
-        changed = bring_up.find_changed_files(stack, member)
+        changed = member_files.find_changed_files(stack, member)
         if changed:
             raise UserInputError(
                 "--rmq-reuse",

@@ -23,7 +23,7 @@ from pytest_rmqha.backends.containers.docker.engine import ENGINE_ERRORS
 from pytest_rmqha.backends.containers.images.member_images import build_members
 from pytest_rmqha.backends.containers.maintenance import rollout
 from pytest_rmqha.backends.containers.maintenance.upgrade import Upgrade
-from pytest_rmqha.backends.containers.members import adaptation
+from pytest_rmqha.backends.containers.members import adaptation, member_files
 from pytest_rmqha.backends.containers.network.hosts import SWITCH
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.preflight.gaps import raise_for_gaps
@@ -299,7 +299,7 @@ class Stack(Parts):
         with ThreadPoolExecutor(max_workers=1) as pool:
             settled = pool.submit(bring_up.settle_disks, self)
             with self._timed("files in place"):
-                bring_up.require_unchanged_files(self)
+                member_files.require_unchanged_files(self)
                 bring_up.require_proxied_ports(self)
             if self.rolls_out and self.configuration is self.tested.configuration:
                 self.tested_state = self.read_state()

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pytest_rmqha.backends.containers.members import member_files
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import seconds
@@ -65,9 +65,9 @@ def _restart_with_new_files(stack: Parts, members: Sequence[str], title: str) ->
         stack.engine.stop(balancer.service, grace=5)
         balancer.kill()  # keepalived may not have had the time to release the VIP
 
-    bring_up.copy_files(stack, only=members)
+    member_files.copy_files(stack, only=members)
     for member in members:
-        differing_paths = bring_up.find_changed_files(stack, member)
+        differing_paths = member_files.find_changed_files(stack, member)
         if differing_paths:
             raise StackNotUp(f"{member} has files that differ from {title}: {', '.join(differing_paths)}")
 

@@ -16,6 +16,7 @@ from pytest_rmqha.backends.common.files import (
 )
 from pytest_rmqha.backends.servers.addresses import require_stated_addresses
 from pytest_rmqha.backends.servers.collect import collect, survey
+from pytest_rmqha.backends.servers.collect.programs import KEEPALIVED, RABBITMQ
 from pytest_rmqha.backends.servers.load_host import LoadHost
 from pytest_rmqha.backends.servers.safety.consent import Inspection, inspect_servers, require_no_traffic
 from pytest_rmqha.backends.servers.safety.proposal import propose
@@ -43,8 +44,8 @@ CAPABILITIES = frozenset({"links", "servers", "reboots"})
 TOOLS = ("systemd-run", "journalctl", "nft", "ss", "bash", "awk", "timeout")
 HAS_PREFLIGHT = False
 WHEN_STOPPED = {
-    survey.KEEPALIVED: "so this host cannot hold the VIP",
-    survey.HAPROXY: (
+    KEEPALIVED: "so this host cannot hold the VIP",
+    HAPROXY: (
         "although keepalived is. A run needs HAProxy on the standby too, so no notify script of keepalived may stop it"
     ),
 }
@@ -168,7 +169,7 @@ def _match_members(hosts: Sequence[survey.Survey], topology: Topology, settings:
         if missing:
             raise ToolFailed(f"{service}: {' and '.join(missing)} is not running")
         if server.survey.broker:
-            version = server.survey.versions[survey.RABBITMQ]
+            version = server.survey.versions[RABBITMQ]
             if find_series(version) != settings.version:
                 raise ToolFailed(f"{service}: it runs RabbitMQ {version}, not {settings.version}")
         return server
@@ -185,10 +186,10 @@ def _is_host_of(host: survey.Survey, hostname: str) -> bool:
 
 def _list_needed_programs(topology: Topology, service: str) -> list[str]:
     if topology.member(service) in topology.brokers:
-        return [survey.RABBITMQ]
+        return [RABBITMQ]
     if topology.vip:
-        return [survey.HAPROXY, survey.KEEPALIVED]
-    return [survey.HAPROXY]
+        return [HAPROXY, KEEPALIVED]
+    return [HAPROXY]
 
 
 def make_stack(

@@ -11,6 +11,7 @@ from typing import Any
 
 from pytest_rmqha.backends.clients import run_owner
 from pytest_rmqha.backends.servers.collect import survey
+from pytest_rmqha.backends.servers.collect.programs import RABBITMQ
 from pytest_rmqha.backends.servers.safety.own_objects import find_created, find_namesakes
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
 from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
@@ -211,7 +212,7 @@ def _undo_run(record: Collected, connections: Sequence[SshConnection], changes: 
     for ssh, (name, host) in zip(connections, record.hosts.items(), strict=True):
         server = Server(survey.Survey(ssh, name), changes)
         servers.append(server)
-        if survey.RABBITMQ in host.versions:
+        if RABBITMQ in host.versions:
             brokers.append(server)
     survey.on_each(servers, Server.undo_all)
     remove_own_objects(brokers, record.cluster, record.members)

@@ -11,7 +11,8 @@ from functools import cached_property
 
 from pytest_rmqha.backends.clients import haproxy
 from pytest_rmqha.backends.servers.collect.processes import SOCKET_OWNER, read_processes
-from pytest_rmqha.backends.servers.collect.survey import HAPROXY, Survey
+from pytest_rmqha.backends.servers.collect.programs import HAPROXY
+from pytest_rmqha.backends.servers.collect.survey import Survey
 from pytest_rmqha.errors import ToolFailed
 
 PERL_CLIENT = r'$s = IO::Socket::UNIX->new(shift) or exit 1; print $s shift, "\n"; shutdown $s, 1; print <$s>'

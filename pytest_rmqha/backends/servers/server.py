@@ -15,7 +15,8 @@ from pytest_rmqha.backends.servers import unit_log
 from pytest_rmqha.backends.servers.collect.processes import list_dependents
 from pytest_rmqha.backends.servers.collect.survey import Survey
 from pytest_rmqha.backends.servers.haproxy_socket import StatisticsSocket
-from pytest_rmqha.backends.servers.ssh.ssh import SshConnection, Unreachable
+from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable
+from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.waiting import Budget, seconds, truncate, with_grace

@@ -11,10 +11,10 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 
 from pytest_rmqha.backends.clients.commands import TOOLS, ExecResult, default_timeout
-from pytest_rmqha.backends.servers.collect.survey import RABBITMQ
+from pytest_rmqha.backends.servers.collect.programs import RABBITMQ
 from pytest_rmqha.backends.servers.load_host import LoadHost
 from pytest_rmqha.backends.servers.server import UnitStatus
-from pytest_rmqha.backends.servers.ssh.ssh import Unreachable
+from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable
 from pytest_rmqha.backends.servers.units import SystemdManager
 from pytest_rmqha.base.clock import RemoteClock, now
 from pytest_rmqha.base.dialling import PortState

@@ -21,7 +21,7 @@ from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.running import RunningStack
 from pytest_rmqha.backends.common.watchers import Watchers
 from pytest_rmqha.backends.servers import cleaning
-from pytest_rmqha.backends.servers.collect.survey import HAPROXY, KEEPALIVED, RABBITMQ
+from pytest_rmqha.backends.servers.collect.programs import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.backends.servers.firewall import FirewallLinks, LinkPath, ServerFilter, make_path
 from pytest_rmqha.backends.servers.safety.comparison import compare
 from pytest_rmqha.backends.servers.safety.consent import Inspection

@@ -6,7 +6,8 @@ import re
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
-from pytest_rmqha.backends.servers.collect.survey import RABBITMQ, Survey
+from pytest_rmqha.backends.servers.collect.programs import RABBITMQ
+from pytest_rmqha.backends.servers.collect.survey import Survey
 from pytest_rmqha.base import clock
 
 MAX_LOG_AGE = 30 * 24 * 3600  # seconds

@@ -7,10 +7,10 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
 from pytest_rmqha.backends.servers import server as actions
-from pytest_rmqha.backends.servers.collect.survey import HAPROXY, KEEPALIVED, RABBITMQ
+from pytest_rmqha.backends.servers.collect.programs import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.backends.servers.firewall import counting_vrrp
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.backends.servers.ssh.ssh import Unreachable
+from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.waiting import Budget, seconds

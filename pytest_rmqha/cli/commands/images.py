@@ -21,6 +21,7 @@ from pytest_rmqha.backends.containers.images.store import (
     is_present,
 )
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.releases import PACKAGED
 from pytest_rmqha.model.releases.series import (
     SERIES,
     find_series,
@@ -31,7 +32,7 @@ from pytest_rmqha.model.releases.series import (
 from pytest_rmqha.model.releases.support import describe_asked_patch
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings import parsers
-from pytest_rmqha.settings.image_spec import PACKAGED, ROLES, ImageSpec, image_specs
+from pytest_rmqha.settings.image_spec import ROLES, ImageSpec, image_specs
 from pytest_rmqha.settings.inputs import import_deployment
 from pytest_rmqha.settings.parsers import parse_value
 from pytest_rmqha.settings.settings import Settings, list_image_specs, resolve_without_ini

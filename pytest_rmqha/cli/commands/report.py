@@ -38,8 +38,8 @@ from pytest_rmqha.results.runs.folder import find_run_folder
 from pytest_rmqha.results.runs.manifest import DOCUMENT, read_manifest, read_unaltered, read_verified
 from pytest_rmqha.results.runs.merge import ASKED_BY, merge
 from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.settings.options import LANGUAGES
 from pytest_rmqha.settings.parsers import BadValue, flag
-from pytest_rmqha.settings.settings import LANGUAGES
 
 ANNOTATIONS = "rmqha report annotations"
 SUMMARY = "rmqha report summary"

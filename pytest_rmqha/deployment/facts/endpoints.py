@@ -12,7 +12,6 @@ from typing import NamedTuple
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import (
-    DEFAULT_AMQP_PORTS,
     DEFAULT_MANAGEMENT_PORTS,
     FAMILY,
     WILDCARD_HOSTS,
@@ -21,6 +20,7 @@ from pytest_rmqha.formats.haproxy.binds import (
     read_binds,
 )
 from pytest_rmqha.formats.haproxy.parser import (
+    DEFAULT_AMQP_PORTS,
     BackendServer,
     Section,
     find_amqp_sections,

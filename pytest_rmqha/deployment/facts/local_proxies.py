@@ -11,7 +11,8 @@ from typing import NamedTuple
 
 from pytest_rmqha.deployment.facts.broker_routes import list_names
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.haproxy.binds import DEFAULT_AMQP_PORTS, DEFAULT_MANAGEMENT_PORTS, WILDCARD_HOSTS, read_binds
+from pytest_rmqha.formats.haproxy.binds import DEFAULT_MANAGEMENT_PORTS, WILDCARD_HOSTS, read_binds
+from pytest_rmqha.formats.haproxy.parser import DEFAULT_AMQP_PORTS
 from pytest_rmqha.formats.keepalived.vrrp import is_ipv4
 from pytest_rmqha.formats.nginx.nginx_routes import read_nginx_routes
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK, amqp_ports, management_ports

@@ -22,7 +22,8 @@ from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.results.metrics.events import is_backend_down
-from pytest_rmqha.scenarios.stage import LeasedStack, Stage
+from pytest_rmqha.scenarios.leased_stack import LeasedStack
+from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.balancers import belongs_to
 from pytest_rmqha.stack.node import Node
 from pytest_rmqha.stack.steady import VHOST_PREFIX

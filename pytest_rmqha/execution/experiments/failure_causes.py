@@ -11,7 +11,8 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.experiments.divergence import find_divergence
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.scenarios.checks import add_diagnosis
-from pytest_rmqha.scenarios.stage import LeasedStack, Stage
+from pytest_rmqha.scenarios.leased_stack import LeasedStack
+from pytest_rmqha.scenarios.stage import Stage
 
 LEAD_TO_BUGS = (Symptom.HEALED, Symptom.PARTITION, Symptom.CLUSTER_FORMATION, Symptom.SYNCHRONISED, Symptom.LOSS)
 """The symptoms of the settings that can bring a cluster into the states in which the known bugs occur."""

@@ -24,13 +24,13 @@ from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config, jo
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, may_be_met
 from pytest_rmqha.formats.haproxy.parser import (
     COMPUTED_PART,
+    DEFAULT_AMQP_PORTS,
     Section,
     list_backend_rules,
     list_backends,
     read_sections,
     select_backends,
 )
-from pytest_rmqha.formats.haproxy.parser import DEFAULT_AMQP_PORTS as DEFAULT_AMQP_PORTS
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.model.topology import ServiceEndpoint
 

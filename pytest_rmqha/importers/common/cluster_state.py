@@ -13,8 +13,9 @@ from pytest_rmqha.importers.overrides import Overrides
 from pytest_rmqha.importers.overrides_reader import read_overrides
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.difference import FEATURE_FLAGS, Difference, make_substitution
+from pytest_rmqha.model.releases import KHEPRI
 from pytest_rmqha.model.releases.feature_flags import KNOWN_FLAGS, is_known_flag
-from pytest_rmqha.model.releases.series import KHEPRI, KHEPRI_FLAG, Series, find_series, find_unknown_series
+from pytest_rmqha.model.releases.series import KHEPRI_FLAG, Series, find_series, find_unknown_series
 
 PLUGIN_ARCHIVE = ".ez"
 

@@ -46,7 +46,7 @@ from pytest_rmqha.importers.servers.overrides import find_ineffective_keys
 from pytest_rmqha.importers.servers.targets import find_open_targets
 from pytest_rmqha.model.findings.difference import BALANCER_IMAGE, Effect
 from pytest_rmqha.model.findings.notes import format_list
-from pytest_rmqha.model.releases.series import parse_version
+from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import (
     AMQP,
     BY_DISCOVERY,

@@ -5,8 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_rmqha.formats.config_file import get_member
-from pytest_rmqha.formats.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind, read_binds
-from pytest_rmqha.formats.haproxy.parser import BackendServer, Section, find_unused_backends, get_word, split_words
+from pytest_rmqha.formats.haproxy.binds import WILDCARD_HOSTS, Bind, read_binds
+from pytest_rmqha.formats.haproxy.parser import (
+    DEFAULT_AMQP_PORTS,
+    BackendServer,
+    Section,
+    find_unused_backends,
+    get_word,
+    split_words,
+)
 from pytest_rmqha.formats.keepalived.vrrp import is_ipv4
 from pytest_rmqha.model.objectives import BROKER_FREEZE, Objectives
 from pytest_rmqha.rules.engine.rule import Match

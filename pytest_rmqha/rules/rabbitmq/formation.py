@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.formats.config_file import get_member
 from pytest_rmqha.model import releases
-from pytest_rmqha.model.releases.series import KHEPRI
+from pytest_rmqha.model.releases import KHEPRI
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.examples import BROKERS, Example, changed_setting, rabbitmq_conf

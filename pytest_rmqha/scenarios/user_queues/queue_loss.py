@@ -40,7 +40,7 @@ from pytest_rmqha.rules.definitions.replication import (
 from pytest_rmqha.rules.definitions.routes import BIND_ROUTE, UNBOUND_ROUTE
 from pytest_rmqha.rules.definitions.unapplied_policies import HIDDEN_POLICY, locate_unapplied
 from pytest_rmqha.rules.engine.remedies import SET_POLICY_OR_REDECLARE
-from pytest_rmqha.scenarios.stage import LeasedStack
+from pytest_rmqha.scenarios.leased_stack import LeasedStack
 from pytest_rmqha.workload.history import History, Stream
 
 IF_INTENDED = "If that is intended, list the queue under lossy_queues in the --rmq-agreement file"

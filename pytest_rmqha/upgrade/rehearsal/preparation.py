@@ -9,7 +9,8 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.formats.findings import Finding
 from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
-from pytest_rmqha.model.releases.series import KHEPRI, KHEPRI_FLAG
+from pytest_rmqha.model.releases import KHEPRI
+from pytest_rmqha.model.releases.series import KHEPRI_FLAG
 from pytest_rmqha.rollout.applying import put_standby_first, run_step
 from pytest_rmqha.rollout.steps import PROXIES, plan_steps
 from pytest_rmqha.scenarios.stage import Stage

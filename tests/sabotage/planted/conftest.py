@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.containers.docker.engine import FileToPut
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
 from pytest_rmqha.base import clock
 from pytest_rmqha.client import sabotage
 

@@ -7,7 +7,8 @@ import re
 import shlex
 
 from pytest_rmqha.backends.clients.commands import ExecResult
-from pytest_rmqha.backends.servers.collect.survey import Program, Survey
+from pytest_rmqha.backends.servers.collect.programs import Program
+from pytest_rmqha.backends.servers.collect.survey import Survey
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
 from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.importers.collected_model import SshAccess

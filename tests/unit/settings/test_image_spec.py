@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.model.releases import PACKAGED
 from pytest_rmqha.settings import image_spec as spec
-from pytest_rmqha.settings.image_spec import PACKAGED, ROLES, image_specs
+from pytest_rmqha.settings.image_spec import ROLES, image_specs
 
 
 @pytest.mark.parametrize("series", PACKAGED)

@@ -33,7 +33,7 @@ from pytest_rmqha.model.findings.difference import (
     make_substitution,
 )
 from pytest_rmqha.model.findings.notes import format_list
-from pytest_rmqha.model.releases.series import parse_version
+from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import BY_SCRIPT, HAPROXY
 from pytest_rmqha.settings.image_spec import ImageSpec
 from pytest_rmqha.settings.settings import Settings, list_image_specs

@@ -24,7 +24,7 @@ from pytest_rmqha.backends.containers.members.loop_disks import LoopDisks
 from pytest_rmqha.backends.cpu import SAMPLE_SECONDS, CpuTimes, count_ticks_between, parse_cpu_times
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.model.releases import series
+from pytest_rmqha.model.releases import REFERENCE
 from pytest_rmqha.settings.image_spec import image_specs
 
 GIB = 2**30
@@ -75,7 +75,7 @@ def _shorten(text: str) -> str:
 
 def _find_client_image() -> str | None:
     """Return the tag of the client's image, which every series shares, or None if the engine lacks it."""
-    [client] = [spec for spec in image_specs(series.REFERENCE, {}) if spec.role == "client"]
+    [client] = [spec for spec in image_specs(REFERENCE, {}) if spec.role == "client"]
     if find_missing([client]):
         return None
     return client.tag

@@ -20,8 +20,7 @@ from pytest_rmqha.backends.clients.commands import ExecResult, default_timeout
 from pytest_rmqha.backends.clients.debug_log import log_command
 from pytest_rmqha.backends.clients.run_owner import RUN_LABEL
 from pytest_rmqha.backends.containers.docker import endpoint
-from pytest_rmqha.backends.containers.docker.archives import FileToPut as FileToPut
-from pytest_rmqha.backends.containers.docker.archives import contains_file, extract_file, pack_files
+from pytest_rmqha.backends.containers.docker.archives import FileToPut, contains_file, extract_file, pack_files
 from pytest_rmqha.backends.containers.docker.bounded import run_in_container
 from pytest_rmqha.backends.containers.docker.persistent_shell import PersistentShell
 from pytest_rmqha.backends.containers.docker.streams import AttachedSocket

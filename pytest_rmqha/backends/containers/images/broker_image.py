@@ -14,8 +14,9 @@ from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.difference import Difference, Effect, make_substitution
+from pytest_rmqha.model.releases import PACKAGED
 from pytest_rmqha.model.topology import Topology
-from pytest_rmqha.settings.image_spec import PACKAGED, find_packaged_series, official_image
+from pytest_rmqha.settings.image_spec import find_packaged_series, official_image
 from pytest_rmqha.settings.settings import Settings, image_overrides, list_image_specs
 
 TRANSIENT_QUEUES = "transient_nonexcl_queues"

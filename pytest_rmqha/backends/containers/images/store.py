@@ -22,7 +22,7 @@ from pytest_rmqha.backends.containers.images.jobs import Job, run_jobs
 from pytest_rmqha.backends.containers.images.pulling import Log, Puller, is_exact
 from pytest_rmqha.backends.containers.images.toxiproxy_source import toxiproxy_server
 from pytest_rmqha.errors import MissingImages, ToolFailed, UserInputError
-from pytest_rmqha.model.releases import EXPIRING_SUITES
+from pytest_rmqha.model.releases import EXPIRING_SUITES, PACKAGED
 from pytest_rmqha.model.releases.series import (
     REFERENCE,
     SERIES,
@@ -33,7 +33,7 @@ from pytest_rmqha.model.releases.series import (
     remove_patch,
 )
 from pytest_rmqha.settings import parsers
-from pytest_rmqha.settings.image_spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, image_specs, official_image
+from pytest_rmqha.settings.image_spec import TOXIPROXY_IMAGE, ImageSpec, image_specs, official_image
 
 ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException, OSError)
 PROGRAMS: Mapping[str, str] = {

@@ -12,10 +12,10 @@ from pytest_rmqha.deployment.deployment import BrokerSoftware
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.compose.images.broker_image import is_official, name_management_image
 from pytest_rmqha.importers.kubernetes.pod.workload import is_private_build
-from pytest_rmqha.model.releases import upgrades
+from pytest_rmqha.model.releases import PACKAGED, upgrades
 from pytest_rmqha.model.releases.series import SERIES, Series
 from pytest_rmqha.rollout.control import Release
-from pytest_rmqha.settings.image_spec import PACKAGED, ImageSpec, image_specs, official_image
+from pytest_rmqha.settings.image_spec import ImageSpec, image_specs, official_image
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule, read_alert_rules
 from pytest_rmqha.upgrade.steps import StepKind, UpgradeStep, Waypoint, plan_upgrade, select_broker_steps

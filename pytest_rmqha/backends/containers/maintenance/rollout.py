@@ -7,11 +7,10 @@ from dataclasses import dataclass
 
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers.docker.archives import FileToPut
-from pytest_rmqha.backends.containers.members import adaptation, project
+from pytest_rmqha.backends.containers.members import adaptation, member_files, project
 from pytest_rmqha.backends.containers.members.member_files import adapt_files
 from pytest_rmqha.backends.containers.members.member_setup import read_owner
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.backends.containers.startup.definitions import import_file
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, UnsupportedSetting
@@ -72,7 +71,7 @@ class Installer:
             stack.engine.forget()
         if step.recreates or step.phase == BROKERS or not is_installed:
             adaptation.equip_clients(stack)
-            bring_up.copy_files(stack, only=[step.member])
+            member_files.copy_files(stack, only=[step.member])
 
     def _copy_definitions(self, configuration: Configuration, brokers: Iterable[str]) -> None:
         targets = {file.target for file in configuration.definitions}

@@ -11,10 +11,10 @@ from pytest_rmqha.backends.containers.docker.engine import as_tool_failure
 from pytest_rmqha.backends.containers.maintenance import restore
 from pytest_rmqha.backends.containers.maintenance.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.maintenance.rollout import Installer
-from pytest_rmqha.backends.containers.members import project
+from pytest_rmqha.backends.containers.members import member_files, project
 from pytest_rmqha.backends.containers.members.member_setup import PreflightContainer
 from pytest_rmqha.backends.containers.preflight.preflight import check_in_images
-from pytest_rmqha.backends.containers.startup import bring_up, listening
+from pytest_rmqha.backends.containers.startup import listening
 from pytest_rmqha.backends.containers.startup.missing_parts import record_missing_parts
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import truncate
@@ -112,7 +112,7 @@ class Upgrade(Installer):
     def _install(self, broker: str, version: BrokerVersion) -> None:
         """Replace the container. As in a package upgrade, the name, the host and the volumes stay the same."""
         stack = self.stack
-        previous_owner = bring_up.read_broker_ids(stack, broker)
+        previous_owner = member_files.read_broker_ids(stack, broker)
         stack.images = {**stack.images, "broker": version.image}
         # This variable is meant for the first boot, and may name flags that the new version no longer has.
         variables = stack.composition.variables
@@ -122,7 +122,7 @@ class Upgrade(Installer):
         release = Release(version.files, {**stack.composition.service_images, broker: image})
         self.prepare_start(plan_replacement(stack.configuration, version.files, broker), release)
 
-        owner = bring_up.read_broker_ids(stack, broker)
+        owner = member_files.read_broker_ids(stack, broker)
         if owner != previous_owner:  # UIDs differ between images
             uid, gid = owner
             folders = sorted({project.DATA, stack.disks.folders.get(broker, project.DATA)})

@@ -23,12 +23,10 @@ from pytest_rmqha.backends.containers.docker import podman
 from pytest_rmqha.backends.containers.docker.archives import FileToPut
 from pytest_rmqha.backends.containers.docker.open_files import granted_limits, is_granted
 from pytest_rmqha.backends.containers.members.disks import HIGHEST_LIMIT, find_stray_data
-from pytest_rmqha.backends.containers.members.member_files import copy_broker_files as copy_broker_files
-from pytest_rmqha.backends.containers.members.member_files import copy_files as copy_files
-from pytest_rmqha.backends.containers.members.member_files import find_changed_files as find_changed_files
-from pytest_rmqha.backends.containers.members.member_files import list_line_changes
-from pytest_rmqha.backends.containers.members.member_files import read_broker_ids as read_broker_ids
-from pytest_rmqha.backends.containers.members.member_files import require_unchanged_files as require_unchanged_files
+from pytest_rmqha.backends.containers.members.member_files import (
+    copy_files,
+    list_line_changes,
+)
 from pytest_rmqha.backends.containers.members.project import TOXIPROXY, read_ulimits
 from pytest_rmqha.backends.containers.network.hosts import SWITCH
 from pytest_rmqha.backends.containers.parts import Parts

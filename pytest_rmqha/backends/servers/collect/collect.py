@@ -22,17 +22,10 @@ from pytest_rmqha.backends.servers.collect.definitions import (
     omit_transient_queues,
 )
 from pytest_rmqha.backends.servers.collect.disk_usage import measure_disk_usage
-from pytest_rmqha.backends.servers.collect.survey import (
-    HAPROXY,
-    RABBITMQ,
-    Survey,
-    evaluate,
-    on_each,
-    query_broker,
-    require_one_cluster,
-)
+from pytest_rmqha.backends.servers.collect.programs import HAPROXY, RABBITMQ
+from pytest_rmqha.backends.servers.collect.survey import Survey, evaluate, on_each, query_broker, require_one_cluster
 from pytest_rmqha.backends.servers.safety.footprint.unloaded_files import describe_unloaded_files
-from pytest_rmqha.backends.servers.ssh.remote_files import RemoteFile as RemoteFile
+from pytest_rmqha.backends.servers.ssh.remote_files import RemoteFile
 from pytest_rmqha.base import outputs
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.importers import collected, overrides

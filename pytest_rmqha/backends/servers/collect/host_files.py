@@ -12,7 +12,8 @@ from pathlib import Path, PurePosixPath
 from pytest_rmqha.backends.servers.collect import named_files
 from pytest_rmqha.backends.servers.collect.named_accounts import read_account_files
 from pytest_rmqha.backends.servers.collect.named_files import Named
-from pytest_rmqha.backends.servers.collect.survey import HAPROXY, KEEPALIVED, RABBITMQ, Survey
+from pytest_rmqha.backends.servers.collect.programs import HAPROXY, KEEPALIVED, RABBITMQ
+from pytest_rmqha.backends.servers.collect.survey import Survey
 from pytest_rmqha.backends.servers.ssh.remote_files import NEVER_READ, RemoteFile, RemoteFileSystem
 from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import ToolFailed

@@ -14,12 +14,9 @@ from typing import Any, NamedTuple, TypeVar
 
 from pytest_rmqha.backends.servers.collect.broker_facts import BROKER_FACTS
 from pytest_rmqha.backends.servers.collect.processes import read_processes
-from pytest_rmqha.backends.servers.collect.programs import HAPROXY as HAPROXY
-from pytest_rmqha.backends.servers.collect.programs import KEEPALIVED as KEEPALIVED
-from pytest_rmqha.backends.servers.collect.programs import RABBITMQ as RABBITMQ
-from pytest_rmqha.backends.servers.collect.programs import Program as Program
-from pytest_rmqha.backends.servers.collect.programs import identify
-from pytest_rmqha.backends.servers.ssh.ssh import SshConnection, Unreachable
+from pytest_rmqha.backends.servers.collect.programs import HAPROXY, KEEPALIVED, RABBITMQ, Program, identify
+from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable
+from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.base.text.escaping import format_items
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.importers.collected_model import SshAccess

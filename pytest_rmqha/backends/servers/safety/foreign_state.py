@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 
 from pytest_rmqha.backends.servers.collect.definitions import Definitions, export_definitions
 from pytest_rmqha.backends.servers.collect.processes import Unit, read_units
-from pytest_rmqha.backends.servers.collect.survey import HAPROXY, on_each, survey_host
+from pytest_rmqha.backends.servers.collect.programs import HAPROXY
+from pytest_rmqha.backends.servers.collect.survey import on_each, survey_host
 from pytest_rmqha.backends.servers.haproxy_socket import AdministrativeState
 from pytest_rmqha.backends.servers.safety.footprint.foreign_queues import Entry, read_foreign_queues
 from pytest_rmqha.backends.servers.safety.footprint.startability import find_started_on_demand

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_rmqha.backends.servers import firewall
 from pytest_rmqha.backends.servers import server as actions
-from pytest_rmqha.backends.servers.collect.survey import HAPROXY, KEEPALIVED, RABBITMQ
+from pytest_rmqha.backends.servers.collect.programs import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.backends.servers.safety.consent import Inspection
 from pytest_rmqha.backends.servers.safety.policy import FaultPolicy
 from pytest_rmqha.backends.servers.safety.room import describe_backlog

@@ -22,8 +22,14 @@ from dataclasses import dataclass
 
 from pytest_rmqha.backends.clients.commands import ExecResult, default_timeout
 from pytest_rmqha.backends.clients.debug_log import log_command
-from pytest_rmqha.backends.servers.ssh.shell_protocol import SET_LOCALE, Process, execute, replace_shell, terminate
-from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable as Unreachable
+from pytest_rmqha.backends.servers.ssh.shell_protocol import (
+    SET_LOCALE,
+    Process,
+    Unreachable,
+    execute,
+    replace_shell,
+    terminate,
+)
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import ToolFailed

@@ -18,7 +18,7 @@ from pytest_rmqha.importers.compose.images.broker_image import is_official, read
 from pytest_rmqha.importers.compose.members.mounts import is_within
 from pytest_rmqha.importers.compose.roles import is_broker
 from pytest_rmqha.model.findings.difference import Effect
-from pytest_rmqha.model.releases.series import parse_version
+from pytest_rmqha.model.releases import parse_version
 
 _OFFICIAL_IMAGES = ("haproxy", "nginx", "rabbitmq")
 _MEMBER_PROGRAM = re.compile("haproxy|nginx|rabbit")

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from pytest_rmqha.deployment.deployment import ImageFile, Service, StandIn
 from pytest_rmqha.formats.config_file import BROKER_TARGETS, MemberFiles, find_file_at
-from pytest_rmqha.formats.haproxy.binds import DEFAULT_AMQP_PORTS
+from pytest_rmqha.formats.haproxy.parser import DEFAULT_AMQP_PORTS
 from pytest_rmqha.formats.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.formats.rabbitmq.plugins import WITH_MANAGEMENT

@@ -27,7 +27,7 @@ from pytest_rmqha.importers.compose.roles import is_keepalived, names_a_broker
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import HAPROXY_VERSION, Overrides, StatedRole, draft_roles
 from pytest_rmqha.model.haproxy_series import LATEST_RELEASE, NEWEST_PACKAGED
-from pytest_rmqha.model.releases.series import parse_version
+from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import AMQP, HAPROXY
 
 AMQPS_PORT = 5671

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.haproxy.binds import DEFAULT_AMQP_PORTS, read_binds
+from pytest_rmqha.formats.haproxy.binds import read_binds
+from pytest_rmqha.formats.haproxy.parser import DEFAULT_AMQP_PORTS
 from pytest_rmqha.formats.keepalived.vrrp import is_ipv4
 from pytest_rmqha.importers.common.network import (
     GATEWAY_OCTET,

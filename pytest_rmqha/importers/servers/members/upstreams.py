@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from pytest_rmqha.formats.config_file import find_haproxy_config
-from pytest_rmqha.formats.haproxy.binds import DEFAULT_AMQP_PORTS, DEFAULT_MANAGEMENT_PORTS, FAMILY, NO_TCP_PORT
-from pytest_rmqha.formats.haproxy.parser import Section, find_amqp_sections, find_unused_backends
+from pytest_rmqha.formats.haproxy.binds import DEFAULT_MANAGEMENT_PORTS, FAMILY, NO_TCP_PORT
+from pytest_rmqha.formats.haproxy.parser import DEFAULT_AMQP_PORTS, Section, find_amqp_sections, find_unused_backends
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK, PLUGIN_PORTS
 from pytest_rmqha.importers.common.discovery import HOST_NAME
 from pytest_rmqha.importers.servers.members.members import DraftMember

@@ -20,7 +20,7 @@ from pytest_rmqha.results.verdict.open_items import OpenReason
 from pytest_rmqha.results.verdict.untested import collect_untested
 from pytest_rmqha.results.verdict.worst_outages import Disruption
 from pytest_rmqha.scenarios import catalogue
-from pytest_rmqha.settings.settings import LANGUAGES as SETTING
+from pytest_rmqha.settings.options import LANGUAGES as SETTING
 
 CHINESE = re.compile(r"[\u4e00-\u9fff]")
 

@@ -11,10 +11,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_rmqha.backends.common.accounts import Secrets
-from pytest_rmqha.backends.containers.docker.engine import FileToPut
+from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.backends.containers.members import member_files
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.preflight.preflight import read, script
-from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.deployment.copy.site_settings import SiteSettings
 from pytest_rmqha.formats.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.formats.findings import UNCHECKED, WARNING
@@ -83,7 +83,7 @@ def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
     stack.upkeep = None
     stack.changes_release = False
 
-    bring_up.copy_files(cast(Parts, stack))
+    member_files.copy_files(cast(Parts, stack))
 
     options = {
         name: next(member_file.content for member_file in files if member_file.path == "/etc/default/haproxy")

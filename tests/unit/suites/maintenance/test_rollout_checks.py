@@ -163,7 +163,7 @@ def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monk
     stack.project.replace.side_effect = lambda member: actions.append(f"recreate {member}")
     monkeypatch.setattr("pytest_rmqha.backends.containers.members.adaptation.equip_clients", lambda _stack: None)
     monkeypatch.setattr(
-        "pytest_rmqha.backends.containers.startup.bring_up.copy_files",
+        "pytest_rmqha.backends.containers.members.member_files.copy_files",
         lambda _stack, only: actions.append(f"copy {only[0]}"),
     )
     monkeypatch.setattr("pytest_rmqha.rollout.applying._time_reaction", lambda *_: 0.0)

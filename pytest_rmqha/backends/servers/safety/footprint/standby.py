@@ -5,7 +5,7 @@ The evidence is keepalived's journal. Asking keepalived itself takes a signal, a
 
 from __future__ import annotations
 
-from pytest_rmqha.backends.servers.collect.survey import KEEPALIVED
+from pytest_rmqha.backends.servers.collect.programs import KEEPALIVED
 from pytest_rmqha.backends.servers.safety.foreign_state import ADDRESSES
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance

@@ -9,7 +9,8 @@ from pathlib import PurePosixPath
 
 from pytest_rmqha.backends.servers.collect import host_files, substitutes
 from pytest_rmqha.backends.servers.collect.named_files import find_paths
-from pytest_rmqha.backends.servers.collect.survey import KEEPALIVED, RABBITMQ, Survey
+from pytest_rmqha.backends.servers.collect.programs import KEEPALIVED, RABBITMQ
+from pytest_rmqha.backends.servers.collect.survey import Survey
 from pytest_rmqha.backends.servers.ssh.remote_files import RemoteFile
 from pytest_rmqha.base.text.decoding import decode_text
 

@@ -9,7 +9,8 @@ import pytest
 
 from pytest_rmqha.backends.containers.images import store
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.settings.image_spec import PACKAGED, image_specs
+from pytest_rmqha.model.releases import PACKAGED
+from pytest_rmqha.settings.image_spec import image_specs
 from tests.support.doubles.fake_images import NO_HOST, FakeImageEngine
 
 

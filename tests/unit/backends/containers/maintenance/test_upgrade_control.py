@@ -6,8 +6,7 @@ import pytest
 
 from pytest_rmqha.backends.containers.maintenance import upgrade
 from pytest_rmqha.backends.containers.maintenance.next_version import BrokerVersion
-from pytest_rmqha.backends.containers.members import adaptation, project
-from pytest_rmqha.backends.containers.startup import bring_up
+from pytest_rmqha.backends.containers.members import adaptation, member_files, project
 from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.formats.findings import ERROR, UNCHECKED, Finding
 from pytest_rmqha.model.releases.series import Series
@@ -95,8 +94,8 @@ def control(tmp_path, monkeypatch):
     def read_ids(stack, broker):
         return (100, 101) if stack.composition.service_images.get(broker) == "rabbit:4.3" else (999, 999)
 
-    monkeypatch.setattr(bring_up, "read_broker_ids", read_ids)
-    monkeypatch.setattr(bring_up, "copy_files", MagicMock())
+    monkeypatch.setattr(member_files, "read_broker_ids", read_ids)
+    monkeypatch.setattr(member_files, "copy_files", MagicMock())
     monkeypatch.setattr(adaptation, "equip_clients", MagicMock())
     return make_upgrade(write_cluster(tmp_path))
 

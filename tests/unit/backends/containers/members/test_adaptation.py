@@ -9,9 +9,9 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha.backends.clients.management import NoAnswer, Rejected
-from pytest_rmqha.backends.containers.members import adaptation
+from pytest_rmqha.backends.containers.members import adaptation, member_files
 from pytest_rmqha.backends.containers.members.composition import Composition
-from pytest_rmqha.backends.containers.startup import bring_up, control
+from pytest_rmqha.backends.containers.startup import control
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.client.amqp import tls
 from pytest_rmqha.deployment.configuration import Configuration
@@ -117,7 +117,7 @@ def test_copy_trusts_the_clients_certificate_and_keeps_its_own_cas(tmp_path, mon
 
     trusted = stack.engine["mq1", "/ca.pem"]
     assert trusted.startswith(b"# their CAs\n") and trusted.count(b"BEGIN") == 1
-    assert bring_up.find_changed_files(stack, "mq1") == []
+    assert member_files.find_changed_files(stack, "mq1") == []
     (tmp_path / "client.pem").write_bytes(stack.engine["rmqha-client", tls.CERTIFICATE_FILE])
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.verify_mode = ssl.CERT_REQUIRED
@@ -304,7 +304,7 @@ def test_statistics_in_erlang_terms_are_turned_on_in_that_file():
     adaptation.adapt_member(stack, "mq1")
 
     assert stack.engine["mq1", "/etc/rabbitmq/advanced.config"].decode() == terms % ("false", "false")
-    assert bring_up.find_changed_files(stack, "mq1") == []
+    assert member_files.find_changed_files(stack, "mq1") == []
     assert stack.configuration.site.notes[0].names == ("mine/advanced.config:1", "mine/advanced.config:2")
 
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.backends.common.accounts import Secrets
-from pytest_rmqha.backends.containers.startup import bring_up
+from pytest_rmqha.backends.containers.members import member_files
 from pytest_rmqha.deployment.copy.site_settings import SiteSettings
 from pytest_rmqha.deployment.deployment import Service
 from pytest_rmqha.formats.config_file import ConfigFile
@@ -34,7 +34,9 @@ def list_owners(user):
     stack.configuration = SimpleNamespace(deployment=deployment, site=SiteSettings())
     stack.config_files = {"rmq1": []}
     stack.upkeep = None
-    bring_up.copy_broker_files(stack, "rmq1", [ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), CONF, b"", 0o600)])
+    member_files.copy_broker_files(
+        stack, "rmq1", [ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), CONF, b"", 0o600)]
+    )
     return {file.path: (file.uid, file.gid) for file in copied if not file.path.startswith("/run/")}
 
 

@@ -7,6 +7,7 @@ import pytest
 
 from pytest_rmqha.backends.servers.collect import collect, drift
 from pytest_rmqha.backends.servers.ssh import remote_files
+from pytest_rmqha.backends.servers.ssh.remote_files import RemoteFile
 from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.collected import read_collected, read_transient_queues
@@ -131,7 +132,7 @@ def test_export_omits_what_a_run_or_a_connected_client_declared():
 def test_proxy_on_another_network_than_the_peers_gets_a_warning(address, count):
     broker = make_broker("mq1").survey
     broker.addresses["198.18.71.11"] = "eth1"
-    files = {"edge1/etc/haproxy/haproxy.cfg": collect.RemoteFile(f"  server a {address}:5672 check".encode())}
+    files = {"edge1/etc/haproxy/haproxy.cfg": RemoteFile(f"  server a {address}:5672 check".encode())}
     reading = collect.CollectedFolder(read_fake_servers().record, files)
 
     collect._add_warnings(reading, [], [broker], BROKERS)

@@ -11,6 +11,7 @@ from pytest_rmqha.backends.servers import addresses, backend
 from pytest_rmqha.backends.servers.collect import drift, programs, survey
 from pytest_rmqha.backends.servers.safety.proposal import propose
 from pytest_rmqha.backends.servers.ssh import ssh
+from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.execution.lifecycle import load_files, read_settings
@@ -210,7 +211,7 @@ def test_silent_host_gets_fewer_attempts_than_ufw_allows(tmp_path, monkeypatch):
     connection = ssh.SshConnection(SshAccess(ssh="198.18.0.1"))
     for second in range(31):
         monkeypatch.setattr(ssh, "now", lambda second=second: float(second))
-        with pytest.raises(ssh.Unreachable, match="Connection refused"):
+        with pytest.raises(Unreachable, match="Connection refused"):
             connection.run("true")
 
     assert len((tmp_path / "calls").read_text().splitlines()) == 4

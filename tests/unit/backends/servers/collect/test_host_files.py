@@ -7,7 +7,8 @@ import pytest
 
 from pytest_rmqha.backends.clients.commands import ExecResult
 from pytest_rmqha.backends.servers.collect import collect, host_files
-from pytest_rmqha.backends.servers.collect.survey import Program, Survey
+from pytest_rmqha.backends.servers.collect.programs import Program
+from pytest_rmqha.backends.servers.collect.survey import Survey
 from pytest_rmqha.backends.servers.ssh import remote_files
 from pytest_rmqha.importers.collected_model import SshAccess
 from tests.support.doubles.fake_servers import BROKERS, encode, make_broker

@@ -5,7 +5,7 @@ import pytest
 from pytest_rmqha.backends.servers import backend
 from pytest_rmqha.backends.servers.collect import processes, programs
 from pytest_rmqha.backends.servers.collect.survey import on_each, read_broker_facts, require_one_cluster, survey_host
-from pytest_rmqha.backends.servers.ssh.ssh import Unreachable
+from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from tests.support.doubles.fake_servers import FakeConnection, make_broker
 

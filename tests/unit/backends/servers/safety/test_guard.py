@@ -9,7 +9,7 @@ from pytest_rmqha.backends.servers import management_agent
 from pytest_rmqha.backends.servers.collect.processes import PROCESSES_SCRIPT
 from pytest_rmqha.backends.servers.safety.footprint.standby import STATE_CHANGES_SCRIPT
 from pytest_rmqha.backends.servers.safety.guard import ServerGuard
-from pytest_rmqha.backends.servers.ssh.ssh import Unreachable
+from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.backends.servers.safety.own_objects import OWN_PATH
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.backends.servers.ssh.ssh import Unreachable
+from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import seconds

@@ -6,7 +6,8 @@ import shutil
 
 import pytest
 
-from pytest_rmqha.backends.servers.ssh.ssh import SshConnection, Unreachable
+from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable
+from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.importers.collected_model import SshAccess
 from tests.support.doubles.fake_servers import install_program

@@ -6,7 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from pytest_rmqha.backends.servers.load_host import LoadHost
-from pytest_rmqha.backends.servers.ssh.ssh import SshConnection, Unreachable
+from pytest_rmqha.backends.servers.ssh.shell_protocol import Unreachable
+from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.importers.collected_model import SshAccess
 from tests.support import sshd

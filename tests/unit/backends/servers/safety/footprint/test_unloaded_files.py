@@ -4,9 +4,10 @@ import pytest
 
 from pytest_rmqha.backends.servers import backend
 from pytest_rmqha.backends.servers.collect import collect
+from pytest_rmqha.backends.servers.collect.programs import Program
 from pytest_rmqha.backends.servers.collect.substitutes import KEY_REMOVED
-from pytest_rmqha.backends.servers.collect.survey import Program
 from pytest_rmqha.backends.servers.safety.footprint import unloaded_files
+from pytest_rmqha.backends.servers.ssh.remote_files import RemoteFile
 from pytest_rmqha.errors import UserInputError
 from tests.support.doubles.fake_servers import make_broker
 from tests.support.inputs.collected_servers import CONF, read_fake_servers
@@ -45,7 +46,7 @@ def test_only_files_newer_than_their_program_are_refused(monkeypatch, tmp_path):
 def test_only_files_that_a_program_reads_once_count(name, content, is_unloaded):
     host = make_broker("mq1").survey
     host.programs |= dict.fromkeys(("haproxy", "keepalived"), Program("it.service", 1000, ()))
-    settings = collect.RemoteFile(b"# see /etc/hosts\nbind *:5671 ssl crt /etc/ssl/private/edge.pem")
-    files = {"mq1/etc/haproxy/haproxy.cfg": settings, name: collect.RemoteFile(content, changed=1100)}
+    settings = RemoteFile(b"# see /etc/hosts\nbind *:5671 ssl crt /etc/ssl/private/edge.pem")
+    files = {"mq1/etc/haproxy/haproxy.cfg": settings, name: RemoteFile(content, changed=1100)}
 
     assert any(unloaded_files.describe_unloaded_files(host, files)) == is_unloaded

@@ -3,8 +3,10 @@
 import pytest
 from pydantic import TypeAdapter
 
+from pytest_rmqha.base.masking import known
 from pytest_rmqha.model.findings.difference import Effect
 from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption, StoredAsMissingPart
+from tests.support.manifests import manifest, parse, scenario
 
 ASSUMPTION = {
     "kind": "user",
@@ -59,3 +61,15 @@ def test_missing_part_keeps_its_form_and_makes_a_run_incomplete():
 
     assert difference.effect is Effect.INCOMPLETE
     assert adapter.dump_python(difference, mode="json", exclude_defaults=True) == stored
+
+
+def test_masking_reaches_the_differences_of_a_manifest():
+    secret = "Zq7hunter2Zq7"
+    part = {"kind": "file", "name": f"/etc/{secret}", "version": "", "location": {"file": "a.conf", "fix": secret}}
+    assumption = ASSUMPTION | {"text": f"it logs in with {secret}", "command": f"login {secret}"}
+    run = parse(manifest("a", scenario("test_a"), format=3, missing_parts=[part], unconfirmed=[assumption]))
+    assert str(run.as_dict()).count(secret) >= 4
+
+    known.learn([secret])
+
+    assert secret not in str(known.masked_data(run.as_dict()))

@@ -1,4 +1,4 @@
-"""Chapter 7, balancers and VIP: the VIP fails over once, to one holder, and health checks follow the brokers.
+"""Balancers and VIP: the VIP fails over once, to one holder, and health checks follow the brokers.
 
 The *holder* is the balancer that has the VIP. The *master* has the higher VRRP priority, and *preempts* if it takes
 the VIP back on its return. A *server* is a broker's entry in an HAProxy backend. A time of infinity means never.

@@ -1,4 +1,4 @@
-"""Chapter 7, monitoring: logins, statistics pages and logs while a broker and then HAProxy are killed and return.
+"""Monitoring: logins, statistics pages and logs while a broker and then HAProxy are killed and return.
 
 All tests judge one experiment, which takes a snapshot in each phase. Among them are BEFORE any fault, while the broker
 is DEAD, when it is BACK, and when the VIP has MOVED away from the killed HAProxy.

@@ -1,4 +1,4 @@
-"""Chapter 7, balancers and VIP: a reload of HAProxy, and an outage of every proxy at once."""
+"""Balancers and VIP: a reload of HAProxy, and an outage of every proxy at once."""
 
 import math
 from functools import partial

@@ -1,4 +1,4 @@
-"""Chapter 9, combined faults: a random campaign (``--rmq-campaign``), and a replayed schedule (``--rmq-replay``)."""
+"""Combined faults: a random campaign (``--rmq-campaign``), and a replayed schedule (``--rmq-replay``)."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Chapter 8, clients: what a client can rely on, and what it must handle itself."""
+"""Clients: what a client can rely on, and what it must handle itself."""
 
 import dataclasses
 import math

@@ -1,4 +1,4 @@
-"""Chapter 8, clients: dead-lettering during a partition."""
+"""Clients: dead-lettering during a partition."""
 
 from __future__ import annotations
 

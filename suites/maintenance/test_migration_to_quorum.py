@@ -1,4 +1,4 @@
-"""Chapter 6, planned maintenance: moving from mirrored queues to quorum queues (docs/from-mirrored-to-quorum.md)."""
+"""Planned maintenance: moving from mirrored queues to quorum queues (docs/from-mirrored-to-quorum.md)."""
 
 from __future__ import annotations
 

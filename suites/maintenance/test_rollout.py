@@ -1,4 +1,4 @@
-"""Chapter 6, planned maintenance: the rollout of a change to the running stack (``--rmq-rollout``).
+"""Planned maintenance: the rollout of a change to the running stack (``--rmq-rollout``).
 
 One experiment makes two passes: ``forward`` applies the new files step by step, and ``back`` restores the old ones.
 Each step is *held* for a while, so that a timer in the new files can expire before the next step begins.

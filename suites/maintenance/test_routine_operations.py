@@ -1,4 +1,4 @@
-"""Chapter 6, planned maintenance: routine operations on the brokers under load."""
+"""Planned maintenance: routine operations on the brokers under load."""
 
 from collections.abc import Mapping, Sequence
 

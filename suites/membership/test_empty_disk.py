@@ -1,4 +1,4 @@
-"""Chapter 5, membership: a broker returns with an empty disk, and its peers have not been told to forget it."""
+"""Membership: a broker returns with an empty disk, and its peers have not been told to forget it."""
 
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Chapter 5, membership and metadata: every node must agree on both after a fault."""
+"""Membership and metadata: every node must agree on both after a fault."""
 
 import contextlib
 import re

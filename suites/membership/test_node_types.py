@@ -1,4 +1,4 @@
-"""Chapter 5 on clusters with RAM nodes (``3node-ram``, ``2disc1ram``): the roles and limits of disc and RAM nodes.
+"""Clusters with RAM nodes (``3node-ram``, ``2disc1ram``): the roles and limits of disc and RAM nodes.
 
 RAM nodes keep definitions only in memory, so the cluster restarts from what a disc node last wrote, and a RAM node
 cannot boot alone. A change of type resets the node.

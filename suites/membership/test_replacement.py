@@ -1,4 +1,4 @@
-"""Chapter 5, membership: a dead broker is replaced by a blank one under load."""
+"""Membership: a dead broker is replaced by a blank one under load."""
 
 from collections.abc import Mapping
 from dataclasses import replace

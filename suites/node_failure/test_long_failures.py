@@ -1,4 +1,4 @@
-"""Chapter 1, node failure: a majority of the brokers is killed, or one is frozen until its peers give it up."""
+"""Node failure: a majority of the brokers is killed, or one is frozen until its peers give it up."""
 
 import dataclasses
 import math

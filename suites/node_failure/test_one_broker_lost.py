@@ -1,4 +1,4 @@
-"""Chapter 1, node failure: the effect on queues and clients when one broker is killed, stopped or frozen.
+"""Node failure: the effect on queues and clients when one broker is killed, stopped or frozen.
 
 The *victim* is the broker that fails, and the *keeper* one that keeps running. A queue's *home* is the broker on which
 it is declared. The standard workload uses two queues, ``ha.load`` and ``quorum.load``.

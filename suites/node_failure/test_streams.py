@@ -1,4 +1,4 @@
-"""Chapter 1, node failure: streams, consumed over AMQP 0-9-1 by offset."""
+"""Node failure: streams, consumed over AMQP 0-9-1 by offset."""
 
 from typing import Any
 

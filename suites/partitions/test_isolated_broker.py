@@ -1,4 +1,4 @@
-"""Chapter 3, partitions: links between brokers are cut cleanly (connections close) or silently (traffic is lost).
+"""Partitions: links between brokers are cut cleanly (connections close) or silently (traffic is lost).
 
 A *pinned* publisher connects directly to one broker and stays there. The *victim* is the broker that is cut off, and
 the *keeper* one that stays in the majority. A time of infinity means that the awaited event did not happen.

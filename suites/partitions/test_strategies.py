@@ -1,4 +1,4 @@
-"""Chapter 3: the cost of partition handling strategies other than ``pause_minority``."""
+"""The cost of partition handling strategies other than ``pause_minority``."""
 
 from __future__ import annotations
 

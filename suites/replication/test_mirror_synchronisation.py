@@ -1,4 +1,4 @@
-"""Chapter 2, mirror synchronisation. Scenarios that do not depend on mirroring also cover quorum queues."""
+"""Mirror synchronisation. Scenarios that do not depend on mirroring also cover quorum queues."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,4 +1,4 @@
-"""Chapter 2, promotion: without a synchronised mirror, the policy chooses between loss and unavailability.
+"""Promotion: without a synchronised mirror, the policy chooses between loss and unavailability.
 
 A mirror added to a non-empty queue stays unsynchronised under manual synchronisation, so no restart is needed.
 """

@@ -1,4 +1,4 @@
-"""Chapter 9, disks: a broker's disk fills up, is full, or stalls."""
+"""Disks: a broker's disk fills up, is full, or stalls."""
 
 from dataclasses import replace
 

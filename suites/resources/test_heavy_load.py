@@ -1,4 +1,4 @@
-"""Chapter 9, load: a large backlog, and many clients that reconnect at once."""
+"""Load: a large backlog, and many clients that reconnect at once."""
 
 import math
 import re

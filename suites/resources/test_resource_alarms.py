@@ -1,4 +1,4 @@
-"""Chapter 9, resources: the effect of one broker's resource alarm on every client."""
+"""Resources: the effect of one broker's resource alarm on every client."""
 
 import contextlib
 from collections.abc import Iterator

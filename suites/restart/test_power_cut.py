@@ -1,4 +1,4 @@
-"""Chapter 4, power cuts: a host stops at once, and its disk loses every write that was not synced.
+"""Power cuts: a host stops at once, and its disk loses every write that was not synced.
 
 A *target* is a queue to which the load can publish. Targets of one *kind* are defined alike, so one stands for all.
 """

@@ -1,4 +1,4 @@
-"""Chapter 4, manual recovery: what an operator can do if the cluster does not restart, and at what cost."""
+"""Manual recovery: what an operator can do if the cluster does not restart, and at what cost."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""Chapter 4 on the ``1node`` topology: what a single broker retains across a stop, a kill, stop_app and a restart."""
+"""The ``1node`` topology: what a single broker retains across a stop, a kill, stop_app and a restart."""
 
 from collections.abc import Callable
 

@@ -1,4 +1,4 @@
-"""Chapter 4, cluster restart: every broker goes down, and they are started in a given order."""
+"""Cluster restart: every broker goes down, and they are started in a given order."""
 
 import pytest
 

@@ -21,6 +21,7 @@ from pytest_rmqha.testing import (
     format_count,
     format_list,
     mark_time_limit,
+    require_testable,
     with_grace,
 )
 from pytest_rmqha.testing.checks import IgnoredSetting
@@ -340,3 +341,9 @@ class QueueChecks:
     @property
     def _loss(self) -> QueueLoss:
         return QueueLoss(self.stack, self.loss_symptom)
+
+
+def require_judged(unjudged: Sequence[Note]) -> None:
+    """Leave the test undecided if some of the user's queues could not be judged."""
+    reasons = [f"{format_list(note.names)} could not be judged: {note.text}" for note in unjudged]
+    require_testable(not unjudged, "; ".join(reasons))

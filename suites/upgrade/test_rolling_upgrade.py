@@ -1,4 +1,4 @@
-"""Chapter 6, planned maintenance: the rehearsal of an upgrade (``rmqha upgrade``, ``--rmq-upgrade-to``).
+"""Planned maintenance: the rehearsal of an upgrade (``rmqha upgrade``, ``--rmq-upgrade-to``).
 
 One experiment takes all steps. One test reports each step, and another the upgrade as a whole.
 See https://www.rabbitmq.com/docs/rolling-upgrade and docs/upgrading.md.

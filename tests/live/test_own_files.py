@@ -19,7 +19,10 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 OWN = ROOT / "examples" / "own-files"
 WHOLE_RUN = 600.0
-CHOSEN = "test_healthy_stack.py"
+CHOSEN = (
+    "test_healthy_stack.py or test_every_amqp_port or test_queue_failover.py or test_proxy_failover.py"
+    " or test_idle_clients.py or test_objects_after_faults.py"
+)
 SPARE = "vrrp_instance spare {\n interface em9\n virtual_router_id 88\n virtual_ipaddress {\n 198.18.40.47\n }\n}\n"
 
 

@@ -105,13 +105,13 @@ def refuse_connections(stack):
 
 
 def keep_vip(how, stack):
-    suite = importlib.import_module("suites.general.test_healthy_stack")
+    suite = importlib.import_module("suites.general.test_proxy_failover")
     takeover = Mock(how=suite.TakeoverCause(how), successors=["lb2"], taken_after=None)
     return next(suite.check_takeover(takeover, seconds(10), stack.diagnose))
 
 
 def stall_without_leader(name, stack):
-    suite = importlib.import_module("suites.general.test_healthy_stack")
+    suite = importlib.import_module("suites.general.test_queue_failover")
     queue = stack.queues[name]
     kill = SimpleNamespace(leaderless=[queue], led_after={queue: None}, messages=())
     return suite.choose_diagnoser(kill, suite.QueueChecks(stack), stack.diagnose)(Symptom.DEAD_BROKER)

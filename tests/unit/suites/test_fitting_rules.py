@@ -66,7 +66,7 @@ def test_check_that_never_failed_on_an_isolated_broker_is_not_too_slow(monkeypat
     ],
 )
 def test_advert_int_is_blamed_only_if_the_standby_waits_for_it(tmp_path, how, track, version, is_blamed):
-    suite = importlib.import_module("suites.general.test_healthy_stack")
+    suite = importlib.import_module("suites.general.test_proxy_failover")
     file = tmp_path / "keepalived.conf"
     file.write_text(on_both_balancers("advert_int 2", f"version {version}", track=track)["lb1/keepalived.conf"])
     member = MemberFiles([read_file(file, "/etc/keepalived/keepalived.conf")], "lb1")

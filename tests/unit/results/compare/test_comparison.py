@@ -255,3 +255,19 @@ def test_bad_input_is_reported_once(tmp_path: Path, capsys: pytest.CaptureFixtur
         output = capsys.readouterr()
         assert output.err.startswith(expected)
         assert (output.out, output.err.count("\n")) == ("", 1)
+
+
+def test_tests_are_paired_although_their_file_has_moved(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    def compare_with(file: str) -> tuple[int, list[str]]:
+        record = failing_with_loss(3)
+        record["verdicts"] = [*record["verdicts"], stalled(6.3)]
+        before = record | {"nodeid": f"{file}::test_kill"}
+        now = record | {"nodeid": "suites/node_failure/test_one_broker_lost.py::test_kill"}
+        reports = tmp_path / Path(file).stem
+        runs = [write_run(reports, old_manifest("before", before)), write_run(reports, old_manifest("now", now))]
+        code, lines = compare(capsys, *runs)
+        return code, [line.replace(str(reports), "") for line in lines]
+
+    in_place = compare_with("suites/node_failure/test_one_broker_lost.py")
+
+    assert compare_with("suites/test_1_node_failure.py") == in_place

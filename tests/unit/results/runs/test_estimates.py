@@ -116,3 +116,10 @@ def test_earlier_run_is_ignored_if_the_test_that_ran_the_experiment_did_not_appl
     run = manifest("earlier", scenario("b", seconds=0.01), left_out=left_out)
 
     assert estimate_from(run, declared=12) == Estimate(12, "declared")
+
+
+@pytest.mark.parametrize(("folder", "source"), [("suites", "measured in old"), ("tests", "default")])
+def test_only_a_shipped_test_keeps_its_duration_when_its_file_moves(folder: str, source: str) -> None:
+    run = manifest("old", scenario(f"{folder}/test_1_node_failure.py::test_kill"))
+
+    assert estimate_from(run, nodeids=(f"{folder}/node_failure/test_kill.py::test_kill",)).source == source

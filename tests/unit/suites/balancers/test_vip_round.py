@@ -270,7 +270,7 @@ def test_failed_round_has_the_same_subjects_whoever_holds_the_vip_first(suite, s
     vip_round = start_round(balancers.stage)
     vip_round.try_each_balancer()
 
-    check_takeover = suite("suites.general.test_healthy_stack").check_takeover
+    check_takeover = suite("suites.general.test_proxy_failover").check_takeover
     failed = set()
     for turn in vip_round.turns:
         for verdict in check_takeover(turn, seconds(10), lambda *_, host=None: None):

@@ -80,7 +80,7 @@ class ProxiedLoad:
 
 
 def judge_kill(suite: Any, load: ProxiedLoad) -> Any:
-    return suite("suites.general.test_healthy_stack").kill_proxy_and_check(
+    return suite("suites.general.test_proxy_failover").kill_proxy_and_check(
         load.stage, load, load.stage.entry_proxies[0]
     )
 

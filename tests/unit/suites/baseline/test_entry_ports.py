@@ -121,7 +121,7 @@ def checks(monkeypatch):
 
 def run(checks, stack):
     scenario = importlib.import_module(
-        "suites.general.test_healthy_stack"
+        "suites.general.test_entry_ports"
     ).test_every_amqp_port_serves_clients_while_each_broker_is_down
     notes = []
     with recording() as verdicts, contextlib.suppress(InvariantNotUpheld):

@@ -168,7 +168,7 @@ def test_further_amqp_port_with_a_gap_is_undecided(tmp_path, monkeypatch):
     stage = stage_with(tmp_path, (file, "", text.replace("bind :5672", "bind :5673")))
     ports = try_ports(stage, monkeypatch, ClientProtocol.MQTT, 1883)
     ports.plugins.dead.clear()
-    promise = suite("suites.general.test_healthy_stack").test_every_amqp_port_serves_clients_while_each_broker_is_down
+    promise = suite("suites.general.test_entry_ports").test_every_amqp_port_serves_clients_while_each_broker_is_down
 
     with pytest.raises(GapInCopy):
         promise(lambda _: ports, lambda *_: None)

@@ -25,7 +25,7 @@ def test_queue_is_listed_as_not_tested_unless_the_agreement_covers_it():
 
 
 def test_loss_of_a_home_node_is_undecided():
-    promises = importlib.import_module("suites.general.test_healthy_stack")
+    promises = importlib.import_module("suites.general.test_queue_failover")
 
     with pytest.raises(UnsupportedSetting, match=REASON):
         promises.require_every_kind(SimpleNamespace(plan=PLAN, skipped=()))

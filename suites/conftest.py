@@ -23,7 +23,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Put the folders in the order of their subjects, where pytest has sorted them by name. Other tests stay."""
     positions = [position for position, item in enumerate(items) if item.path.is_relative_to(FOLDER)]
     own_items = [items[position] for position in positions]
-    own_items.sort(key=lambda item: rank_subject(item.nodeid))
+    own_items.sort(key=lambda item: rank_subject(str(item.path)))
     for position, item in zip(positions, own_items, strict=True):
         items[position] = item
 

@@ -215,9 +215,9 @@ def order(name: str) -> tuple[str, int]:
     return prefix, int(number or 0)
 
 
-def rank_subject(nodeid: str) -> int:
-    """Return the position in ``SUBJECTS`` of the folder that holds a test. Any other folder comes after them."""
-    file, _, _ = nodeid.partition("::")
+def rank_subject(test: str) -> int:
+    """Return the position in ``SUBJECTS`` of the folder in a test's path or node id. Any other folder comes last."""
+    file, _, _ = test.partition("::")
     folder = Path(file).parent.name
     return list(SUBJECTS).index(folder) if folder in SUBJECTS else len(SUBJECTS)
 

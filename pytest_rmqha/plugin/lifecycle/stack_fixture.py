@@ -1,4 +1,7 @@
-"""The session's stack: started for the first scenario that needs it, and removed or kept at the end."""
+"""The session's stack: started for the first scenario that needs it, and removed or kept at the end.
+
+``testing.run`` may import this plugin before pytest loads it. This word prevents a warning: PYTEST_DONT_REWRITE
+"""
 
 from __future__ import annotations
 

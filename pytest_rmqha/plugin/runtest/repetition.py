@@ -2,6 +2,8 @@
 
 A shared experiment is a function, which is called again. A test with a lease of its own is run again with new
 fixtures, within the phase in which it failed, so that pytest and its other plugins see one result.
+
+``testing.run`` may import this plugin before pytest loads it. This word prevents a warning: PYTEST_DONT_REWRITE
 """
 
 from __future__ import annotations

@@ -7,6 +7,8 @@ A *lease* lends out the healthy stack as a ``Stage``. When it ends, it heals all
 1. ``end_lease_afterwards`` ends the test's own lease, and chooses between the test's error and the lease's.
 2. ``_run_test`` saves the evidence of a failure, or deselects a test whose fault was withheld.
 3. ``judge_safety_afterwards`` adds the safety checks to the result.
+
+``testing.run`` may import this plugin before pytest loads it. This word prevents a warning: PYTEST_DONT_REWRITE
 """
 
 from __future__ import annotations

@@ -107,7 +107,7 @@ def test_brokers_on_one_host_are_lost_together(tmp_path, brokers, sharing, reaso
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("options", [(), ("-k", "killed")])
+@pytest.mark.parametrize("options", [(), ("-k", "test_single_broker.py")])
 def test_the_plan_predicts_the_failure_whatever_is_selected(tmp_path, options):
     result = run_in_checkout(
         tmp_path, "suites/", f"--rmq-deployment={write_deployment(tmp_path, 1)}", "--rmq-plan", *options

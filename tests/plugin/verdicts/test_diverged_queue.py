@@ -22,7 +22,7 @@ from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.plugin.runtest import stage_fixture
 from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from pytest_rmqha.testing import Symptom, build_safety_checkers, check, verify
-from pytest_rmqha.testing.checks import make_diagnoser
+from pytest_rmqha.scenarios.checks import make_diagnoser
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 from tests.support.doubles.fake_publishing import publish
 from tests.support.inputs.diverged_queue import FORMER_LEADER_LOG

@@ -22,6 +22,7 @@ IN_OWN_PLACES = {
         "backends/servers/ssh/ssh.py",
         "importers/refusals/completion.py",
         "plugin/parallel/worker.py",
+        "upgrade/rehearsal/script_process.py",
     ),
     "a folder that the command has just created": (
         "backends/common/evidence.py",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from importlib.metadata import version
 
@@ -100,9 +100,14 @@ def _read_build_context(role: str) -> dict[str, bytes]:
 
 
 def image_specs(
-    series: str, overrides: Mapping[str, str], *, official: bool = False, haproxy: str = ""
+    series: str,
+    overrides: Mapping[str, str],
+    *,
+    official: bool = False,
+    haproxy: str = "",
+    roles: Sequence[str] = ROLES,
 ) -> tuple[ImageSpec, ...]:
-    """Return the four images of a release series. ``overrides`` maps a role to a user-supplied image.
+    """Return the images of these roles for a release series. ``overrides`` maps a role to a user-supplied image.
 
     With ``official``, the broker's is the official image even if Debian packages the series. With a version of
     ``haproxy``, the balancer's is the one with the nearest HAProxy.
@@ -113,7 +118,7 @@ def image_specs(
     series_by_role = dict.fromkeys(ROLES, series)
     if haproxy and "balancer" not in overrides:
         series_by_role["balancer"] = SERIES_BY_HAPROXY[list_nearest(haproxy)[0]]
-    return tuple(_specify_image(role, series_by_role[role], overrides.get(role), official=official) for role in ROLES)
+    return tuple(_specify_image(role, series_by_role[role], overrides.get(role), official=official) for role in roles)
 
 
 def specify_balancer(haproxy_series: str) -> ImageSpec:

@@ -28,7 +28,7 @@ from pytest_rmqha.model.releases.series import (
 )
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings import exported
-from pytest_rmqha.settings.image_spec import ImageSpec, image_specs
+from pytest_rmqha.settings.image_spec import ROLES, ImageSpec, image_specs
 from pytest_rmqha.settings.options import OPTIONS as OPTIONS
 from pytest_rmqha.settings.options import PROFILES as PROFILES
 from pytest_rmqha.settings.options import Option as Option
@@ -542,11 +542,11 @@ def image_overrides(settings: Settings, topology: Topology) -> dict[str, str]:
     return dict(topology.images) | _get_option_images(settings)
 
 
-def list_image_specs(settings: Settings, topology: Topology) -> tuple[ImageSpec, ...]:
-    """Return the images of the stack. The release series must be resolved."""
+def list_image_specs(settings: Settings, topology: Topology, roles: Sequence[str] = ROLES) -> tuple[ImageSpec, ...]:
+    """Return the stack's images for these roles. The release series must be resolved."""
     overrides = image_overrides(settings, topology)
     is_official = settings.uses_official_image
-    return image_specs(settings.version, overrides, official=is_official, haproxy=topology.haproxy_version)
+    return image_specs(settings.version, overrides, official=is_official, haproxy=topology.haproxy_version, roles=roles)
 
 
 def list_compose_images(settings: Settings, topology: Topology) -> list[tuple[str, str]]:

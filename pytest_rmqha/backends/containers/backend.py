@@ -122,7 +122,7 @@ def pull_official_image(
     if settings.uses_official_image or settings.reuse or not is_preferred:
         return settings
     with_official = replace(settings, uses_official_image=True)
-    specs = [spec for spec in list_image_specs(with_official, topology) if spec.role == "broker"]
+    specs = list_image_specs(with_official, topology, roles=["broker"])
     try:
         image_store.ensure(specs, registry=registry, say=say)
     except (UserInputError, ToolFailed):  # the puller has reported the reason

@@ -312,6 +312,7 @@ def list_pytest_arguments(line: CommandLine, settings: Settings, *, reports: boo
         arguments.append("--assert=plain")  # no test runs, and pytest's import hook is slow
     if settings.plan and has_only_own_options(line) and not may_add_tests(line):
         arguments += ["-p", "no:hypothesispytest"]  # where it is installed, it imports Hypothesis in every session
+        arguments += ["-p", "no:unraisableexception"]  # it collects all garbage at the end, for the sake of the tests
     if reports:
         arguments.append(f"--junitxml={settings.reports / 'junit.xml'}")
         if not any(word.startswith("--alluredir") for word in line.other_words):  # never clean a user-supplied folder

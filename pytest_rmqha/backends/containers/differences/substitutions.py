@@ -90,7 +90,8 @@ def list_assumptions_as_run(files: Configuration, settings: Settings) -> list[Di
 
 
 def _specify_balancer(deployment: Deployment, settings: Settings) -> ImageSpec:
-    return next(spec for spec in list_image_specs(settings, deployment.topology) if spec.role == "balancer")
+    [spec] = list_image_specs(settings, deployment.topology, roles=["balancer"])
+    return spec
 
 
 def _describe_leftovers(files: Configuration, series: str) -> Iterator[str]:

@@ -53,7 +53,7 @@ def _permits_transient_queues(image: str) -> bool:
 
 def describe_broker_image(settings: Settings, topology: Topology, deployment: Deployment) -> Iterator[Difference]:
     """Yield a sentence for the choice of the image, and for each of its defaults that the run undoes."""
-    spec = next(spec for spec in list_image_specs(settings, topology) if spec.role == "broker")
+    [spec] = list_image_specs(settings, topology, roles=["broker"])
     packaged_series = find_packaged_series(spec.tag)
     # If Debian cannot provide the series, the official image gets the shipped tag. Only that one declares its version.
     is_relabelled = packaged_series is not None and bool(store.detect_version(spec.tag))

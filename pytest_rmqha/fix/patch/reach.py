@@ -23,7 +23,7 @@ from pytest_rmqha.rules.engine.rule import Certainty
 from pytest_rmqha.rules.engine.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.rules.engine.suspects import find_matches
 from pytest_rmqha.rules.keepalived.instance_inventory import InstanceInventory, Words, take_inventory
-from pytest_rmqha.rules.keepalived.tracked_checks import find_password_include, list_statements
+from pytest_rmqha.rules.keepalived.tracked_checks import find_password_include
 
 _STRICT_MODE = ("vrrp_strict", "strict_mode")
 _TRAFFIC_SETTINGS = ("garp_", "vrrp_garp_", "accept", "no_accept", *_STRICT_MODE)
@@ -205,7 +205,7 @@ def _check_moved_vip(change: _InstanceChange) -> Iterator[str]:
     context = change.context
     if _lacks_more_than_passwords(context):
         yield "it rests on a part of keepalived.conf that could not be read"
-    for partner in sorted(list_sync_partners(change.instance.name, list_statements(context))):
+    for partner in sorted(list_sync_partners(change.instance.name, context.keepalived.statements)):
         yield f"it also changes the VRRP instance {partner}"
     for command in change.new.notify_commands:
         if command.may_control_haproxy:
@@ -256,7 +256,7 @@ def _list_other_ports(change: _InstanceChange) -> Iterator[int]:
         server_ports = {server.port or bind.port for server in bind.servers}
         if is_on_vip and bind.port is not None and (bind.by_request or not server_ports <= broker_ports):
             yield bind.port
-    for statement in list_statements(context):
+    for statement in context.keepalived.statements:
         match statement.block[0].split() if statement.block else []:
             case ["virtual_server", address, port] if address in change.instance.vips and port.isdecimal():
                 if int(port) not in broker_ports:

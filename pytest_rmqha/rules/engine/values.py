@@ -18,7 +18,6 @@ from pytest_rmqha.formats.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.model.findings.known_failures import Extent
 from pytest_rmqha.rules.engine.parts import find_ports
 from pytest_rmqha.rules.engine.rule import MAIN_FILES, WHOLE_FILE, Match
-from pytest_rmqha.rules.keepalived.tracked_checks import list_statements
 
 _WORD = re.compile(r"[\w./-]+")
 """Matches a keyword, a name or a path, such as ``chk_haproxy`` or ``/etc/check.sh``."""
@@ -64,7 +63,7 @@ def _list_names(match: Match) -> Iterator[str]:
             section.name for section in context.sections if section.lines and section.lines[0].number == match.number
         ]
     else:
-        names += [statement.outer_name for statement in list_statements(context)]
+        names += [statement.outer_name for statement in context.keepalived.statements]
     return (name for name in names if name not in MAIN_FILES)
 
 

@@ -17,7 +17,6 @@ from pytest_rmqha.model.objectives import BROKER_FREEZE, BROKER_KILL, USUAL_BROK
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.rule import WHOLE_FILE, Match
 from pytest_rmqha.rules.keepalived.instance_inventory import TrackedCheck, take_inventory
-from pytest_rmqha.rules.keepalived.tracked_checks import list_statements
 
 _OTHER_SIGNS_OF_HEALTH = ("agent-check", "observe", "track", "healthcheck", "check-ssl", "ssl")
 """The options by which HAProxy may learn more about a server than its section's check shows."""
@@ -152,7 +151,7 @@ def list_tracked_checks(context: Context) -> Iterator[TrackedCheck]:
 
 
 def has_ipvs_reaction(context: Context) -> bool:
-    return any(statement.keyword in _REACTIONS_OF_IPVS for statement in list_statements(context))
+    return any(statement.keyword in _REACTIONS_OF_IPVS for statement in context.keepalived.statements)
 
 
 def keeps_vip_without_haproxy(match: Match) -> bool:

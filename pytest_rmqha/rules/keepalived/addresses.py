@@ -10,7 +10,6 @@ from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.examples import VIP, Example, keepalived_conf
 from pytest_rmqha.rules.engine.rule import Certainty, Place, always, finder_rule
-from pytest_rmqha.rules.keepalived.tracked_checks import list_statements
 
 ASSUMED_PREFIX_LENGTH = 22
 """Few subnets of servers are larger. It applies to a VIP that states none."""
@@ -31,7 +30,7 @@ def find_distant_vips(context: Context) -> Iterator[Place]:
     if not is_ipv4(address):
         return
     places = []
-    for statement in list_statements(context):
+    for statement in context.keepalived.statements:
         subnet = _parse_subnet(statement.keyword) if statement.inner_blocks == ("virtual_ipaddress",) else None
         if subnet is None:
             continue

@@ -11,7 +11,7 @@ from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.examples import Example, FileTexts, block, keepalived_conf
 from pytest_rmqha.rules.engine.rule import FIRST, Certainty, Place, always, finder_rule
-from pytest_rmqha.rules.keepalived.tracked_checks import get_system, list_serving_instances, list_statements
+from pytest_rmqha.rules.keepalived.tracked_checks import get_system, list_serving_instances
 
 _SCRIPT = r"\s*script\s"
 
@@ -45,7 +45,7 @@ def _tracking_process(name: str) -> FileTexts:
 )
 def find_processes_that_never_match(context: Context) -> Iterator[Place]:
     serving_names = _list_serving_names(context)
-    for tracked in read_tracked_processes(list_statements(context)):
+    for tracked in read_tracked_processes(context.keepalived.statements):
         if tracked.name not in serving_names:
             continue
         if tracked.process is None:
@@ -73,7 +73,7 @@ def find_broken_pidof(context: Context) -> Iterator[Place]:
     system = get_system(context)
     if not system.breaks_pidof:
         return
-    for check in list_pidof_checks(list_statements(context)):
+    for check in list_pidof_checks(context.keepalived.statements):
         if check.outer_name in _list_serving_names(context):
             detail = (
                 f"the check {check.outer_name} can never pass: keepalived {system.keepalived} on "
@@ -102,7 +102,7 @@ def find_disabled_checks(context: Context) -> Iterator[Place]:
     facts = context.stack.facts
     has_script_account = facts.script_accounts.get(context.member.address) if facts else None
     system = get_system(context)
-    for check in list_disabled_checks(list_statements(context), system, has_script_account):
+    for check in list_disabled_checks(context.keepalived.statements, system, has_script_account):
         if check.outer_name in _list_serving_names(context):
             detail = (
                 f"keepalived {system.keepalived} on {system.distribution} disables the check {check.outer_name}, "

@@ -39,7 +39,6 @@ from pytest_rmqha.rules.keepalived.tracked_checks import (
     list_checks,
     list_foreign_instances,
     list_serving_instances,
-    list_statements,
 )
 
 NEW_CHECK = "haproxy_answers"
@@ -78,7 +77,7 @@ def _list_balancers(match: Match) -> list[Context]:
 
 
 def _find_statement(match: Match) -> Statement:
-    for statement in list_statements(match.context):
+    for statement in match.context.keepalived.statements:
         if match.is_at(statement.line):
             return statement
     raise NotEditable("the setting is missing on one balancer")
@@ -233,7 +232,7 @@ def _tolerate_one_failure(check: ScriptCheck, context: Context) -> Iterator[Chan
     """Unlike the search for a process, a request can be slow. By default, a single failure moves the VIP."""
     fall = CHECK_TIMING["fall"]
     stated = []
-    for statement in list_statements(context):
+    for statement in context.keepalived.statements:
         if statement.outer_kind == "vrrp_script" and (statement.outer_name, statement.keyword) == (check.name, "fall"):
             stated.append(statement)
     if not stated:
@@ -269,7 +268,7 @@ def _define_check(command: str, instance: VrrpInstance, context: Context) -> Cha
 def _track(check: str, instances: Sequence[VrrpInstance], context: Context) -> Iterator[Change]:
     """Let the first instance track a check. Any others are in its sync group, and move with it."""
     instance = instances[0]
-    for statement in list_statements(context):
+    for statement in context.keepalived.statements:
         if statement.heading == instance.line and statement.inner_blocks == ("track_script",):
             line = statement.line
             if "{" in line.text or "}" in line.text:
@@ -480,7 +479,7 @@ def _list_bound_hosts(context: Context) -> set[str]:
 
 
 def _list_addresses(instance: VrrpInstance, block: str, context: Context) -> list[Statement]:
-    own = [statement for statement in list_statements(context) if statement.heading == instance.line]
+    own = [statement for statement in context.keepalived.statements if statement.heading == instance.line]
     return [statement for statement in own if statement.inner_blocks == (block,)]
 
 

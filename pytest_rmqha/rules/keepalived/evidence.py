@@ -19,7 +19,6 @@ from pytest_rmqha.rules.keepalived.tracked_checks import (
     SENDS_A_REQUEST,
     find_block,
     list_serving_instances,
-    list_statements,
 )
 
 _ENABLED = ("", "true", "on", "yes")
@@ -58,7 +57,7 @@ def concerns_tested_check(match: Match) -> bool:
 
 def drops_client_traffic(match: Match) -> bool:
     """Return whether RabbitMQ's VIP is concerned. ``vrrp_iptables`` without a chain may turn the firewall rules off."""
-    if any(statement.words == ("vrrp_iptables",) for statement in list_statements(match.context)):
+    if any(statement.words == ("vrrp_iptables",) for statement in match.context.keepalived.statements):
         return False
     lines = [instance.no_accept_line for instance in list_serving_instances(match.context)]
     return any(line is not None and match.is_at(line) for line in lines)
@@ -151,7 +150,7 @@ def serves_only_rabbitmq_unchecked(match: Match) -> bool:
     instance = _find_instance(match)
     if instance is None or not accepts_amqp_unchecked(match):
         return False
-    if any(statement.outer_kind == "virtual_server" for statement in list_statements(context)):
+    if any(statement.outer_kind == "virtual_server" for statement in context.keepalived.statements):
         return False
     ports = {*context.stack.amqp_ports, *context.stack.non_amqp_ports}
     has_no_other_use = all(bind.forwards_to(ports) for bind in _list_forwarding_binds(instance, context))
@@ -246,7 +245,7 @@ def _can_end_split_in_silence(match: Match) -> bool:
 def _announces_after_split(instance: VrrpInstance, context: Context) -> bool:
     """Return whether it sends a last advertisement when it yields, and answers one with gratuitous ARP."""
     settings = {}
-    for statement in list_statements(context):
+    for statement in context.keepalived.statements:
         if statement.outer_kind == "global_defs":
             settings[statement.keyword.removeprefix("vrrp_")] = " ".join(statement.words[1:])
     settings.update({keyword: setting.value for keyword, setting in instance.values.items()})

@@ -29,7 +29,7 @@ from pytest_rmqha.rules.keepalived.scripts.script_commands import (
     only_observe,
     only_report,
 )
-from pytest_rmqha.rules.keepalived.tracked_checks import get_system, list_statements
+from pytest_rmqha.rules.keepalived.tracked_checks import get_system
 
 Words = tuple[str, ...]
 
@@ -91,7 +91,7 @@ class InstanceInventory:
 
 
 def take_inventory(instance: VrrpInstance, context: Context) -> InstanceInventory:
-    statements = list_statements(context)
+    statements = context.keepalived.statements
     own = [statement for statement in statements if statement.heading == instance.line]
     own += find_sync_group(instance.name, statements)
     tracking = [statement for statement in own if _get_inner_block(statement) in TRACKING_BLOCKS]
@@ -120,7 +120,7 @@ def _is_other_weight(statement: Statement) -> bool:
 
 def _describe_check(name: str, instance: VrrpInstance, tracking: Sequence[Statement], context: Context) -> TrackedCheck:
     definition = []
-    for statement in list_statements(context):
+    for statement in context.keepalived.statements:
         if statement.outer_kind in CHECK_BLOCKS and statement.outer_name == name:
             definition.append(statement)
     own_tracking = [statement for statement in tracking if statement.keyword == name]

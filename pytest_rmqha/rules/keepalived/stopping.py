@@ -14,7 +14,7 @@ from pytest_rmqha.rules.engine.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, Certai
 from pytest_rmqha.rules.engine.searched_lines import select_lines
 from pytest_rmqha.rules.keepalived import evidence
 from pytest_rmqha.rules.keepalived.scripts.script_commands import build_stop_pattern
-from pytest_rmqha.rules.keepalived.tracked_checks import list_checks, list_statements
+from pytest_rmqha.rules.keepalived.tracked_checks import list_checks
 
 _STOPS_KEEPALIVED = re.compile(build_stop_pattern("keepalived"))
 _STOPS_HAPROXY = re.compile(build_stop_pattern("haproxy"))
@@ -29,7 +29,7 @@ _MESSAGE = re.compile(r"\b(?:echo|printf|logger)\b[^;&|]*")
 def _list_script_lines(context: Context) -> Iterator[Place]:
     """Yield the commands in keepalived.conf, and the lines of the scripts that they or other scripts may run."""
     tracked_commands = [check.command for check in list_checks(context) if check.tracked_by]
-    for statement in list_statements(context):
+    for statement in context.keepalived.statements:
         is_notify_command = statement.keyword.startswith("notify") and statement.keyword != "notify_stop"
         if is_notify_command or statement.line in tracked_commands:
             yield Place.at_line(statement.line)

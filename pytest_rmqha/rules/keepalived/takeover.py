@@ -46,7 +46,6 @@ from pytest_rmqha.rules.keepalived.tracked_checks import (
     ScriptCheck,
     decides_on_haproxy,
     list_checks,
-    list_statements,
 )
 from pytest_rmqha.rules.preflight.vrrp import KEEPALIVED_MANUAL
 
@@ -400,7 +399,7 @@ def find_missing_script_user(context: Context) -> Iterator[Place]:
 )
 def finds_only_other_processes(line: str, context: Context) -> bool:
     """Return whether the line is one of a tracked check, and nothing that is tracked may look at HAProxy."""
-    if any("track_process" in statement.inner_blocks for statement in list_statements(context)):
+    if any("track_process" in statement.inner_blocks for statement in context.keepalived.statements):
         return False
     tracked = [check for check in list_checks(context) if check.tracked_by]
     return any(line in check.lines for check in tracked) and all(map(_ignores_haproxy, tracked))

@@ -35,10 +35,6 @@ class ScriptCheck:
         return [self.command.text, *(text for script in self.scripts for _, text in script.bare_lines)]
 
 
-def list_statements(context: Context) -> list[Statement]:
-    return list(context.keepalived.statements)
-
-
 def get_system(context: Context) -> BalancerSystem:
     systems = context.stack.facts.systems if context.stack.facts else {}
     return systems.get(context.member.address, BalancerSystem())
@@ -46,14 +42,14 @@ def get_system(context: Context) -> BalancerSystem:
 
 def find_block(file: ConfigFile | None, number: int, context: Context) -> Statement | None:
     """Return a statement of the outermost block that has this line."""
-    for statement in reversed(list_statements(context)):
+    for statement in reversed(context.keepalived.statements):
         if statement.heading.number <= number and statement.heading.file == file:
             return statement
     return None
 
 
 def list_checks(context: Context) -> list[ScriptCheck]:
-    statements = list_statements(context)
+    statements = context.keepalived.statements
     tracking = [statement for statement in statements if statement.inner_blocks == ("track_script",)]
     checks = []
     for statement in statements:
@@ -80,7 +76,7 @@ def list_serving_instances(context: Context) -> list[VrrpInstance]:
     names = set()
     for instance in context.instances:
         if facts.vip in instance.vips:
-            names |= {instance.name, *list_sync_partners(instance.name, list_statements(context))}
+            names |= {instance.name, *list_sync_partners(instance.name, context.keepalived.statements)}
     return [instance for instance in context.instances if instance.name in names]
 
 

@@ -37,7 +37,6 @@ from pytest_rmqha.rules.keepalived.scripts.script_commands import (
     may_stop_keepalived,
     only_report,
 )
-from pytest_rmqha.rules.keepalived.tracked_checks import list_statements
 
 SCRIPT_SUFFIXES = (".sh", ".py")
 NOTIFY_KEYWORDS = ("notify", "notify_master", "notify_backup", "notify_fault", "notify_stop")
@@ -76,8 +75,8 @@ class BalancerScripts:
         return Context(stack, files.members[self.balancer.service])
 
     @cached_property
-    def statements(self) -> list[Statement]:
-        return list_statements(self._context)
+    def statements(self) -> Sequence[Statement]:
+        return self._context.keepalived.statements
 
     @cached_property
     def disabled_checks(self) -> list[Statement]:
@@ -93,7 +92,7 @@ class BalancerScripts:
                     tracked[check.name] = check
 
         calls = {}
-        for statement in list_statements(self._context):
+        for statement in self._context.keepalived.statements:
             is_command = statement.outer_kind in CHECK_BLOCKS and statement.keyword in ("script", "process")
             if is_command and statement.outer_name in tracked:
                 calls[statement.outer_name] = self._describe(statement, tracked[statement.outer_name])
@@ -101,7 +100,7 @@ class BalancerScripts:
 
     @cached_property
     def notify_commands(self) -> list[ScriptCall]:
-        statements = list_statements(self._context)
+        statements = self._context.keepalived.statements
         return [self._describe(each) for each in statements if each.keyword in NOTIFY_KEYWORDS and each.argument]
 
     @property
@@ -207,7 +206,7 @@ class BalancerScripts:
 
     def _list_script_accounts(self) -> list[Account]:
         """Return the accounts as which the checks run. A notify command has its own."""
-        statements = [each for each in list_statements(self._context) if each.keyword in ("script_user", "user")]
+        statements = [each for each in self._context.keepalived.statements if each.keyword in ("script_user", "user")]
         lines = {(statement.line.file, statement.line.number) for statement in statements}
         named = [each for each in list_named_accounts(self._context.files) if (each.file, each.line) in lines]
         return list(dict.fromkeys(Account(each.name, each.is_group) for each in named))

@@ -14,8 +14,8 @@ from pytest_rmqha.base.text.advice import (
     Draft,
     advise,
 )
-from pytest_rmqha.model.releases import KHEPRI
-from pytest_rmqha.model.releases.series import KHEPRI_FLAG, MNESIA
+from pytest_rmqha.model.releases import KHEPRI, MNESIA
+from pytest_rmqha.model.releases.series import KHEPRI_FLAG
 
 FILE_NAME = "rmqha.yaml"
 ANY_SERVICE = "SERVICE"

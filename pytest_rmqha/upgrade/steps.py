@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from pytest_rmqha.model import releases
-from pytest_rmqha.model.releases import KHEPRI
-from pytest_rmqha.model.releases.series import MNESIA, Series
+from pytest_rmqha.model.releases import KHEPRI, MNESIA
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.releases.upgrades import find_upgrade_path
 
 # Typical seconds on two slow cores, for the plan.

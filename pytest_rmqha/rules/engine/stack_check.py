@@ -16,7 +16,8 @@ from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, get_member
 from pytest_rmqha.formats.findings import ERROR, WARNING, Finding, FindingKind, make_finding
 from pytest_rmqha.model.findings.severity import Severity
-from pytest_rmqha.model.releases.series import MNESIA, Series
+from pytest_rmqha.model.releases import MNESIA
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import HAPROXY, Topology
 from pytest_rmqha.rules.catalogue import RULES_BY_ID, WARNING_RULES
 from pytest_rmqha.rules.definitions.import_problems import list_import_problems

@@ -8,7 +8,7 @@ import re
 
 from pytest_rmqha.formats.definitions.definitions import Entry
 from pytest_rmqha.formats.rabbitmq.broker_environment import get_variable
-from pytest_rmqha.model.releases.series import MNESIA
+from pytest_rmqha.model.releases import MNESIA
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.rule import START_SCRIPTS, Match
 from pytest_rmqha.rules.engine.stack_context import GUEST

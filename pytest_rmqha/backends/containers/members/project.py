@@ -14,7 +14,8 @@ from typing import Any
 
 from pytest_rmqha.deployment.deployment import Service
 from pytest_rmqha.importers.compose.container_settings import PROJECT
-from pytest_rmqha.model.releases.series import KHEPRI_FLAG, MNESIA, Series
+from pytest_rmqha.model.releases import MNESIA
+from pytest_rmqha.model.releases.series import KHEPRI_FLAG, Series
 from pytest_rmqha.model.topology import Pairs, Topology
 from pytest_rmqha.stack.member import CLIENT as CLIENT_SERVICE
 

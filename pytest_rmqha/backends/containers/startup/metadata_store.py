@@ -5,8 +5,8 @@ from __future__ import annotations
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import StackNotUp, ToolFailed, UserInputError
-from pytest_rmqha.model.releases import KHEPRI
-from pytest_rmqha.model.releases.series import KHEPRI_FLAG, MNESIA
+from pytest_rmqha.model.releases import KHEPRI, MNESIA
+from pytest_rmqha.model.releases.series import KHEPRI_FLAG
 from pytest_rmqha.stack.node import Node
 
 

@@ -10,7 +10,7 @@ from pytest_rmqha.agreement.model import AgreementFile
 from pytest_rmqha.formats.yaml_models import build_schema
 from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, list_metrics
-from pytest_rmqha.plugin.collection.capabilities import CAPABILITIES
+from pytest_rmqha.plan.selection.capabilities import CAPABILITIES
 from pytest_rmqha.plugin.markers import MARKERS, describe_marker
 from pytest_rmqha.plugin.usage import PLAIN_MARKERS
 from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option

@@ -11,21 +11,23 @@ import json
 import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import fields, replace
+from datetime import date
 from itertools import product
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 
+from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.deployment import shipped
-from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.releases.series import SERIES, format_series
 from pytest_rmqha.model.releases.upgrades import PATHS
-from pytest_rmqha.plugin.collection.applicability import explain_deselection
-from pytest_rmqha.plugin.markers import MARKS, SEVERAL, Marks, rmq_scenario
+from pytest_rmqha.plan.inputs import Inputs
+from pytest_rmqha.plan.selection.applicability import explain_deselection
+from pytest_rmqha.plan.selection.tests import SEVERAL, Marks
+from pytest_rmqha.plugin.markers import MARKS, rmq_scenario
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.settings.settings import PROFILES, Settings, resolve
 
@@ -60,13 +62,6 @@ REQUESTED_BY = {
 }
 """For each requirement that no profile meets, what the user types to run its tests."""
 SERVERS_HEADING = "Only on the delivered servers"
-
-
-class ReferenceStack(NamedTuple):
-    """One shipped topology on one release series."""
-
-    settings: Settings
-    configuration: Configuration
 
 
 class Collector:
@@ -146,7 +141,7 @@ def format_record(scenario: catalogue.Scenario) -> str:
     return json.dumps(stated, ensure_ascii=False) + "\n"
 
 
-def load_reference_stack(topology: str, series: str) -> ReferenceStack:
+def load_reference_stack(topology: str, series: str) -> Inputs:
     """Load a stack with the options that select as many tests as possible."""
     options = {"topology": topology, "version": series, "profile": PROFILES[-1]}
     if PATHS[series]:
@@ -155,15 +150,21 @@ def load_reference_stack(topology: str, series: str) -> ReferenceStack:
     settings = resolve(lambda option: options.get(option.name), {}, lambda _: None, here=here, beside_ini=here)
     settings = replace(settings, app=Path("app.yaml"))  # selection asks only whether there is one
     configuration = load_configuration(settings, declared_topology(settings, with_docker=False))
-    return ReferenceStack(settings, configuration)
+    return Inputs(
+        settings=settings,
+        topology=configuration.topology,
+        files=configuration,
+        agreement=AgreementTerms(),
+        day=date.today(),
+    )
 
 
-def find_selecting_settings(marks: Marks, stacks: Sequence[ReferenceStack]) -> Iterator[Settings]:
+def find_selecting_settings(marks: Marks, stacks: Sequence[Inputs]) -> Iterator[Settings]:
     """Yield the settings of each stack on which a test with these markers can run."""
     stack_requirements = tuple(name for name in marks.requires if name not in ON_REQUEST)
     marks = replace(marks, requires=stack_requirements)
     for stack in stacks:
-        if not explain_deselection(marks, stack.settings, stack.configuration, {}):
+        if not explain_deselection(marks, stack, {}):
             yield stack.settings
 
 
@@ -197,7 +198,7 @@ def format_profile(marks: Marks) -> str:
     return " with ".join([marks.profile, *requests])
 
 
-def format_conditions(marks: Marks, stacks: Sequence[ReferenceStack]) -> str:
+def format_conditions(marks: Marks, stacks: Sequence[Inputs]) -> str:
     """Format the cells that follow the title, which say where a test runs."""
     selecting = list(find_selecting_settings(marks, stacks))
     kind = f"{marks.kind}, reference" if "reference" in marks.requires else marks.kind
@@ -206,9 +207,7 @@ def format_conditions(marks: Marks, stacks: Sequence[ReferenceStack]) -> str:
     return " | ".join([kind, format_profile(marks), topologies, versions, format_servers(marks)])
 
 
-def format_rows(
-    scenario: catalogue.Scenario, tests: Sequence[Marks], stacks: Sequence[ReferenceStack]
-) -> Iterator[str]:
+def format_rows(scenario: catalogue.Scenario, tests: Sequence[Marks], stacks: Sequence[Inputs]) -> Iterator[str]:
     """Yield a row for each distinct set of conditions. The first has the title, and the anchor that reports link to."""
     conditions = [format_conditions(marks, stacks) for marks in tests if scenario.id in marks.ids]
     for index, cells in enumerate(dict.fromkeys(conditions)):
@@ -225,9 +224,7 @@ def find_heading(scenario: catalogue.Scenario, tests: Sequence[Marks]) -> str:
     return catalogue.CHAPTERS[scenario.chapter]
 
 
-def format_page(
-    declared: Sequence[catalogue.Scenario], tests: Sequence[pytest.Item], stacks: Sequence[ReferenceStack]
-) -> str:
+def format_page(declared: Sequence[catalogue.Scenario], tests: Sequence[pytest.Item], stacks: Sequence[Inputs]) -> str:
     marks = [test.stash[MARKS] for test in tests]
     scenarios = sorted(declared, key=lambda scenario: catalogue.order(scenario.id))
 

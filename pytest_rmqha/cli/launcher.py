@@ -189,9 +189,11 @@ def _read_result(config: pytest.Config) -> Manifest | None:
 def _fails_without_manifest(config: pytest.Config) -> bool:
     """Return whether a plan has a new defect, or a resumed run holds a failure and left no test to run."""
     from pytest_rmqha.plugin.collection import resumed_run
-    from pytest_rmqha.plugin.planning import known_failures
+    from pytest_rmqha.plugin.stash import get_forecast
+    from pytest_rmqha.results.verdict.exit_code import UNSAFE
 
-    return resumed_run.has_failed(config) or known_failures.fails_plan(config)
+    forecast = get_forecast(config)
+    return resumed_run.has_failed(config) or (forecast is not None and forecast.exit_code == UNSAFE)
 
 
 def _has_shown_requested_list(observer: _Observer, arguments: Sequence[str]) -> bool:

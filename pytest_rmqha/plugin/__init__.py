@@ -114,7 +114,6 @@ def _settle_selection(config: pytest.Config, collected: Sequence[pytest.Item], i
             collecting.cancel_plan(config)
         collecting.refuse_deployment_paths(config, collected)
         collecting.settle(config, items)
-        collecting.note_ordinary_tests(config, filter(usage.uses_plugin, items))
     activation.end_collection(config, items)
 
 

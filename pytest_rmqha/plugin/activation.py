@@ -22,6 +22,7 @@ from pytest_rmqha.plugin.unavailable import MARKER, StackUnavailable
 from pytest_rmqha.plugin.usage import (
     BY_RUNNING_TEST,
     FIXTURES_MODULE,
+    ITEMS,
     has_scenario_marker,
     is_own_session,
     is_plain_user,
@@ -34,8 +35,6 @@ HOOKS = "pytest_rmqha.plugin.hooks"
 MASKING_PLUGIN = "pytest_rmqha.plugin.output.masked_reports"
 IS_AUTO: pytest.StashKey[bool] = pytest.StashKey()
 """Set by ``-n auto``."""
-ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
-"""Set once the tests have been collected."""
 
 
 def has_orders(config: pytest.Config) -> bool:

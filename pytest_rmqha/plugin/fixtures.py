@@ -104,8 +104,8 @@ def rmq_budget(request: pytest.FixtureRequest) -> Budgets:
     "publishing")`` to the objective for that situation.
     """
     from pytest_rmqha.model.budgets import Budgets
+    from pytest_rmqha.plugin.inputs import get_objectives
     from pytest_rmqha.plugin.markers import MARKS
-    from pytest_rmqha.plugin.planning.agreement import get_objectives
 
     activate(request.config, is_late=True)
     return Budgets(request.node.stash[MARKS].budgets, get_objectives(request.config))

@@ -14,27 +14,34 @@ import pytest
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import scale_budgets
-from pytest_rmqha.importers.describe import describe
 from pytest_rmqha.model.topology import Topology
-from pytest_rmqha.plugin.collection.order import list_final_restarts
+from pytest_rmqha.plan.plan import Plan
+from pytest_rmqha.plugin.collection.planning import store_plan
 from pytest_rmqha.plugin.collection.uncollected import narrowed
 from pytest_rmqha.plugin.lifecycle import ending
 from pytest_rmqha.plugin.lifecycle.beginning import IS_LATE, is_worker
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
+from pytest_rmqha.plugin.markers import is_scenario
 from pytest_rmqha.plugin.output import allure_view, live, server_reports
 from pytest_rmqha.plugin.output.header import describe_tested_stack
 from pytest_rmqha.plugin.pytest_internals import XDIST_SESSION
 from pytest_rmqha.plugin.runtest import inapplicable, recorder
 from pytest_rmqha.plugin.runtest.recorder import (
     build_record,
-    is_scenario,
     is_unsuccessful,
     record_phase,
     refuse_unwatched,
     require_verdict,
     to_no_verdict,
 )
-from pytest_rmqha.plugin.stash import ACCEPTED, CHOSEN, CONFIGURATION, FINAL_RESTARTS, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.plugin.stash import (
+    INPUTS,
+    PLAN,
+    RUN,
+    SETTINGS,
+    is_dry_run,
+    list_scenario_tests,
+)
 from pytest_rmqha.plugin.usage import BY_RUNNING_TEST
 from pytest_rmqha.results.model import FAILED, PASSED
 from pytest_rmqha.results.runs.records import ScenarioRecord
@@ -96,33 +103,28 @@ def pytest_runtestloop(session: pytest.Session) -> object:
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Start the run. pytest also calls this after a usage error, in which case nothing is written."""
+    """Build the plan, and start the run. pytest also calls this after a usage error, and then nothing is written."""
     config = session.config
     settings = config.stash[SETTINGS]
     if not is_disposable(settings) and server_reports.has_started(config):
         server_reports.require_private(config)
-    chosen = [item for item in session.items if is_scenario(item)]
-    config.stash[CHOSEN] = chosen
-    config.stash[FINAL_RESTARTS] = list_final_restarts(chosen)
-    if chosen and not is_dry_run(config) and not is_worker(config):
-        _start_run(config, chosen)
+    store_plan(session)
+    if list_scenario_tests(config) and not is_dry_run(config) and not is_worker(config):
+        _start_run(config, config.stash[PLAN])
 
 
-def _start_run(config: pytest.Config, chosen: list[pytest.Item]) -> None:
+def _start_run(config: pytest.Config, plan: Plan) -> None:
     """Show the status line and write the first manifest. In a parallel run, the controller does both later."""
-    settings = config.stash[SETTINGS]
     is_serial = not config.pluginmanager.hasplugin(XDIST_SESSION)
     if is_serial:
-        live.begin(config, chosen, ending.load_estimates(config, chosen))
+        live.begin(config, plan)
     config.stash[RUN].facts["narrowed"] = narrowed(config)
-    if ACCEPTED not in config.stash:  # collection has ended with a usage error
-        return
 
-    deployment = config.stash[CONFIGURATION].deployment
-    if deployment.is_inferred:
-        config.stash[RUN].facts["deployment"] = describe(get_backend(settings).apply_settings(deployment, settings))
+    inputs = config.stash[INPUTS]
+    if inputs.files.deployment.is_inferred:
+        config.stash[RUN].facts["deployment"] = inputs.description
     if is_serial:
-        recorder.write_progress(config, [item.nodeid for item in chosen])
+        recorder.write_progress(config, [test.nodeid for test in plan.scenario_tests])
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)

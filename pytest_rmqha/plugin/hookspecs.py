@@ -9,7 +9,7 @@ import pytest
 
 if TYPE_CHECKING:
     from pytest_rmqha.model.topology import Topology
-    from pytest_rmqha.plugin.collection.capabilities import Lack
+    from pytest_rmqha.plan.selection.capabilities import Lack
     from pytest_rmqha.results.runs.records import ScenarioRecord
     from pytest_rmqha.scenarios.catalogue import Scenario
 

@@ -10,7 +10,6 @@ import math
 import re
 from collections import ChainMap
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, NamedTuple
 
@@ -22,14 +21,13 @@ from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.execution.client_access import require_queue_type
 from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.releases.scenarios import EXPECTATIONS
-from pytest_rmqha.plugin.collection.capabilities import CAPABILITIES
+from pytest_rmqha.plan.selection.capabilities import CAPABILITIES
+from pytest_rmqha.plan.selection.tests import SEVERAL, Marks
 from pytest_rmqha.plugin.usage import PLAIN_MARKERS
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.scenarios.catalogue import TURNS, Scenario, Trait
 from pytest_rmqha.settings.settings import PROFILES
 
-SEVERAL = "several"
-"""The value of ``Marks.on_servers`` for a test that strikes several members at once."""
 VARIANT_NAME = re.compile(r"[\w.-]+")  # "autoheal"
 
 
@@ -205,58 +203,11 @@ def describe_marker(name: str) -> str:
     return " ".join((MARKERS[name].__doc__ or name).split())
 
 
-@dataclass(frozen=True)
-class Marks:
-    """The combined markers of a test; inner markers take precedence. An ordinary test has no ``scenarios``."""
-
-    scenarios: tuple[Scenario, ...] = ()
-    kind: str = catalogue.PROMISE
-    fresh_cluster: bool = False
-    requires: tuple[str, ...] = ()
-    budgets: Mapping[str, float] = field(default_factory=dict)
-    allowed_logs: tuple[AllowedLog, ...] = ()
-    variant: str | None = None
-    profile: str = PROFILES[0]
-    safety_checks: bool = False
-    on_servers: str = ""
-    ordinary_clients: bool = False
-    vhost_like: str | None = None
-    default_queue_type: str | None = None
-
-    @property
-    def ids(self) -> tuple[str, ...]:
-        return tuple(scenario.id for scenario in self.scenarios)
-
-    def has(self, trait: Trait) -> bool:
-        """Return whether one of the test's scenarios has the trait."""
-        return any(trait in scenario.traits for scenario in self.scenarios)
-
-    @property
-    def runs_in_every_shard(self) -> bool:
-        return all(Trait.EVERY_SHARD in scenario.traits for scenario in self.scenarios)
-
-    @property
-    def configures_vhost(self) -> bool:
-        return self.vhost_like is not None or self.default_queue_type is not None
-
-    @property
-    def capabilities(self) -> frozenset[str]:
-        """Return the required capabilities, with those that other markers imply."""
-        replaces_stack = self.fresh_cluster or self.variant or "upgrade" in self.requires or "rollout" in self.requires
-        if replaces_stack or self.configures_vhost or not self.on_servers:
-            return frozenset({*self.requires, "disposable"})
-        return frozenset(self.requires)
-
-    @property
-    def schedule_option(self) -> str:
-        """Return the option that supplies the test's schedules of faults, or "" if it runs none."""
-        for name in ("campaign", "replay"):
-            if name in self.requires:
-                return f"--rmq-{name}"
-        return ""
-
-
 MARKS: pytest.StashKey[Marks] = pytest.StashKey()
+
+
+def is_scenario(item: pytest.Item) -> bool:
+    return MARKS in item.stash and bool(item.stash[MARKS].ids)
 
 
 def read(

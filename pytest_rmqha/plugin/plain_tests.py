@@ -14,11 +14,13 @@ import pytest
 from pytest_rmqha.backends.choice import is_disposable
 from pytest_rmqha.errors import EngineUnavailable, HarnessError, UserInputError
 from pytest_rmqha.model.topology import Topology
-from pytest_rmqha.plugin.collection import applicability, collecting, marker_errors
-from pytest_rmqha.plugin.collection.capabilities import CAPABILITIES
-from pytest_rmqha.plugin.markers import MARKS, Marks, read
+from pytest_rmqha.plan.selection import applicability
+from pytest_rmqha.plan.selection.capabilities import CAPABILITIES
+from pytest_rmqha.plan.selection.tests import Marks
+from pytest_rmqha.plugin.collection import collecting, marker_errors
+from pytest_rmqha.plugin.markers import MARKS, read
 from pytest_rmqha.plugin.pytest_internals import skip_running_test
-from pytest_rmqha.plugin.stash import CONFIGURATION, SETTINGS, TOPOLOGY, is_in_charge
+from pytest_rmqha.plugin.stash import INPUTS, SETTINGS, TOPOLOGY, is_in_charge
 from pytest_rmqha.plugin.unavailable import StackUnavailable
 from pytest_rmqha.plugin.usage import uses_plugin
 
@@ -44,9 +46,9 @@ def apply_markers(item: pytest.Item) -> None:
     marks = item.stash[MARKS]
     if not marks.requires or is_in_charge(config):
         return
-    if CONFIGURATION not in config.stash and collecting.uses_stack([item]):
+    if INPUTS not in config.stash and collecting.uses_stack([item]):
         return  # the stack's fixture reports why, unless another fixture skips the test first
-    if CONFIGURATION not in config.stash:
+    if INPUTS not in config.stash:
         with reporting_to_test(config):
             collecting.load_inputs_for_plain_tests(config)
     skip_unless_requirements_are_met(item)
@@ -58,7 +60,7 @@ def skip_unless_requirements_are_met(item: pytest.Item) -> None:
     if not marks.requires:
         return
     capabilities = collecting.get_user_capabilities(item.config)
-    if reason := applicability.explain_unmet_requirements(marks, stash[SETTINGS], stash[CONFIGURATION], capabilities):
+    if reason := applicability.explain_unmet_requirements(marks, stash[INPUTS], capabilities):
         skip_running_test(reason)
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.agreement.terms import AgreementTerms
-from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.formats.findings import Finding
 from pytest_rmqha.model.topology import Topology
-from pytest_rmqha.plugin.markers import Marks
+from pytest_rmqha.plan.forecast import Forecast
+from pytest_rmqha.plan.inputs import Inputs
+from pytest_rmqha.plan.plan import Plan
+from pytest_rmqha.plan.selection.tests import CollectedTest, Marks
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs.records import Deselected, Measured, Run, ScenarioRecord
 from pytest_rmqha.results.verdict.assessment import Assessment
@@ -16,31 +16,22 @@ from pytest_rmqha.settings.settings import Settings
 
 SETTINGS: pytest.StashKey[Settings] = pytest.StashKey()
 TOPOLOGY: pytest.StashKey[Topology] = pytest.StashKey()
-CONFIGURATION: pytest.StashKey[Configuration] = pytest.StashKey()
-NEW_FILES: pytest.StashKey[Configuration] = pytest.StashKey()
-"""The files of ``--rmq-new-config``, if it is given."""
+"""Set with the inputs, or earlier for a plain test that needs only the topology."""
+INPUTS: pytest.StashKey[Inputs] = pytest.StashKey()
+"""Set once they have been read, which happens only if a test needs them."""
+PLAN: pytest.StashKey[Plan] = pytest.StashKey()
+"""Set at the end of collection, unless the scenarios were refused or the plugin is activated later."""
 ENGINE: pytest.StashKey[str] = pytest.StashKey()
 """The header line that says where the stack runs; set only if the session needs a stack."""
-AGREEMENT: pytest.StashKey[AgreementTerms] = pytest.StashKey()
 RUN: pytest.StashKey[Run] = pytest.StashKey()
 RECORDS: pytest.StashKey[list[ScenarioRecord]] = pytest.StashKey()
 DESELECTED: pytest.StashKey[list[Deselected]] = pytest.StashKey()
 """The deselected scenarios, each with its reason."""
-FINDINGS: pytest.StashKey[list[Finding]] = pytest.StashKey()
-"""The findings of the static checks, in a session that only plans."""
-DEFECTS: pytest.StashKey[list[Finding]] = pytest.StashKey()
-"""Those findings, together with the plan's predictions."""
 EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
 """The manifest of the run to resume, or None without ``--rmq-resume``."""
 ASSESSMENT: pytest.StashKey[Assessment] = pytest.StashKey()
 """The assessment of the final manifest; not set after a usage error."""
 MEASURED: pytest.StashKey[Measured] = pytest.StashKey()
-CHOSEN: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
-"""The selected scenarios, in running order."""
-FINAL_RESTARTS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
-"""Those of them that restart the cluster, and after which no client stays connected for long."""
-ORDINARY: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
-"""The selected tests that use the plugin without being scenarios; set only in a plan that was not refused."""
 ACCEPTED: pytest.StashKey[bool] = pytest.StashKey()
 """Set once collection has ended without a usage error; only then does the session have a run."""
 NOT_CHOSEN: pytest.StashKey[dict[str, Marks]] = pytest.StashKey()
@@ -64,14 +55,14 @@ def get_verbosity(config: pytest.Config) -> int:
     return config.stash.get(COMMAND_VERBOSITY, config.get_verbosity())
 
 
-def list_planned_tests(config: pytest.Config) -> list[pytest.Item]:
-    """Return the scenarios and the ordinary tests of a plan, in running order."""
-    scenarios = config.stash.get(CHOSEN, [])
-    ordinary = config.stash.get(ORDINARY, [])
-    if not ordinary:
-        return scenarios
-    planned = {*scenarios, *ordinary}
-    return [item for item in ordinary[0].session.items if item in planned]
+def list_scenario_tests(config: pytest.Config) -> tuple[CollectedTest, ...]:
+    """Return the selected scenarios, in running order."""
+    return config.stash[PLAN].scenario_tests if PLAN in config.stash else ()
+
+
+def get_forecast(config: pytest.Config) -> Forecast | None:
+    """Return what the files show, if the session only plans or lists tests that need a stack."""
+    return config.stash[PLAN].forecast if PLAN in config.stash and is_dry_run(config) else None
 
 
 def is_dry_run(config: pytest.Config) -> bool:

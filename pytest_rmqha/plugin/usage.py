@@ -30,6 +30,8 @@ PLAIN_MARKERS = ("rmq_requires", "rmq_vhost_like", "rmq_default_queue_type")
 """The markers that need no ``rmq_scenario``."""
 BY_RUNNING_TEST: pytest.StashKey[bool] = pytest.StashKey()
 """Set if the plugin was activated after collection."""
+ITEMS: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
+"""Set once the tests have been collected without a usage error."""
 _ENVIRONMENT: pytest.StashKey[Mapping[str, str]] = pytest.StashKey()
 
 

@@ -21,13 +21,11 @@ from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.plan.gate import Gate
+from pytest_rmqha.plugin.collection.planning import list_step_names
+from pytest_rmqha.plugin.inputs import get_agreement, get_objectives
 from pytest_rmqha.plugin.lifecycle.upgrade_script import save_script
 from pytest_rmqha.plugin.markers import MARKS
-from pytest_rmqha.plugin.planning.agreement import get_objectives
-from pytest_rmqha.plugin.planning.capacity import check_stated_connections, get_client_limits, get_stated_connections
-from pytest_rmqha.plugin.planning.harms import check_defects
-from pytest_rmqha.plugin.planning.redundancy import check_pods, check_session
-from pytest_rmqha.plugin.planning.upgrade import add_checklist, derive_gate_settings, list_step_names, load_gate_files
 from pytest_rmqha.plugin.runtest import inapplicable
 from pytest_rmqha.plugin.runtest.episodes import FOLDER, Episodes
 from pytest_rmqha.plugin.runtest.notes import (
@@ -38,14 +36,14 @@ from pytest_rmqha.plugin.runtest.notes import (
     describe_repetition,
 )
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
-from pytest_rmqha.plugin.stash import AGREEMENT, CHOSEN, CONFIGURATION, FINAL_RESTARTS, SETTINGS, TOPOLOGY
+from pytest_rmqha.plugin.stash import INPUTS, PLAN, SETTINGS, TOPOLOGY
 from pytest_rmqha.results.model import Reduction
 from pytest_rmqha.rules.capacity.stack import ClientLimits
 from pytest_rmqha.scenarios.catalogue import SHIPPED, rank_subject
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.upgrade.rehearsal.record import Rehearsal
-from pytest_rmqha.upgrade.rehearsal.reporting import report_step, write_runbook
+from pytest_rmqha.upgrade.rehearsal.reporting import add_checklist, report_step, write_runbook
 
 
 @dataclass(frozen=True)
@@ -53,6 +51,10 @@ class Run:
     """The facts about the current run. Create it from pytest's config, as in ``Run(request.config)``."""
 
     _config: pytest.Config
+
+    @property
+    def _gate(self) -> Gate:
+        return self._config.stash[INPUTS].gate
 
     @property
     def settings(self) -> Settings:
@@ -64,7 +66,7 @@ class Run:
 
     @property
     def agreement(self) -> AgreementTerms:
-        return self._config.stash[AGREEMENT]
+        return get_agreement(self._config)
 
     @property
     def objectives(self) -> Objectives:
@@ -74,37 +76,37 @@ class Run:
     @property
     def gate_files(self) -> Configuration:
         """The files that the promises judge. If an upgrade precedes the gate, they are those of the new version."""
-        return load_gate_files(self.settings, self._config.stash[CONFIGURATION])
+        return self._gate.files
 
     @property
     def gate_series(self) -> Series:
         """The release series that runs ``gate_files``."""
-        return derive_gate_settings(self.settings).series
+        return self._gate.settings.series
 
     @property
     def client_limits(self) -> ClientLimits:
-        return get_client_limits(self._config)
+        return self._gate.client_limits
 
     @property
     def agreed_connections(self) -> int:
         """The connections of the agreement's load, or 0 if it states none."""
-        return get_stated_connections(self._config)
+        return self._gate.stated_connections
 
     def check_connections(self) -> Verdict:
         """Return whether the limits in the files admit the agreed connections."""
-        return check_stated_connections(self._config)
+        return self._gate.check_stated_connections()
 
     def check_brokers(self) -> Verdict:
         """Return whether enough brokers remain when one is lost."""
-        return check_session(self._config)
+        return self._gate.redundancy
 
     def check_pods(self) -> tuple[Verdict, ...]:
         """Return the verdicts on the volumes and the start order of a deployment that has pods."""
-        return check_pods(self._config)
+        return self._gate.pod_verdicts
 
     def check_defects(self) -> tuple[list[Verdict], list[Note]]:
         """Return the verdicts on the defects that the files prove, and the conditions that follow from their risks."""
-        return check_defects(self._config)
+        return self._gate.check_defects()
 
     def list_upgrade_steps(self) -> list[str]:
         """Return the names of the upgrade's steps. This works during collection, and never returns an empty list."""
@@ -112,11 +114,11 @@ class Run:
 
     def has_scenario(self, scenario_id: str) -> bool:
         """Return whether a selected test checks this scenario."""
-        return any(scenario_id in item.stash[MARKS].ids for item in self._config.stash[CHOSEN])
+        return any(scenario_id in test.marks.ids for test in self._config.stash[PLAN].scenario_tests)
 
     def is_final_restart(self, item: pytest.Item) -> bool:
         """Return whether the test restarts the cluster, with no long series of milder faults after it."""
-        return item in self._config.stash[FINAL_RESTARTS]
+        return item.nodeid in self._config.stash[PLAN].final_restarts
 
     def add_notes(self, *notes: Note) -> None:
         """Add notes to the whole run, for a fixture or a test that has no record of its own."""
@@ -159,7 +161,9 @@ def record_upgrade_step(item: pytest.Item, rehearsal: Rehearsal, step_index: int
     report = report_step(rehearsal, step_index)
     if step_index == 0:
         completed = [other.step for other in rehearsal.records if other.is_complete]
-        report = add_checklist(item.config, report, [other.step for other in rehearsal.records], completed)
+        steps = [other.step for other in rehearsal.records]
+        inputs = item.config.stash[INPUTS]
+        report = add_checklist(report, inputs.files, inputs.corrected_files, steps, completed)
     add_upgrade_step(item, report)
     if orchestrator := Run(item.config).topology.orchestrator:
         untested = f"the way in which {orchestrator} replaces the brokers, so there is no upgrade.sh"

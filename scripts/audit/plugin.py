@@ -15,8 +15,8 @@ from pytest_rmqha.client import sabotage
 from pytest_rmqha.execution import scenario
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.plugin.markers import MARKS, read
-from pytest_rmqha.plugin.stash import CHOSEN, DESELECTED
+from pytest_rmqha.plugin.markers import read
+from pytest_rmqha.plugin.stash import DESELECTED, list_scenario_tests
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.scenarios.stage import Stage
@@ -62,9 +62,8 @@ class Audit:
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_finish(self, session: pytest.Session) -> None:
-        stash = session.config.stash
-        for item in stash[CHOSEN]:
-            self.result.findings[item.nodeid] = Finding(ids=item.stash[MARKS].ids, state=UNPROVEN, detail="not reached")
+        for test in list_scenario_tests(session.config):
+            self.result.findings[test.nodeid] = Finding(ids=test.marks.ids, state=UNPROVEN, detail="not reached")
         self._record_deselected(session.config)
 
     def _record_deselected(self, config: pytest.Config) -> None:

@@ -23,7 +23,8 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.verdict import RECOVERS, Outcome, Verdict
-from pytest_rmqha.plugin.markers import MARKS, Marks
+from pytest_rmqha.plan.selection.tests import Marks
+from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest import own_lease, recorder
 from pytest_rmqha.plugin.runtest.safety_checks import OBSERVED_SAFETY, judge_safety_afterwards
 from pytest_rmqha.plugin.stash import RUN, SETTINGS

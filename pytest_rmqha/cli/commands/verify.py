@@ -255,7 +255,7 @@ def _refuse_empty_stack_variable() -> None:
 def _refuse_unknown_names(line: CommandLine, settings: Settings) -> None:
     """Raise UserInputError for an unknown scenario, before any image is built."""
     if settings.scenario and not may_add_tests(line):
-        from pytest_rmqha.plugin.collection.selection import refuse_unknown_ids
+        from pytest_rmqha.plan.selection.choice import refuse_unknown_ids
         from pytest_rmqha.scenarios.catalogue import CATALOGUE
 
         refuse_unknown_ids(settings, CATALOGUE)

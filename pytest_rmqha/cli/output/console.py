@@ -11,37 +11,23 @@ from collections.abc import Generator, Sequence
 import pytest
 
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.base.text.escaping import escape
-from pytest_rmqha.base.text.text_layout import get_width, wrap, wrap_all
+from pytest_rmqha.base.text.text_layout import get_width, wrap
 from pytest_rmqha.cli.command_line import COMMAND_OPTION
-from pytest_rmqha.cli.output.plan import RunPlan, build_plan, describe_size, format_faults
 from pytest_rmqha.cli.output.spelling import VERIFY, spell_options
+from pytest_rmqha.plan.output.outlook import format_outlook
 from pytest_rmqha.plugin import pytest_internals
-from pytest_rmqha.plugin.collection import resumed_run
-from pytest_rmqha.plugin.collection.experiments import group_by_experiment
-from pytest_rmqha.plugin.lifecycle import ending
+from pytest_rmqha.plugin.inputs import wants_only_answer
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.output import live
 from pytest_rmqha.plugin.output.causes import label_test
-from pytest_rmqha.plugin.output.summary import build_summary, has_summary, write_lines
-from pytest_rmqha.plugin.planning import plan
-from pytest_rmqha.plugin.planning.agreement import wants_only_answer
-from pytest_rmqha.plugin.planning.capacity import state_client_limit
-from pytest_rmqha.plugin.planning.outlook import format_outlook, format_short_answer, is_short_answer
+from pytest_rmqha.plugin.output.summary import build_summary, format_short_answer, has_plan, has_summary, write_lines
 from pytest_rmqha.plugin.runtest.recorder import PHASES, build_record
 from pytest_rmqha.plugin.stash import (
-    ACCEPTED,
-    ASSESSMENT,
-    CHOSEN,
     COMMAND_VERBOSITY,
-    CONFIGURATION,
-    DEFECTS,
-    ORDINARY,
+    PLAN,
     SETTINGS,
     get_verbosity,
-    list_planned_tests,
 )
-from pytest_rmqha.report.terminal.findings import format_problems
 from pytest_rmqha.results.model import SUCCESSFUL, name_outcome
 
 """The option by which the plugin knows which command was typed."""
@@ -129,15 +115,14 @@ class Console:
             self._write([*self._exit_reason.splitlines(), ""])
         if not has_summary(config):
             return
-        if is_short_answer(config):
-            self._write(format_short_answer(config))
+        if answer := format_short_answer(config):
+            self._write(answer)
             return
         summary = build_summary(config)
-        is_short_plan = has_plan(config) and get_verbosity(config) <= 0
-        self._write(_format_short_plan(config, build_plan(config)) if is_short_plan else summary.body)
+        self._write(summary.body)
         self._write(summary.conclusion, summary.colour)
         if has_plan(config):
-            self._write(format_outlook(config))
+            self._write(format_outlook(config.stash[PLAN]))
 
     def _spell(self, text: str) -> str:
         return spell_options(text, get_command(self._config))
@@ -150,14 +135,6 @@ class Console:
             reporter.flush()
 
 
-def has_plan(config: pytest.Config) -> bool:
-    """Return whether the session has planned a run of at least one scenario, or of ordinary tests on a stack."""
-    if config.stash.get(ORDINARY, []) and CONFIGURATION in config.stash:
-        return True
-    is_accepted = ACCEPTED in config.stash and ASSESSMENT not in config.stash
-    return is_accepted and config.stash[SETTINGS].plan and bool(config.stash.get(CHOSEN, None))
-
-
 def _describe_settings(config: pytest.Config) -> list[str]:
     if SETTINGS not in config.stash or wants_only_answer(config):
         return []
@@ -165,21 +142,3 @@ def _describe_settings(config: pytest.Config) -> list[str]:
     if get_verbosity(config) > 0 or settings.set_by_environment:
         return [clean(line) for line in settings.header()]
     return []
-
-
-def _format_short_plan(config: pytest.Config, planned: RunPlan) -> list[str]:
-    settings = config.stash[SETTINGS]
-    width = get_width()
-    tests = list_planned_tests(config)
-    findings = config.stash.get(DEFECTS, [])
-
-    lines = format_problems(findings, verbose=False, folder=settings.own_files)
-    if settings.app:
-        lines += plan.format_application(settings.app)
-    if lines:
-        lines.append("")
-    lines += [*format_faults(planned.experiments, width), ""]
-    lines += wrap_all([escape(f"client limit: {state_client_limit(config).text}")], width)
-    lines += wrap_all([describe_size(planned)], width)
-    lines += plan.advise_workers(config, group_by_experiment(tests), ending.load_estimates(config, tests))
-    return lines + resumed_run.format_earlier_problems(config)

@@ -11,8 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.base.masking.known import masked_data
-from pytest_rmqha.cli.output.console import get_command, has_plan
-from pytest_rmqha.cli.output.plan import RunPlan, build_plan
+from pytest_rmqha.cli.output.console import get_command
 from pytest_rmqha.cli.output.refusal import describe_refusal
 from pytest_rmqha.cli.output.spelling import spell_options
 from pytest_rmqha.formats.findings import WARNING, Finding, FindingKind, select_errors
@@ -21,20 +20,17 @@ from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.notes import CLIENT_LIMIT
 from pytest_rmqha.model.findings.stored_differences import store_assumption
-from pytest_rmqha.plugin.output.summary import predict_problems
-from pytest_rmqha.plugin.planning.agreement import compares_failures
-from pytest_rmqha.plugin.planning.capacity import state_client_limit
-from pytest_rmqha.plugin.planning.deployed import find_causing_lines, select_old_findings
-from pytest_rmqha.plugin.planning.harms import draft_deviations
-from pytest_rmqha.plugin.planning.known_failures import compare_plan, draft_plan, get_plan_baseline, make_is_new
-from pytest_rmqha.plugin.planning.outlook import expect_verdict
-from pytest_rmqha.plugin.planning.upgrade_blockers import list_blockers
-from pytest_rmqha.plugin.stash import DEFECTS, FINDINGS, RUN
+from pytest_rmqha.plan.forecast import Forecast
+from pytest_rmqha.plan.inputs import Inputs
+from pytest_rmqha.plan.output.faults import name_faults
+from pytest_rmqha.plan.output.outlook import list_obstacles
+from pytest_rmqha.plan.plan import Plan
+from pytest_rmqha.plugin.stash import PLAN, RUN, get_forecast
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
 from pytest_rmqha.report.terminal.findings import count_findings, get_promise_title
 from pytest_rmqha.report.wording.causes import describe_cause
-from pytest_rmqha.report.wording.known_draft import draft_run
+from pytest_rmqha.report.wording.known_draft import draft_run, format_draft
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
 from pytest_rmqha.results.known.entries import ComparedFailure
 from pytest_rmqha.results.model import Manifest, RunProblem, Untested, name_outcome, worst
@@ -64,43 +60,54 @@ def format_document(
         has_failed_afterwards = exit_code != SAFE and assessment.exit_code == SAFE
         if has_failed_afterwards and not assessment.failed:
             document |= {"verdict": ENGLISH(f"verdict_{RunVerdict.INCOMPLETE}"), "summary": ENDED_ABNORMALLY}
-    elif config is not None and has_plan(config):
-        document |= _describe_plan(build_plan(config))
-        document["findings"] = [str(finding) for finding in config.stash.get(FINDINGS, [])]
-        document["defects"] = _describe_defects(config)
-        if compares_failures(config):
-            document |= _describe_comparison(compare_plan(config), draft_plan(config), get_plan_baseline(config))
-        defects = config.stash.get(DEFECTS, [])
-        counts = count_findings(defects)
-        document["counts"] = {f"{kind}s": counts[kind] for kind in (*FindingKind, WARNING)}
-        document["deviations"] = draft_deviations(config)
-        document["expected_verdict"] = expect_verdict(config)
-        findings = config.stash.get(FINDINGS, [])
-        errors = select_errors(findings)
-        document["errors"] = [_describe_defect(error) for error in errors if not error.rule]
-        document["client_limit"] = state_client_limit(config).text
-        document["obstacles"] = predict_problems(config)
-        document["upgrade_blockers"] = [_describe_blocker(blocker) for blocker in list_blockers(config)]
+    elif config is not None and (forecast := get_forecast(config)) and forecast.inputs.settings.plan:
+        document |= _describe_run(config.stash[PLAN], forecast.inputs)
+        document |= _describe_forecast(config.stash[PLAN], forecast)
     elif refusal is not None:
         document |= describe_refusal(refusal)
     return json.dumps(masked_data(document), indent=2)
 
 
-def _describe_plan(plan: RunPlan) -> Document:
+def _describe_run(plan: Plan, inputs: Inputs) -> Document:
+    """Return the stack that a run would start, and the experiments that it would make."""
     experiments = []
-    for experiment in plan.experiments:
-        scenarios = [{"id": scenario.id, "title": scenario.title} for scenario in experiment.scenarios]
-        experiments.append({"fault": experiment.fault, "scenarios": scenarios, "seconds": round(experiment.seconds)})
+    for experiment, fault in name_faults(plan).items():
+        scenarios = [{"id": scenario.id, "title": scenario.title} for scenario in dict.fromkeys(experiment.scenarios)]
+        seconds = round(plan.durations[experiment].seconds)
+        experiments.append({"fault": fault.text, "scenarios": scenarios, "seconds": seconds})
+    stack = inputs.description
     return {
-        "series": plan.series,
-        "hosts": [dict(zip(COLUMNS, row, strict=True)) for row in plan.stack.rows],
-        "entry_point": plan.stack.entry_point,
-        "assumptions": plan.stack.assumptions,
-        "substitutions": plan.stack.substitutions,
-        "ignored": plan.stack.ignored,
+        "series": plan.settings.version,
+        "hosts": [dict(zip(COLUMNS, row, strict=True)) for row in stack.rows],
+        "entry_point": stack.entry_point,
+        "assumptions": stack.assumptions,
+        "substitutions": stack.substitutions,
+        "ignored": stack.ignored,
         "experiments": experiments,
         "seconds": round(plan.seconds),
         "deselected": [{"ids": test.ids, "reason": test.reason} for test in plan.deselected],
+    }
+
+
+def _describe_forecast(plan: Plan, forecast: Forecast) -> Document:
+    """Return what the files show about that run."""
+    inputs = forecast.inputs
+    document: Document = {
+        "findings": [str(finding) for finding in inputs.static_findings],
+        "defects": _describe_defects(forecast),
+    }
+    if inputs.compares_failures:
+        draft = format_draft(forecast.baseline, forecast.comparison)
+        document |= _describe_comparison(forecast.comparison, draft, forecast.baseline)
+    counts = count_findings(forecast.findings)
+    return document | {
+        "counts": {f"{kind}s": counts[kind] for kind in (*FindingKind, WARNING)},
+        "deviations": forecast.draft_deviations(),
+        "expected_verdict": plan.expected_verdict,
+        "errors": [_describe_defect(error) for error in select_errors(inputs.static_findings) if not error.rule],
+        "client_limit": inputs.gate.client_limit_note.text,
+        "obstacles": list_obstacles(plan),
+        "upgrade_blockers": [_describe_blocker(blocker) for blocker in inputs.upgrade_blockers],
     }
 
 
@@ -117,17 +124,15 @@ def _describe_assumption(assumption: Difference) -> Document:
     return store_assumption(assumption).model_dump(mode="json") | {"is_blocking": assumption.is_blocking}
 
 
-def _describe_defects(config: pytest.Config) -> list[Document]:
-    is_new = make_is_new(config)
-    defects = [defect for defect in config.stash.get(DEFECTS, []) if defect.rule]
-    old_findings = select_old_findings(config)
-    causing_lines = find_causing_lines(config)
+def _describe_defects(forecast: Forecast) -> list[Document]:
+    defects = [defect for defect in forecast.findings if defect.rule]
+    causing_lines = forecast.inputs.deployed.find_causing_lines(defects)
     documents = []
     for defect in defects:
-        is_deployed = defect in old_findings
+        is_deployed = defect in forecast.old_findings
         line = None if is_deployed else causing_lines.get(defect)
         document = _describe_defect(defect)
-        document["is_new"] = is_new(defect)
+        document["is_new"] = forecast.is_new(defect)
         document["is_deployed"] = is_deployed
         document["changed_line"] = asdict(line) if line else None
         documents.append(document)

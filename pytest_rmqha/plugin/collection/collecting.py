@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import importlib.util
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections import deque
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
@@ -13,29 +14,31 @@ import pytest
 
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.errors import ConsentRequired, HarnessError, MissingImages, UserInputError
-from pytest_rmqha.plugin.collection import applicability, marker_errors, order, resumed_run, selection
-from pytest_rmqha.plugin.collection.capabilities import Lack
-from pytest_rmqha.plugin.collection.experiments import group_by_experiment
-from pytest_rmqha.plugin.lifecycle import ending
+from pytest_rmqha.model.findings.notes import format_count
+from pytest_rmqha.plan.inputs import Inputs
+from pytest_rmqha.plan.output.experiments import format_duration
+from pytest_rmqha.plan.plan import build_plan
+from pytest_rmqha.plan.selection import applicability, choice, order
+from pytest_rmqha.plan.selection.capabilities import Lack
+from pytest_rmqha.plan.selection.tests import Marks
+from pytest_rmqha.plugin.collection import marker_errors, resumed_run
+from pytest_rmqha.plugin.collection.planning import describe_test
+from pytest_rmqha.plugin.inputs import load_inputs
 from pytest_rmqha.plugin.lifecycle.beginning import is_worker, take_charge
 from pytest_rmqha.plugin.lifecycle.images import fetch_images
-from pytest_rmqha.plugin.markers import MARKS, Marks, read
-from pytest_rmqha.plugin.planning import plan, upgrade
-from pytest_rmqha.plugin.planning.harms import has_unaccepted_harm
-from pytest_rmqha.plugin.planning.inputs import SessionInputs, load_inputs
+from pytest_rmqha.plugin.markers import MARKS, read
 from pytest_rmqha.plugin.pytest_internals import is_skipped_by_marker
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
     DESELECTED,
     ENGINE,
     NOT_CHOSEN,
-    ORDINARY,
     RUN,
     SETTINGS,
     is_dry_run,
     is_in_charge,
 )
-from pytest_rmqha.results.model import Shard
+from pytest_rmqha.results.model import FileChange, Shard
 from pytest_rmqha.results.runs import records as runs_records
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.records import Deselected
@@ -44,6 +47,8 @@ from pytest_rmqha.scenarios.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.settings import paths
 from pytest_rmqha.settings.settings import Settings
 
+MAX_CHANGED_LINES = 200
+"""The lines of one changed file that a manifest stores. A definitions export can differ in thousands."""
 Result = TypeVar("Result")
 _REQUESTED: pytest.StashKey[Settings] = pytest.StashKey()
 """The settings before their release series was first resolved for plain tests."""
@@ -107,7 +112,7 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     try:
         collected = _read_collection(config, items)
         _refuse_unguarded_tests(config, items, collected.scenarios)
-        selection.refuse_unknown_ids(config.stash[SETTINGS], collected.ids)
+        choice.refuse_unknown_ids(config.stash[SETTINGS], collected.ids)
         known_ids = {**CATALOGUE, **collected.user_scenarios}
         ordinary_tests = [item for item in items if not item.stash[MARKS].ids]
 
@@ -119,7 +124,7 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
                 require_supported_system()  # first, because reading the inputs may advise installing Docker
             choose = partial(_choose_scenarios, config, collected, ordinary_tests)
             ordered = _apply_inputs(config, items, known_ids, choose)
-            order.replace_scenarios(items, collected.scenarios, ordered)
+            _replace_scenarios(items, collected.scenarios, ordered)
             config.stash[ACCEPTED] = True
         elif not is_in_charge(config) and not config.stash[SETTINGS].plan:
             load_inputs_if_possible(config, items)
@@ -165,7 +170,7 @@ def _apply_inputs(
     config: pytest.Config,
     items: Sequence[pytest.Item],
     known_ids: Collection[str],
-    prepare: Callable[[SessionInputs], Result],
+    prepare: Callable[[Inputs], Result],
 ) -> Result:
     """Load the session's inputs, and pass them to ``prepare``.
 
@@ -204,44 +209,52 @@ def _read_collection(config: pytest.Config, items: Sequence[pytest.Item]) -> Col
 
 
 def _choose_scenarios(
-    config: pytest.Config, collected: CollectedScenarios, ordinary_tests: Sequence[pytest.Item], inputs: SessionInputs
+    config: pytest.Config, collected: CollectedScenarios, ordinary_tests: Sequence[pytest.Item], inputs: Inputs
 ) -> list[pytest.Item]:
     """Return the scenarios to run, in their order, and report the others as deselected."""
-    settings = inputs.settings
     resumed = resumed_run.load_settled(config, inputs)
-    chosen = selection.select(
-        collected.scenarios,
-        settings,
-        inputs.files,
-        collected.user_capabilities,
-        resumed.settled,
-        may_idle=is_worker(config),
-        has_proven_harm=bool(settings.scenario) and has_unaccepted_harm(config),
+    items = {describe_test(item, inputs): item for item in collected.scenarios}
+    chosen = choice.select(
+        list(items), inputs, collected.user_capabilities, resumed.settled, may_idle=is_worker(config)
     )
 
     if chosen.selected:
         take_charge(config)
-    if settings.upgrade_first:
-        upgrade.require_rehearsal(chosen.selected, chosen.reasons)
     marker_errors.refuse_conflicting_markers(chosen.selected)
     resumed_run.refuse_partial_selection(resumed, chosen.selected)
     if is_in_charge(config):
-        _prepare_ordinary_tests(config, collected, ordinary_tests, inputs, chosen.selected)
+        _prepare_ordinary_tests(config, collected, ordinary_tests, inputs, [items[test] for test in chosen.selected])
 
     deselected = config.stash[DESELECTED]
     deselected[:] = _hand_on_failures([*_refine_reasons(deselected, collected, inputs), *chosen.reasons], resumed)
-    _record_facts(config, collected, settings, chosen)
-    ordered = order.sort_for_session(config, chosen.selected)
+    _record_facts(config, collected, inputs, chosen)
+    ordered = order.sort_for_session(chosen.selected, inputs, is_worker=is_worker(config))
     if chosen.deselected:
-        config.hook.pytest_deselected(items=chosen.deselected)  # note_not_chosen ignores them: they have a reason
-    return upgrade.put_upgrade_first(ordered) if settings.upgrade_first else ordered
+        # note_not_chosen ignores them, because they have a reason.
+        config.hook.pytest_deselected(items=[items[test] for test in chosen.deselected])
+    return [items[test] for test in ordered]
+
+
+def _replace_scenarios(
+    items: list[pytest.Item], scenarios: Sequence[pytest.Item], ordered: Sequence[pytest.Item]
+) -> None:
+    """Replace ``scenarios`` in ``items`` with ``ordered``, leaving other tests in place."""
+    replaced = set(scenarios)
+    waiting = deque(ordered)
+    placed = []
+    for item in items:
+        if item not in replaced:
+            placed.append(item)
+        elif waiting:
+            placed.append(waiting.popleft())
+    items[:] = placed
 
 
 def _prepare_ordinary_tests(
     config: pytest.Config,
     collected: CollectedScenarios,
     ordinary_tests: Sequence[pytest.Item],
-    inputs: SessionInputs,
+    inputs: Inputs,
     scenarios: Sequence[pytest.Item] = (),
 ) -> None:
     """Check the machine for the tests that will run, and skip the ordinary ones whose requirements are not met."""
@@ -249,8 +262,7 @@ def _prepare_ordinary_tests(
     for item in ordinary_tests:
         marks = item.stash[MARKS]
         if marks.requires:
-            capabilities = collected.user_capabilities
-            reasons[item] = applicability.explain_unmet_requirements(marks, inputs.settings, inputs.files, capabilities)
+            reasons[item] = applicability.explain_unmet_requirements(marks, inputs, collected.user_capabilities)
     running = [item for item in ordinary_tests if not reasons.get(item) and not is_skipped_by_marker(item)]
     _check_machine(config, inputs, [*scenarios, *running])
 
@@ -276,13 +288,11 @@ def describe_unguarded_test(test: str) -> UserInputError:
     return UserInputError("--rmq-servers", test, expected, "mark it with rmq_scenario and rmq_on_servers")
 
 
-def _refine_reasons(
-    tests: Sequence[Deselected], collected: CollectedScenarios, inputs: SessionInputs
-) -> Iterator[Deselected]:
+def _refine_reasons(tests: Sequence[Deselected], collected: CollectedScenarios, inputs: Inputs) -> Iterator[Deselected]:
     """Yield the tests that pytest has deselected, each with its most informative reason."""
     for test in tests:
         if marks := collected.not_chosen.get(test.nodeid):
-            yield applicability.refine_reason(test, marks, inputs.settings, inputs.files, collected.user_capabilities)
+            yield applicability.refine_reason(test, marks, inputs, collected.user_capabilities)
         else:
             yield test
 
@@ -294,32 +304,42 @@ def _hand_on_failures(deselected: Sequence[Deselected], resumed: Resumed) -> lis
 
 
 def _record_facts(
-    config: pytest.Config, collected: CollectedScenarios, settings: Settings, chosen: selection.Selection
+    config: pytest.Config, collected: CollectedScenarios, inputs: Inputs, chosen: choice.Selection
 ) -> None:
+    settings = inputs.settings
     facts = config.stash[RUN].facts
     if settings.shard is not None:
         facts["shard"] = Shard(settings.shard.index, settings.shard.count, shards.digest(chosen.all_shards))
     if collected.user_scenarios:
         facts["own_scenarios"] = {name: scenario.title for name, scenario in collected.user_scenarios.items()}
+    if settings.config_base is not None:
+        facts["config_changes"] = [_truncate(change) for change in inputs.deployed.changes]
+
+
+def _truncate(change: FileChange) -> FileChange:
+    excess = len(change.lines) - MAX_CHANGED_LINES
+    if excess <= 0:
+        return change
+    return replace(change, lines=change.lines[:MAX_CHANGED_LINES], note=f"and {format_count(excess, 'more line')}")
 
 
 def uses_stack(items: Sequence[pytest.Item]) -> bool:
     return any("rmq_stack" in getattr(item, "fixturenames", ()) for item in items)
 
 
-def _check_machine(config: pytest.Config, inputs: SessionInputs, items: Sequence[pytest.Item]) -> None:
+def _check_machine(config: pytest.Config, inputs: Inputs, items: Sequence[pytest.Item]) -> None:
     """Check that the back end can provide a stack, if one of the tests will ask for it."""
     if is_dry_run(config) or not uses_stack(items):
         return
     try:
         _validate_machine(config, inputs)
     except ConsentRequired as proposal:
-        estimates = ending.load_estimates(config, items)
-        proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), estimates)
+        proposed = build_plan(inputs.settings, [describe_test(item, inputs) for item in items], inputs)
+        proposal.summary += "\n\n" + format_duration(proposed)
         raise
 
 
-def _validate_machine(config: pytest.Config, inputs: SessionInputs) -> None:
+def _validate_machine(config: pytest.Config, inputs: Inputs) -> None:
     require_supported_system()
     backend = get_backend(inputs.settings)
     if description := backend.describe_machine():
@@ -330,12 +350,6 @@ def _validate_machine(config: pytest.Config, inputs: SessionInputs) -> None:
 def cancel_plan(config: pytest.Config) -> None:
     """Let the tests run despite ``RMQ_PLAN``, because none of the selected ones needs the plugin."""
     config.stash[SETTINGS] = replace(config.stash[SETTINGS], plan=False)
-
-
-def note_ordinary_tests(config: pytest.Config, plugin_tests: Iterable[pytest.Item]) -> None:
-    """Record for a plan which of the tests that use the plugin are not scenarios."""
-    if config.stash[SETTINGS].plan:
-        config.stash[ORDINARY] = [item for item in plugin_tests if not item.stash[MARKS].ids]
 
 
 def note_not_chosen(items: list[pytest.Item]) -> None:

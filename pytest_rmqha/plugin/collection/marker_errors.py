@@ -8,8 +8,9 @@ import pytest
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.allowed_logs import BOOT_RACE
-from pytest_rmqha.plugin.collection.capabilities import CAPABILITIES, Lack
-from pytest_rmqha.plugin.collection.experiments import group_by_experiment
+from pytest_rmqha.plan.selection.capabilities import CAPABILITIES, Lack
+from pytest_rmqha.plan.selection.experiments import group_by_experiment
+from pytest_rmqha.plan.selection.tests import CollectedTest
 from pytest_rmqha.plugin.markers import MARKS, read
 from pytest_rmqha.plugin.stash import read_optional_ini
 from pytest_rmqha.scenarios.catalogue import Scenario
@@ -63,12 +64,12 @@ def refuse_repeats(config: pytest.Config) -> None:
             raise pytest.UsageError(str(error))
 
 
-def refuse_conflicting_markers(items: Sequence[pytest.Item]) -> None:
+def refuse_conflicting_markers(tests: Sequence[CollectedTest]) -> None:
     """Raise UsageError if tests that share an experiment, which runs only once, have conflicting markers."""
-    for experiment in group_by_experiment(items):
+    for experiment in group_by_experiment(tests):
         markers = set()
-        for item in experiment.items:
-            marks = item.stash[MARKS]
+        for test in experiment.tests:
+            marks = test.marks
             allowed_patterns = frozenset(log.pattern.pattern for log in marks.allowed_logs)
             allowed_patterns -= {BOOT_RACE.pattern.pattern}  # the shipped faults allow it with or without a marker
             markers.add((marks.fresh_cluster, allowed_patterns, marks.vhost_like, marks.default_queue_type))

@@ -8,12 +8,10 @@ from collections.abc import Sequence
 
 import pytest
 
-from pytest_rmqha.backends.common.upgrade_files import load_files_for
-from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.findings.notes import format_list
-from pytest_rmqha.plugin.planning.config_base import read_deployed
-from pytest_rmqha.plugin.planning.inputs import SessionInputs
+from pytest_rmqha.plan.inputs import Inputs
+from pytest_rmqha.plan.selection.tests import CollectedTest
 from pytest_rmqha.plugin.stash import EARLIER, RUN, is_dry_run
 from pytest_rmqha.results.model import StackIdentity
 from pytest_rmqha.results.runs import identity, resume
@@ -33,7 +31,7 @@ def begin(config: pytest.Config, settings: Settings) -> Settings:
     return resume.inherit_seed(settings, config.stash[EARLIER])
 
 
-def load_settled(config: pytest.Config, inputs: SessionInputs) -> Resumed:
+def load_settled(config: pytest.Config, inputs: Inputs) -> Resumed:
     """Return the verdicts of the earlier run, if any, and record the digests that a later run will compare."""
     settings = inputs.settings
     earlier = config.stash[EARLIER]
@@ -41,8 +39,8 @@ def load_settled(config: pytest.Config, inputs: SessionInputs) -> Resumed:
     if earlier is None and is_dry_run(config):  # no manifest is written, so nothing reads the digests
         return resumed
 
-    digest = _compute_input_digest(settings, inputs.files, is_exact=False)
-    keyed = compute_keyed_digests(inputs.files, _compute_input_digest(settings, inputs.files, is_exact=True))
+    digest = _compute_input_digest(inputs, is_exact=False)
+    keyed = compute_keyed_digests(inputs.files, _compute_input_digest(inputs, is_exact=True))
     # sys.modules holds only the last of several conftest files.
     code = compute_code_digests([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
     images = identity.requested_images(settings, inputs.topology)
@@ -56,20 +54,19 @@ def load_settled(config: pytest.Config, inputs: SessionInputs) -> Resumed:
     return resumed
 
 
-def _compute_input_digest(settings: Settings, files: Configuration, *, is_exact: bool) -> str:
+def _compute_input_digest(inputs: Inputs, *, is_exact: bool) -> str:
     """Return the digest of the tested files, with an upgrade's new files and a rollout's readable deployed ones."""
-    digest = compute_config_digest(settings, files, is_exact=is_exact)
-    if settings.new_config and settings.upgrade_steps:
-        new_files = load_files_for(settings, files, settings.upgrade_steps[-1].after)
-        new_digest = compute_config_digest(settings, new_files, is_exact=is_exact)
-        digest = hashlib.sha256(f"{digest} {new_digest}".encode()).hexdigest()
-    if not settings.rollout:
-        return digest
-    try:
-        deployed_digest = compute_config_digest(settings, read_deployed(settings, files), is_exact=is_exact)
-    except UserInputError:  # the rollout itself reports unusable files
-        return digest
-    return hashlib.sha256(f"{digest} {deployed_digest}".encode()).hexdigest()
+    settings = inputs.settings
+    digest = compute_config_digest(settings, inputs.files, is_exact=is_exact)
+    further_files = []
+    if inputs.new_config and settings.upgrade_steps:
+        further_files.append(inputs.new_config.files)
+    if settings.rollout and inputs.deployed.files:  # the rollout itself reports unusable files
+        further_files.append(inputs.deployed.files)
+    for files in further_files:
+        further_digest = compute_config_digest(settings, files, is_exact=is_exact)
+        digest = hashlib.sha256(f"{digest} {further_digest}".encode()).hexdigest()
+    return digest
 
 
 def refuse_another_stack(config: pytest.Config) -> None:
@@ -104,9 +101,9 @@ def has_failed(config: pytest.Config) -> bool:
     return RESUMED in config.stash and bool(config.stash[RESUMED].failed)
 
 
-def refuse_partial_selection(resumed: Resumed, selected: Sequence[pytest.Item]) -> None:
+def refuse_partial_selection(resumed: Resumed, selected: Sequence[CollectedTest]) -> None:
     """Raise UserInputError if this session omits a test that the earlier run left without a verdict."""
-    if omitted := sorted(resumed.pending - {item.nodeid for item in selected}):
+    if omitted := sorted(resumed.pending - {test.nodeid for test in selected}):
         got = f"{resumed.run}, without {format_list(omitted, MAX_NAMED_TESTS)}"
         raise UserInputError(resume.OPTION, got, ALL_PENDING, SAME_SELECTION)
 

@@ -3,67 +3,33 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.backends.choice import is_disposable
-from pytest_rmqha.deployment.facts.stack_timers import read_stack_timers
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.plan.forecast import Forecast
 from pytest_rmqha.plugin.collection import resumed_run
-from pytest_rmqha.plugin.collection.companions import list_companion_tests
 from pytest_rmqha.plugin.collection.uncollected import list_collection_errors
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
 from pytest_rmqha.plugin.lifecycle.upgrade_script import complete_script
-from pytest_rmqha.plugin.planning import plan
-from pytest_rmqha.plugin.planning.durations import Durations, StackPace
-from pytest_rmqha.plugin.planning.known_failures import judge_plan
 from pytest_rmqha.plugin.runtest import recorder
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
-    AGREEMENT,
     ASSESSMENT,
-    CHOSEN,
-    CONFIGURATION,
-    DEFECTS,
-    FINDINGS,
-    ORDINARY,
     RECORDS,
     RUN,
-    SETTINGS,
+    get_forecast,
     is_dry_run,
+    list_scenario_tests,
 )
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.wording.known_draft import write_draft
 from pytest_rmqha.results.model import SUCCESSFUL, WITHHELD, Manifest
 from pytest_rmqha.results.runs import manifest
-from pytest_rmqha.results.runs.digests import compute_config_digest
-from pytest_rmqha.results.runs.estimates import Estimates
-from pytest_rmqha.results.runs.manifest import newest_first, read_manifest
+from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict.assessment import Assessment, assess
 from pytest_rmqha.results.verdict.exit_code import SAFE
-
-
-def load_estimates(config: pytest.Config, items: Sequence[pytest.Item]) -> Durations:
-    """Return the estimates for these tests, from the stack's files and its earlier runs."""
-    settings = config.stash[SETTINGS]
-    manifests = newest_first(settings.reports)
-    has_inputs = CONFIGURATION in config.stash and AGREEMENT in config.stash  # they may have been refused
-    if not items or not has_inputs:
-        return Durations(Estimates(manifests, topology=settings.subject, version=settings.version), StackPace())
-
-    files = config.stash[CONFIGURATION]
-    digest = compute_config_digest(settings, files) if manifests else ""
-    history = Estimates(manifests, topology=settings.subject, version=settings.version, config_digest=digest)
-    stack = StackPace(
-        timers=read_stack_timers(files),
-        brokers=len(files.topology.brokers),
-        turns=len(files.topology.balancers) + len(files.other_vips),
-        is_copy=is_disposable(settings),
-        failing_promises=plan.predict_failures(config, items),
-    )
-    return Durations(history, stack, companions={item.nodeid for item in list_companion_tests(items)})
 
 
 def finish(session: pytest.Session) -> None:
@@ -73,18 +39,11 @@ def finish(session: pytest.Session) -> None:
         config.stash[CLEAN_STOP].forget_deadline()
     if resumed_run.has_failed(config) and not is_dry_run(config):
         fail_if_successful(session)
-    if config.stash.get(ORDINARY, []) and CONFIGURATION in config.stash:  # a plan, which may have no scenario
-        _check_planned_files(session)
-        return
-    if ACCEPTED not in config.stash:  # no scenario was collected, or the run was refused
-        return
-
-    selected_nodeids = [item.nodeid for item in config.stash.get(CHOSEN, [])]
     if is_dry_run(config):
-        if selected_nodeids:
-            _check_planned_files(session)
-    elif not hasattr(config, "workerinput"):
-        _finish_run(session, selected_nodeids)
+        if forecast := get_forecast(config):
+            _finish_plan(session, forecast)
+    elif ACCEPTED in config.stash and not hasattr(config, "workerinput"):
+        _finish_run(session, [test.nodeid for test in list_scenario_tests(config)])
 
 
 def fail_if_successful(session: pytest.Session) -> None:
@@ -140,17 +99,11 @@ def _write_manifest(session: pytest.Session, assessment: Assessment) -> None:
         raise pytest.UsageError(str(problem)) from error
 
 
-def _check_planned_files(session: pytest.Session) -> None:
-    """Keep the findings for the summary. A plan ends with a usage error if its run would."""
-    stash = session.config.stash
-    settings = stash[SETTINGS]
-    findings = plan.check_files(stash[CONFIGURATION], settings)
-    stash[FINDINGS] = findings
-    chosen = stash.get(CHOSEN, [])
-    stash[DEFECTS] = plan.list_defects(session.config, findings, chosen)
-    if settings.plan and plan.predict_refusal(findings, settings):
+def _finish_plan(session: pytest.Session, forecast: Forecast) -> None:
+    """End a plan with a usage error if its run would end so, and fail one that has something new."""
+    if forecast.inputs.settings.plan and forecast.refusing_errors:
         session.exitstatus = pytest.ExitCode.USAGE_ERROR
-    elif judge_plan(session.config) != SAFE:
+    elif forecast.exit_code != SAFE:
         fail_if_successful(session)
 
 

@@ -24,8 +24,9 @@ from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue
 from pytest_rmqha.model.queues.sample import find_surplus
 from pytest_rmqha.model.queues.shovel import read_shovels
 from pytest_rmqha.model.queues.size import MANY_QUEUES
+from pytest_rmqha.plugin.inputs import get_agreement
 from pytest_rmqha.plugin.runtest.notes import add_notes
-from pytest_rmqha.plugin.stash import AGREEMENT, SETTINGS
+from pytest_rmqha.plugin.stash import SETTINGS
 from pytest_rmqha.scenarios.leased_stack import list_host_names
 from pytest_rmqha.settings.settings import Settings
 
@@ -53,7 +54,7 @@ def reduce_queues(item: pytest.Item, stack: ManagedStack) -> None:
         return
     hosts = list_host_names(stack.cluster.nodes, stack.entry_proxies, stack.vip) if inventory.parameters else ()
     needed = ShovelRouter(inventory, read_shovels(inventory.parameters, hosts)).list_needed_queues()
-    plan = make_plan(inventory, item.config.stash[AGREEMENT].lossy_queues)
+    plan = make_plan(inventory, get_agreement(item.config).lossy_queues)
     surplus = find_surplus(plan, limit, needed)
     if not surplus:
         return

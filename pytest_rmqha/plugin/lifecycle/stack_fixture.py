@@ -25,7 +25,8 @@ from pytest_rmqha.errors import (
 )
 from pytest_rmqha.execution import lifecycle
 from pytest_rmqha.execution.overload import CpuMonitor
-from pytest_rmqha.model.findings.difference import DifferenceKind
+from pytest_rmqha.model.findings.difference import DifferenceKind, group_differences
+from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.plugin import plain_tests
 from pytest_rmqha.plugin.collection import resumed_run
@@ -33,17 +34,21 @@ from pytest_rmqha.plugin.lifecycle import signals
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
 from pytest_rmqha.plugin.lifecycle.images import fetch_images
 from pytest_rmqha.plugin.lifecycle.start_failure import explain_start_failure
+from pytest_rmqha.plugin.markers import MARKS, is_scenario
 from pytest_rmqha.plugin.output import allure_view, failure_evidence, live
 from pytest_rmqha.plugin.output.status import LoadRates
-from pytest_rmqha.plugin.planning.inventions import record_inventions
-from pytest_rmqha.plugin.planning.upgrade import require_upgraded_stack
-from pytest_rmqha.plugin.runtest.notes import add_notes, follow_stack_notes, note_untested_power_cuts
-from pytest_rmqha.plugin.stash import CONFIGURATION, RUN, SETTINGS, is_in_charge
+from pytest_rmqha.plugin.runtest.inapplicable import deselect
+from pytest_rmqha.plugin.runtest.notes import add_notes, add_run_notes, follow_stack_notes, note_untested_power_cuts
+from pytest_rmqha.plugin.stash import INPUTS, RUN, SETTINGS, is_in_charge
 from pytest_rmqha.plugin.unavailable import StackUnavailable
 from pytest_rmqha.report.allure import allure
+from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.wording.assumptions import describe_assumption
+from pytest_rmqha.results.model import Reason
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.readiness import read_script_results
 
+NOT_UPGRADED = Reason("runs on the upgraded cluster, but the upgrade did not get there", "not_upgraded")
 STACK: pytest.StashKey[ManagedStack] = pytest.StashKey()
 """Set once the stack has reached steady state."""
 CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
@@ -65,7 +70,7 @@ def _provide_stack(request: pytest.FixtureRequest, settings: Settings, topology:
     config = request.config
     run = config.stash[RUN]
     try:
-        files = config.stash.get(CONFIGURATION, None) or load_configuration(settings, topology)
+        files = config.stash[INPUTS].files if INPUTS in config.stash else load_configuration(settings, topology)
         stack = _make_stack(config, settings, files)
     except UserInputError as error:
         _refuse(config, error)
@@ -129,6 +134,18 @@ def _record_refusal(config: pytest.Config, error: UserInputError) -> None:
     config.stash[RUN].facts |= {"refused": lines, "refused_locations": error.locations}
 
 
+def _record_inventions(config: pytest.Config) -> None:
+    """Name in the reports what the copy makes up, and store what of that keeps the run from a verdict."""
+    inputs = config.stash.get(INPUTS, None)
+    if inputs is None:
+        return
+    for group in group_differences(inputs.inventions):
+        description = describe_assumption(ENGLISH, group)
+        add_run_notes(config, Note(ASSUMPTION, f"{description.statement} {description.command}".rstrip(". ")))
+    if inputs.unconfirmed_inventions:
+        config.stash[RUN].facts["unconfirmed"] = list(inputs.unconfirmed_inventions)
+
+
 def _record_keepalived_checks(config: pytest.Config, stack: ManagedStack) -> None:
     """Record which checks pass in a copy before any fault. ``rmqha fix`` gives no other one power over the VIP."""
     if is_disposable(config.stash[SETTINGS]) and stack.vip is not None:
@@ -152,7 +169,7 @@ def _bring_up(config: pytest.Config, stack: ManagedStack, settings: Settings, be
 
     run = config.stash[RUN]
     run.facts |= stack.describe_files()
-    record_inventions(config)
+    _record_inventions(config)
     follow_stack_notes(config, stack.notes)
     lifecycle.start(stack, settings, lambda warnings: run.facts.update({"preflight": warnings}))
     run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
@@ -189,10 +206,15 @@ def _tear_down(request: pytest.FixtureRequest, stack: ManagedStack, settings: Se
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Note on every test how the files were adapted, so that no selection, shard or merge drops these notes."""
-    if CONFIGURATION in item.config.stash and is_disposable(item.config.stash[SETTINGS]):
-        add_notes(item, *item.config.stash[CONFIGURATION].site.notes)
+    if INPUTS in item.config.stash and is_disposable(item.config.stash[SETTINGS]):
+        add_notes(item, *item.config.stash[INPUTS].files.site.notes)
 
 
 @pytest.hookimpl(specname="pytest_runtest_setup", tryfirst=True)
 def pytest_require_upgraded_stack(item: pytest.Item) -> None:
-    require_upgraded_stack(item, item.config.stash.get(STACK, None))
+    """Deselect a scenario that is meant for the new version if the stack does not run it."""
+    if not item.config.stash[SETTINGS].upgrade_first or not is_scenario(item) or item.stash[MARKS].is_upgrade:
+        return
+    stack = item.config.stash.get(STACK, None)
+    if stack is None or stack.disposable is None or not stack.disposable.is_upgraded:
+        deselect(item, NOT_UPGRADED)

@@ -15,16 +15,16 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.importers.describe import describe, format_description
 from pytest_rmqha.model.findings.difference import Effect
 from pytest_rmqha.model.releases.support import describe_asked_patch
+from pytest_rmqha.plan.inputs import Inputs
+from pytest_rmqha.plan.output.changes import format_deployed_changes, format_new_config, format_upgrade_steps
+from pytest_rmqha.plugin.inputs import wants_only_answer
 from pytest_rmqha.plugin.markers import MARKS
-from pytest_rmqha.plugin.planning import config_base, new_config
-from pytest_rmqha.plugin.planning.agreement import wants_only_answer
-from pytest_rmqha.plugin.planning.upgrade import format_steps
 from pytest_rmqha.plugin.runtest.notes import describe_series_assumptions, greets_ports
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
-    CONFIGURATION,
     DESELECTED,
     ENGINE,
+    INPUTS,
     SETTINGS,
     get_verbosity,
     is_command_output,
@@ -37,20 +37,22 @@ from pytest_rmqha.settings.settings import Settings, list_compose_images
 def describe_tested_stack(config: pytest.Config, selected: Sequence[pytest.Item] = ()) -> list[str]:
     """Return the lines about the engine, the images and the configuration, or none if no test needs them."""
     settings = config.stash[SETTINGS]
-    if CONFIGURATION not in config.stash:
+    if INPUTS not in config.stash:
         return []
-    files = config.stash[CONFIGURATION]
+    inputs = config.stash[INPUTS]
+    files = inputs.files
+    deployed_changes = format_deployed_changes(inputs) if ACCEPTED in config.stash else []
     unmet_requests = _describe_unmet_requests(config, selected)
     if files.own and is_command_output(config) and wants_only_answer(config):
-        lines = [*config_base.format_header(config), *unmet_requests]
+        lines = [*deployed_changes, *unmet_requests]
         return _describe_engine(config) + [escape(line) for line in lines]
     lines = _describe_images(settings, files)
-    lines += _describe_files(config, files, selected)
-    lines += format_steps(config)
-    lines += new_config.format_header(config)
+    lines += _describe_files(config, inputs, selected)
+    lines += format_upgrade_steps(inputs)
+    lines += format_new_config(inputs, verbose=get_verbosity(config) > 0)
     lines += describe_two_node_cluster(files.brokers, settings.series)
     if settings.own_files is not None:
-        lines += config_base.format_header(config)
+        lines += deployed_changes
     return _describe_engine(config) + [escape(line) for line in [*lines, *unmet_requests]]
 
 
@@ -93,11 +95,12 @@ def _describe_images(settings: Settings, files: Configuration) -> list[str]:
     return lines
 
 
-def _describe_files(config: pytest.Config, files: Configuration, selected: Sequence[pytest.Item]) -> list[str]:
-    settings = config.stash[SETTINGS]
+def _describe_files(config: pytest.Config, inputs: Inputs, selected: Sequence[pytest.Item]) -> list[str]:
+    settings = inputs.settings
+    files = inputs.files
     lines = []
     if files.deployment.is_inferred:
-        as_run = get_backend(settings).apply_settings(files.deployment, settings)
+        as_run = inputs.deployment_as_run
         if is_command_output(config) and get_verbosity(config) <= 0:
             unusual = [difference for difference in as_run.differences if difference.effect is not Effect.ROUTINE]
             as_run = replace(as_run, differences=tuple(unusual))
@@ -106,7 +109,8 @@ def _describe_files(config: pytest.Config, files: Configuration, selected: Seque
         lines = _describe_topology(settings, files)
 
     if settings.own_files is not None:
-        origin = files.origin(greets_ports=greets_ports(config, selected))
+        marks = [item.stash[MARKS] for item in selected if MARKS in item.stash]
+        origin = files.origin(greets_ports=greets_ports(config, marks))
         lines += [shorten_paths(line, files.own) for line in origin]
     elif not settings.is_reference:
         lines.append("configuration: reference files only; use --rmq-deployment to test yours")

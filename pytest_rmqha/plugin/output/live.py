@@ -10,12 +10,10 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.plugin.collection.experiments import group_by_experiment
-from pytest_rmqha.plugin.markers import MARKS
+from pytest_rmqha.plan.plan import Plan
 from pytest_rmqha.plugin.output.causes import CausePrinter
 from pytest_rmqha.plugin.output.display import Display, StatusSender, WorkersDisplay, is_terminal
 from pytest_rmqha.plugin.output.status import MessageRates, PlannedTest, Status, WorkerProgress, WorkersStatus
-from pytest_rmqha.plugin.planning.durations import Durations
 from pytest_rmqha.plugin.stash import get_verbosity, is_command_output
 
 QUIET = -1  # the verbosity of -q
@@ -30,10 +28,10 @@ def prepare(config: pytest.Config) -> None:
         config.stash[OUTPUT] = os.dup(sys.stdout.fileno())
 
 
-def begin(config: pytest.Config, items: Sequence[pytest.Item], estimates: Durations) -> None:
+def begin(config: pytest.Config, plan: Plan) -> None:
     """Start the display, unless there is no terminal reporter or -qq is given."""
-    if items:
-        _start_if_wanted(config, Display, _build_status(items, estimates))
+    if plan.tests:
+        _start_if_wanted(config, Display, _build_status(plan))
 
 
 def begin_for_workers(config: pytest.Config, read: Callable[[], Sequence[WorkerProgress]]) -> None:
@@ -41,12 +39,10 @@ def begin_for_workers(config: pytest.Config, read: Callable[[], Sequence[WorkerP
     _start_if_wanted(config, WorkersDisplay, WorkersStatus(read))
 
 
-def relay(
-    config: pytest.Config, items: Sequence[pytest.Item], estimates: Durations, send: Callable[[str, float], None]
-) -> None:
+def relay(config: pytest.Config, plan: Plan, send: Callable[[str, float], None]) -> None:
     """Pass a worker's status line and its remaining seconds to ``send``, instead of displaying them."""
-    if items:
-        _start(config, StatusSender(_build_status(items, estimates), send))
+    if plan.tests:
+        _start(config, StatusSender(_build_status(plan), send))
 
 
 def _start_if_wanted(config: pytest.Config, display_type: type[Display], status: Status) -> None:
@@ -86,13 +82,14 @@ def end(config: pytest.Config) -> None:
         del config.stash[OUTPUT]
 
 
-def _build_status(items: Sequence[pytest.Item], estimates: Durations) -> Status:
+def _build_status(plan: Plan) -> Status:
     planned = {}
-    for experiment in group_by_experiment(items):
-        seconds = estimates.of(experiment).seconds
-        for item in experiment.items:
-            label = " ".join(item.stash[MARKS].ids)
-            planned[item] = PlannedTest(
-                nodeid=item.nodeid, label=label, experiment=experiment.nodeids[0], seconds=seconds
+    for experiment, duration in plan.durations.items():
+        for test in experiment.tests:
+            planned[test] = PlannedTest(
+                nodeid=test.nodeid,
+                label=" ".join(test.marks.ids),
+                experiment=experiment.nodeids[0],
+                seconds=duration.seconds,
             )
-    return Status([planned[item] for item in items], estimates.bring_up().seconds)
+    return Status([planned[test] for test in plan.tests], plan.start_up.seconds)

@@ -11,8 +11,8 @@ import pytest
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.model.findings.notes import summarise_notes
+from pytest_rmqha.plugin.markers import is_scenario
 from pytest_rmqha.plugin.runtest.notes import list_own_risks
-from pytest_rmqha.plugin.runtest.recorder import is_scenario
 
 RISKS = "rmqha_known_risks"
 """An attribute of the report of a test's teardown. It also travels from a pytest-xdist worker."""

@@ -12,7 +12,7 @@ from types import CodeType, TracebackType
 import pytest
 
 from pytest_rmqha.errors import DiagnosedError, UserInputError
-from pytest_rmqha.plugin.runtest.recorder import is_scenario
+from pytest_rmqha.plugin.markers import is_scenario
 
 PACKAGE = Path(__file__).resolve().parents[2]
 CONTEXT_MANAGERS = Path(contextlib.__file__).resolve()

@@ -9,30 +9,26 @@ import pytest
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.text_layout import get_width
-from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.queues.limit import describe_excess
+from pytest_rmqha.plan.output import outlook
+from pytest_rmqha.plan.output.experiments import advise_workers, format_experiments
+from pytest_rmqha.plan.output.faults import format_short_plan
+from pytest_rmqha.plan.plan import Plan
 from pytest_rmqha.plugin.collection import resumed_run
-from pytest_rmqha.plugin.collection.experiments import group_by_experiment
-from pytest_rmqha.plugin.collection.uncollected import list_collection_errors
-from pytest_rmqha.plugin.lifecycle import ending
-from pytest_rmqha.plugin.markers import MARKS
-from pytest_rmqha.plugin.planning import plan, redundancy
-from pytest_rmqha.plugin.planning.agreement import wants_only_answer
-from pytest_rmqha.plugin.planning.upgrade_blockers import format_blockers, list_blockers
+from pytest_rmqha.plugin.inputs import wants_only_answer
+from pytest_rmqha.plugin.parallel import sizing
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
     ASSESSMENT,
-    CHOSEN,
-    CONFIGURATION,
-    DEFECTS,
     DESELECTED,
-    FINDINGS,
-    ORDINARY,
+    PLAN,
     RUN,
     SETTINGS,
+    get_forecast,
     get_verbosity,
+    is_command_output,
     is_dry_run,
-    list_planned_tests,
+    list_scenario_tests,
 )
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.findings import format_problems
@@ -58,17 +54,32 @@ class Summary(NamedTuple):
 
 
 def has_summary(config: pytest.Config) -> bool:
-    chosen = config.stash.get(CHOSEN, [])
-    is_refused = bool(chosen) and ACCEPTED not in config.stash  # the usage error says why
-    return not is_refused and bool(chosen or config.stash.get(ORDINARY, []) or config.stash.get(DESELECTED, []))
+    """Return whether any test was planned or deselected. After a refusal, the usage error says all."""
+    plan = config.stash.get(PLAN, None)
+    if plan is None or (plan.scenario_tests and ACCEPTED not in config.stash):
+        return False
+    return bool(plan.tests or config.stash[DESELECTED])
+
+
+def has_plan(config: pytest.Config) -> bool:
+    """Return whether the session was asked for a plan, and has tests that need a stack."""
+    return get_forecast(config) is not None and config.stash[SETTINGS].plan
+
+
+def format_short_answer(config: pytest.Config) -> list[str]:
+    """Return the whole output of a plan that prints only its answer to a pull request. Any other session gets none."""
+    forecast = get_forecast(config)
+    if forecast is None or not has_plan(config) or not forecast.inputs.files.own:
+        return []
+    is_short = wants_only_answer(config) and config.stash[PLAN].can_run
+    return outlook.format_short_answer(forecast) if is_short else []
 
 
 def build_summary(config: pytest.Config) -> Summary:
     """Return the summary of the run, or else the plan."""
     assessment = config.stash.get(ASSESSMENT, None)
     if assessment is None:
-        blockers = format_blockers(list_blockers(config)) if is_dry_run(config) else []
-        return Summary(_format_plan(config), [*blockers, *predict_problems(config)], "red")
+        return _summarise_plan(config, config.stash[PLAN])
     body = resumed_run.format_earlier_problems(config) + _format_run(config, assessment)
     conclusion = [body.pop()] if format_final_lines(assessment) else []
     return Summary(body, conclusion, COLOURS[assessment.verdict])
@@ -81,50 +92,39 @@ def write_lines(reporter: pytest.TerminalReporter, lines: Sequence[str], colour:
         reporter.write_line(clean(line), **markup)
 
 
-def _format_plan(config: pytest.Config) -> list[str]:
-    stash = config.stash
-    findings = stash.get(DEFECTS, [])
-    deselected = stash[DESELECTED]
+def _summarise_plan(config: pytest.Config, plan: Plan) -> Summary:
+    earlier_problems = resumed_run.format_earlier_problems(config)
+    if not is_dry_run(config):  # no scenario was left to run
+        excess = describe_excess(plan.inputs.files.queue_count) if plan.inputs else []
+        return Summary([*earlier_problems, *format_deselected(plan.deselected)], excess, "red")
+
     verbose = get_verbosity(config) > 0
-    tests = list_planned_tests(config) if is_dry_run(config) else []
-    planned = group_by_experiment(tests)
-
-    lines = format_problems(findings, verbose=verbose, folder=stash[SETTINGS].own_files)
-    estimates = ending.load_estimates(config, tests)
-    lines += plan.format_plan(planned, stash[SETTINGS], estimates, verbose=verbose)
-    lines += plan.advise_workers(config, planned, estimates)
-    lines += resumed_run.format_earlier_problems(config)
-    if verbose or not planned:
-        lines += format_deselected(deselected)
+    advice = _advise_workers(config, plan)
+    if plan.forecast and is_command_output(config) and not verbose:
+        body = [*format_short_plan(plan, plan.forecast, get_width()), *advice, *earlier_problems]
     else:
-        lines += count_deselected(deselected)
-    return lines
+        findings = plan.forecast.findings if plan.forecast else ()
+        body = format_problems(findings, verbose=verbose, folder=plan.settings.own_files)
+        body += [*format_experiments(plan, verbose=verbose), *advice, *earlier_problems]
+        body += format_deselected(plan.deselected) if verbose or not plan.tests else count_deselected(plan.deselected)
+    return Summary(body, [*outlook.format_blockers(plan), *outlook.list_obstacles(plan)], "red")
 
 
-def predict_problems(config: pytest.Config) -> list[str]:
-    """Return the last lines of a plan whose run would fail or be refused."""
-    failure = redundancy.predict_failure(config) if is_dry_run(config) else ""
-    findings = config.stash.get(FINDINGS, [])
-    refusal = plan.predict_refusal(findings, config.stash[SETTINGS])
-    files = config.stash.get(CONFIGURATION, None)
-    excess = describe_excess(files.queue_count) if files else []
-    return [*failure.splitlines(), *refusal.splitlines(), *excess, *_describe_collection_errors(config)]
-
-
-def _describe_collection_errors(config: pytest.Config) -> list[str]:
-    errors = list_collection_errors(config)
-    if not errors or not is_dry_run(config):
+def _advise_workers(config: pytest.Config, plan: Plan) -> list[str]:
+    """Return a line with the ``-n`` to use. The engine is asked for its size only if the run could use workers."""
+    settings = plan.settings
+    if not settings.plan or plan.most_shards == 1 or not sizing.accepts_workers(config, settings):
         return []
-    return [f"This plan is incomplete. Correct the {format_count(len(errors), 'collection error')} above."]
+    return advise_workers(plan, sizing.count_advisable_stacks(settings))
 
 
 def _format_run(config: pytest.Config, assessment: Assessment) -> list[str]:
     manifest = assessment.manifest
     lines = [f"ENDED: {manifest.ended_by}"] if manifest.ended_by else []
     unreached_ids: list[str] = []
-    for item in config.stash[CHOSEN]:
-        if item.nodeid in manifest.not_reached:
-            unreached_ids += item.stash[MARKS].ids
+    for test in list_scenario_tests(config):
+        if test.nodeid in manifest.not_reached:
+            unreached_ids += test.marks.ids
     if unreached_ids and not wants_only_answer(config):  # the answer comes first, and the final line counts them
         lines.append(f"not reached: {' '.join(dict.fromkeys(unreached_ids))}")
 

@@ -8,18 +8,17 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.plan.output.outlook import format_outlook
+from pytest_rmqha.plugin.inputs import wants_only_answer
 from pytest_rmqha.plugin.lifecycle import new_failures
 from pytest_rmqha.plugin.output.causes import NOTES, attach_causes, list_unrecorded_notes
-from pytest_rmqha.plugin.output.summary import build_summary, has_summary, write_lines
-from pytest_rmqha.plugin.planning.agreement import wants_only_answer
-from pytest_rmqha.plugin.planning.outlook import format_outlook, format_short_answer, is_short_answer
+from pytest_rmqha.plugin.output.summary import build_summary, format_short_answer, has_plan, has_summary, write_lines
 from pytest_rmqha.plugin.runtest import inapplicable
 from pytest_rmqha.plugin.runtest.recorder import PHASES, build_record, is_unsuccessful, to_error
 from pytest_rmqha.plugin.stash import (
     ASSESSMENT,
-    CONFIGURATION,
-    DEFECTS,
-    SETTINGS,
+    INPUTS,
+    PLAN,
     get_verbosity,
     is_command_output,
     is_dry_run,
@@ -77,14 +76,14 @@ def pytest_terminal_summary(
         yield
     if has_summary(config) and not is_command_output(config):
         terminalreporter.section("RabbitMQ HA plan" if is_dry_run(config) else "RabbitMQ HA verdict")
-        if is_short_answer(config):
-            write_lines(terminalreporter, format_short_answer(config))
+        if answer := format_short_answer(config):
+            write_lines(terminalreporter, answer)
             return
         summary = build_summary(config)
         write_lines(terminalreporter, summary.body)
         write_lines(terminalreporter, summary.conclusion, summary.colour)
-        if DEFECTS in config.stash and config.stash[SETTINGS].plan and config.stash[CONFIGURATION].own:
-            write_lines(terminalreporter, format_outlook(config))
+        if has_plan(config) and config.stash[INPUTS].files.own:
+            write_lines(terminalreporter, format_outlook(config.stash[PLAN]))
 
 
 @contextlib.contextmanager

@@ -28,7 +28,16 @@ from pytest_rmqha.plugin.parallel.peer import STOP_TIMEOUT, Peer
 from pytest_rmqha.plugin.parallel.scheduling import ShardScheduling
 from pytest_rmqha.plugin.parallel.sizing import CAPACITY, is_scenario_run
 from pytest_rmqha.plugin.runtest import recorder
-from pytest_rmqha.plugin.stash import ACCEPTED, CHOSEN, DESELECTED, RECORDS, RUN, SETTINGS, get_verbosity, is_dry_run
+from pytest_rmqha.plugin.stash import (
+    ACCEPTED,
+    DESELECTED,
+    RECORDS,
+    RUN,
+    SETTINGS,
+    get_verbosity,
+    is_dry_run,
+    list_scenario_tests,
+)
 from pytest_rmqha.results.model import Gap, Manifest
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.merge_workers import compare_with_worker, merge_workers, move_evidence
@@ -196,7 +205,7 @@ class Controller:
         self._session.perform_collect()
         self._stop_at_collection_errors()
 
-        if config.stash[CHOSEN]:
+        if list_scenario_tests(config):
             self._has_scenarios = True
             pytest_internals.disable_xdist_restarts(config)
             pytest_internals.disable_xdist_output(config)  # it would count the tests of the first worker only
@@ -212,7 +221,7 @@ class Controller:
     def _begin_run(self) -> dict[Any, list[int]]:
         """Begin the run, and return the indices of the tests that each worker runs."""
         config = self._config
-        self._scenario_nodeids = [item.nodeid for item in config.stash[CHOSEN]]
+        self._scenario_nodeids = [test.nodeid for test in list_scenario_tests(config)]
         self._require_same_input()
         plan = {node: self._choose_tests(node) for node in self._collections}
 

@@ -13,14 +13,14 @@ import pytest
 
 from pytest_rmqha.base.masking.known import clean, list_known, masked_data
 from pytest_rmqha.base.text.plain_text import to_plain
-from pytest_rmqha.plugin.lifecycle import ending
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
 from pytest_rmqha.plugin.lifecycle.signals import keep_signals
+from pytest_rmqha.plugin.markers import is_scenario
 from pytest_rmqha.plugin.output import live
 from pytest_rmqha.plugin.parallel import ORDERS, STANDBY
 from pytest_rmqha.plugin.parallel.messages import ALLURE, RESULTS, WorkerMessage, WorkerOrders
 from pytest_rmqha.plugin.runtest import recorder
-from pytest_rmqha.plugin.stash import ACCEPTED, CHOSEN, RUN, SETTINGS
+from pytest_rmqha.plugin.stash import ACCEPTED, PLAN, RUN, SETTINGS, list_scenario_tests
 from pytest_rmqha.results.runs import mirror
 from pytest_rmqha.results.runs.records import Run
 from pytest_rmqha.settings.parsers import ShardSelection
@@ -95,13 +95,13 @@ class Worker:
     @pytest.hookimpl(wrapper=True)
     def pytest_collection_finish(self, session: pytest.Session) -> Generator[None, None, None]:
         """Announce the scenarios before pytest-xdist reports the collection."""
-        chosen = [item for item in session.items if recorder.is_scenario(item)]
+        chosen = [item for item in session.items if is_scenario(item)]
         if ACCEPTED in self._config.stash:
             self._has_scenarios = True
             self._send_manifest(chosen)
         yield
         if self._has_scenarios:
-            self._begin_run(chosen)
+            self._begin_run()
 
     def _send_manifest(self, chosen: list[pytest.Item]) -> None:
         manifest = recorder.build_manifest(self._config, [item.nodeid for item in chosen], exit_status=None)
@@ -110,11 +110,11 @@ class Worker:
     def _send_status(self, line: str, seconds_left: float) -> None:
         self._send(WorkerMessage.STATUS, line, seconds_left)
 
-    def _begin_run(self, chosen: list[pytest.Item]) -> None:
+    def _begin_run(self) -> None:
         """Handle signals, relay the status line, and stop when the controller says so or disappears."""
         config = self._config
         keep_signals(config)
-        live.relay(config, chosen, ending.load_estimates(config, chosen), self._send_status)
+        live.relay(config, config.stash[PLAN], self._send_status)
         self._orders["channel"].setcallback(self._stop, endmarker="the controller has gone")
 
     @pytest.hookimpl(wrapper=True)
@@ -156,7 +156,7 @@ class Worker:
         yield
         if self._has_scenarios:
             if config.stash[RUN].folder.exists():
-                recorder.write_progress(config, [item.nodeid for item in config.stash[CHOSEN]], status)
+                recorder.write_progress(config, [test.nodeid for test in list_scenario_tests(config)], status)
             if self._interrupt_reason:  # pytest-xdist would treat an interrupt as a crash
                 getattr(config, "workeroutput", {})["exitstatus"] = 0
         self.send_evidence()

@@ -32,13 +32,14 @@ from pytest_rmqha.execution.experiments.presentation import present
 from pytest_rmqha.execution.leasing import LOGS
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note, merge_notes
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
+from pytest_rmqha.plugin.inputs import get_agreement
 from pytest_rmqha.plugin.output.failure_evidence import save_for_experiment
 from pytest_rmqha.plugin.parallel.worker import send_evidence
 from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, add_notes
 from pytest_rmqha.plugin.runtest.observations import report_observation
 from pytest_rmqha.plugin.runtest.recorder import save_failures
 from pytest_rmqha.plugin.runtest.stage_fixture import open_lease
-from pytest_rmqha.plugin.stash import AGREEMENT, MEASURED, RUN, SETTINGS
+from pytest_rmqha.plugin.stash import MEASURED, RUN, SETTINGS
 from pytest_rmqha.report.allure import allure
 from pytest_rmqha.results.model import CampaignResult, FaultPair, Measured
 from pytest_rmqha.scenarios.stage import Stage
@@ -134,7 +135,7 @@ class Episodes:
 
     def _run_under_lease(self, episode: Episode, *, is_trial: bool) -> Observed:
         """Run the episode. A trial saves no logs. A new safety failure is reported even after an interrupt."""
-        load = self.item.config.stash[AGREEMENT].load
+        load = get_agreement(self.item.config).load
         usual_dump_policy = self.stack.dump_policy
         if is_trial:
             self.stack.dump_policy = "never"

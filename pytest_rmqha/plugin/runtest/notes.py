@@ -22,12 +22,10 @@ from pytest_rmqha.model.releases.support import (
     describe_assumed_series,
     describe_ended_support,
 )
-from pytest_rmqha.plugin.markers import MARKS
-from pytest_rmqha.plugin.planning.capacity import state_client_limit
-from pytest_rmqha.plugin.planning.config_base import list_rollout_notes
-from pytest_rmqha.plugin.planning.empty_disk_notes import gate_tests_empty_disk, list_empty_disk_risks
-from pytest_rmqha.plugin.planning.upgrade import derive_gate_settings, load_gate_files
-from pytest_rmqha.plugin.stash import CHOSEN, CONFIGURATION, DESELECTED, RUN, SETTINGS
+from pytest_rmqha.plan.empty_disk import gate_tests_empty_disk, list_empty_disk_risks
+from pytest_rmqha.plan.inputs import Inputs
+from pytest_rmqha.plan.selection.tests import Marks
+from pytest_rmqha.plugin.stash import DESELECTED, INPUTS, RUN, SETTINGS, list_scenario_tests
 from pytest_rmqha.results.model import CampaignResult
 from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
@@ -85,8 +83,8 @@ def add_upgrade_step(item: pytest.Item, report: UpgradeStepReport) -> None:
 def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
     """Return the test's notes. They include those of the whole run, so that no selection, shard or merge drops them."""
     stash = item.config.stash
-    if _NOTES not in stash and CONFIGURATION in stash:
-        stash[_NOTES] = [*_list_run_notes(item.config), state_client_limit(item.config)]
+    if _NOTES not in stash and INPUTS in stash:
+        stash[_NOTES] = _list_run_notes(item.config, stash[INPUTS])
     run_notes = [*stash.get(_NOTES, []), *stash.get(_STACK_NOTES, []), *stash.get(_FOLLOWED_NOTES, [])]
     notes = [*run_notes, *item.stash.get(_NOTES, [])]
     return tuple(merge_notes([*notes, *_list_patch_notes(item.config)]))
@@ -103,30 +101,30 @@ def _list_patch_notes(config: pytest.Config) -> list[Note]:
     return [Note(ASSUMPTION, text) for text in texts]
 
 
-def _list_run_notes(config: pytest.Config) -> list[Note]:
-    settings = config.stash[SETTINGS]
-    configuration = config.stash[CONFIGURATION]
-    chosen = config.stash.get(CHOSEN, [])
-    gate_files = load_gate_files(settings, configuration)
-    gate_series = derive_gate_settings(settings).series
+def _list_run_notes(config: pytest.Config, inputs: Inputs) -> list[Note]:
+    settings = inputs.settings
+    configuration = inputs.files
+    chosen = [test.marks for test in list_scenario_tests(config)]
+    gate_files = inputs.gate.files
+    gate_series = inputs.gate.settings.series
     return [
         *(list_certificate_risks(gate_files) if is_disposable(settings) else ()),
         *(() if gate_tests_empty_disk(configuration, settings) else list_empty_disk_risks(gate_files, gate_series)),
         *known_risks(gate_files),
         *list_series_notes(settings, datetime.now(UTC).date()),
         *list_image_notes(settings, configuration),
-        *list_rollout_notes(settings, configuration),
+        *inputs.deployed.list_rollout_notes(),
         *list_untested_parts(configuration, greets_ports=greets_ports(config, chosen)),
-        *_list_parts_not_copied(settings, configuration),
+        *_list_parts_not_copied(inputs),
+        inputs.gate.client_limit_note,
     ]
 
 
-def greets_ports(config: pytest.Config, selected: Sequence[pytest.Item]) -> bool:
+def greets_ports(config: pytest.Config, selected: Sequence[Marks]) -> bool:
     """Return whether the run greets the ports of the brokers' plugins: here, in another shard, or before it resumed."""
     ids: set[str] = set()
-    for item in selected:
-        if MARKS in item.stash:
-            ids.update(item.stash[MARKS].ids)
+    for marks in selected:
+        ids.update(marks.ids)
     for test in config.stash.get(DESELECTED, []):
         if test.code == "shard" or test.is_settled:
             ids.update(test.ids)
@@ -149,10 +147,10 @@ def list_untested_parts(configuration: Configuration, *, greets_ports: bool = Fa
     return notes
 
 
-def _list_parts_not_copied(settings: Settings, configuration: Configuration) -> list[Note]:
-    if not is_disposable(settings) or not configuration.deployment.is_inferred:
+def _list_parts_not_copied(inputs: Inputs) -> list[Note]:
+    if not is_disposable(inputs.settings) or not inputs.files.deployment.is_inferred:
         return []
-    as_run = get_backend(settings).apply_settings(configuration.deployment, settings)
+    as_run = inputs.deployment_as_run
     untested = [difference for difference in as_run.differences if difference.effect is Effect.UNTESTED]
     texts = (*list_texts(untested, DifferenceKind.GUESS), *list_texts(untested, DifferenceKind.SUBSTITUTION))
     return [Note(NOT_TESTED, text) for text in texts]

@@ -6,7 +6,6 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from typing import Literal, SupportsFloat
 
 import pytest
 
@@ -28,15 +27,17 @@ from pytest_rmqha.errors import (
 )
 from pytest_rmqha.execution.experiments.divergence import Divergence
 from pytest_rmqha.model.findings.verdict import CLEANS_UP, Outcome, Verdict
+from pytest_rmqha.plan.inputs import runs_profile_on_copy
+from pytest_rmqha.plugin.inputs import accept_deviations, compares_failures
 from pytest_rmqha.plugin.markers import MARKS
-from pytest_rmqha.plugin.planning.agreement import accept_deviations, compares_failures, runs_profile_on_copy
 from pytest_rmqha.plugin.runtest import inapplicable
 from pytest_rmqha.plugin.runtest.leads import collect_leads
 from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, RUNBOOK, UPGRADE_STEP, collect_notes
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
-from pytest_rmqha.plugin.stash import CHOSEN, DESELECTED, EARLIER, MEASURED, RECORDS, RUN, SETTINGS
+from pytest_rmqha.plugin.stash import DESELECTED, EARLIER, MEASURED, RECORDS, RUN, SETTINGS, list_scenario_tests
 from pytest_rmqha.report.allure.verdict import write_verdict
 from pytest_rmqha.report.wording.upgrade import list_step_properties
+from pytest_rmqha.results.checks import OUTCOMES, to_check
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
@@ -45,7 +46,6 @@ from pytest_rmqha.results.model import (
     SKIPPED,
     SUCCESSFUL,
     UNDECIDED,
-    Check,
     Error,
     Manifest,
     Measured,
@@ -58,11 +58,6 @@ from pytest_rmqha.scenarios.catalogue import PROFILES, PROMISE
 
 MAX_MESSAGE = 2000
 """Characters of an error message that are stored. The first line of an arbitrary exception can be of any length."""
-OUTCOMES: dict[Outcome, Literal["passed", "failed", "undecided"]] = {
-    Outcome.HELD: "passed",
-    Outcome.UNDECIDED: "undecided",
-    Outcome.BROKEN: "failed",
-}
 
 
 @dataclass
@@ -106,39 +101,6 @@ class Phases:
 
 
 PHASES: pytest.StashKey[Phases] = pytest.StashKey()
-
-
-def is_scenario(item: pytest.Item) -> bool:
-    return MARKS in item.stash and bool(item.stash[MARKS].ids)
-
-
-def to_check(verdict: Verdict) -> Check:
-    return Check(
-        checker=verdict.checker,
-        outcome=OUTCOMES[verdict.outcome],
-        message=str(verdict.reason),
-        value=_to_number(verdict.measured),
-        unit=verdict.unit or ("s" if verdict.measure else ""),  # every service level is a duration
-        limit=_to_number(verdict.budget),
-        is_minimum=verdict.is_minimum,
-        total=verdict.total,
-        metric=verdict.measure,
-        accepted=verdict.is_accepted,
-        locations=tuple(verdict.locations),
-        findings=tuple(verdict.findings),
-        fix=verdict.fix,
-        severity=verdict.severity,
-        risks_loss=verdict.risks_loss,
-        subjects=verdict.subjects,
-        blames_machine=verdict.blames_machine,
-        excused_value=_to_number(verdict.excused_value),
-        is_worst_case=verdict.is_worst_case,
-    )
-
-
-def _to_number(value: object) -> float | None:
-    """Return None for anything but a number. A user's checker must not make the manifest invalid."""
-    return float(value) if isinstance(value, SupportsFloat) else None
 
 
 def to_error(error: BaseException) -> Error:
@@ -230,7 +192,7 @@ def _make_every_check(item: pytest.Item) -> contextlib.AbstractContextManager[No
 
 def _is_gate_on_copy(item: pytest.Item) -> bool:
     is_shipped = item.path.resolve().is_relative_to(suites_folder().resolve())
-    return is_shipped and item.stash[MARKS].profile == PROFILES[0] and runs_profile_on_copy(item.config)
+    return is_shipped and item.stash[MARKS].profile == PROFILES[0] and runs_profile_on_copy(item.config.stash[SETTINGS])
 
 
 def add_verdicts(item: pytest.Item, verdicts: Sequence[Verdict]) -> None:
@@ -296,7 +258,7 @@ def save_record(item: pytest.Item, record: ScenarioRecord) -> None:
     records[:] = [known for known in records if known.nodeid != item.nodeid]
     if not inapplicable.list_as_deselected(item, record):
         records.append(record)
-    write_progress(item.config, [chosen.nodeid for chosen in item.config.stash[CHOSEN]])
+    write_progress(item.config, [test.nodeid for test in list_scenario_tests(item.config)])
 
 
 def save_failures(item: pytest.Item, verdicts: Sequence[Verdict], error: BaseException | None = None) -> None:

@@ -27,10 +27,10 @@ from pytest_rmqha.execution.leasing import ENDS_THE_SESSION
 from pytest_rmqha.execution.overload import CLOCKS
 from pytest_rmqha.execution.safety import find_unreported
 from pytest_rmqha.model.findings.verdict import RECOVERS, SAFETY_IS_CHECKED, Outcome, Verdict
+from pytest_rmqha.plugin.inputs import compares_failures
 from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.output import failure_evidence
-from pytest_rmqha.plugin.planning.agreement import compares_failures
 from pytest_rmqha.plugin.runtest.observations import OBSERVED, ORDINARY_VERDICTS
 from pytest_rmqha.plugin.runtest.own_lease import STAGE
 from pytest_rmqha.plugin.runtest.recorder import (

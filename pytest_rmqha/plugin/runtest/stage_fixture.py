@@ -38,17 +38,17 @@ from pytest_rmqha.faults.client import require_use
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
 from pytest_rmqha.model.load import Load
+from pytest_rmqha.plan.deployed import read_deployed
+from pytest_rmqha.plan.selection.experiments import find_companion_test
+from pytest_rmqha.plan.selection.tests import Marks
 from pytest_rmqha.plugin import plain_tests
-from pytest_rmqha.plugin.collection.companions import find_companion_test
+from pytest_rmqha.plugin.inputs import get_agreement, get_objectives
 from pytest_rmqha.plugin.lifecycle import signals
 from pytest_rmqha.plugin.lifecycle.mirroring import may_mirror
 from pytest_rmqha.plugin.lifecycle.sampling import reduce_queues
 from pytest_rmqha.plugin.lifecycle.stack_fixture import CPU, STACK
-from pytest_rmqha.plugin.markers import MARKS, Marks
+from pytest_rmqha.plugin.markers import MARKS, is_scenario
 from pytest_rmqha.plugin.output import allure_view, failure_evidence
-from pytest_rmqha.plugin.planning.agreement import get_objectives
-from pytest_rmqha.plugin.planning.capacity import explain_excess_connections
-from pytest_rmqha.plugin.planning.config_base import read_deployed
 from pytest_rmqha.plugin.runtest.inapplicable import deselect
 from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, add_notes, describe_repetition, note_untested_power_cuts
 from pytest_rmqha.plugin.runtest.observations import OBSERVED, judge_stated_load, report_observation
@@ -59,10 +59,17 @@ from pytest_rmqha.plugin.runtest.own_lease import (
     end_lease_afterwards,
     end_lease_if_uncalled,
 )
-from pytest_rmqha.plugin.runtest.recorder import add_divergence, is_scenario, save_failures
+from pytest_rmqha.plugin.runtest.recorder import add_divergence, save_failures
 from pytest_rmqha.plugin.runtest.repetition import allows_repetition
 from pytest_rmqha.plugin.runtest.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, judge_safety_afterwards
-from pytest_rmqha.plugin.stash import AGREEMENT, CHOSEN, MEASURED, RUN, SETTINGS, is_in_charge
+from pytest_rmqha.plugin.stash import (
+    INPUTS,
+    MEASURED,
+    RUN,
+    SETTINGS,
+    is_in_charge,
+    list_scenario_tests,
+)
 from pytest_rmqha.plugin.unavailable import StackUnavailable
 from pytest_rmqha.results.model import NO_DISKS, WITHHELD, Reason
 from pytest_rmqha.results.runs.records import Measured
@@ -156,7 +163,7 @@ def _require_disks(item: pytest.Item, stack: ManagedStack) -> None:
 
 def _get_load(item: pytest.Item, function: object) -> Load | None:
     """Return the agreement's load if this test or experiment is declared to run under it."""
-    load = item.config.stash[AGREEMENT].load
+    load = get_agreement(item.config).load
     declaration = get_declaration(function)
     if load is None or not declaration.under_load:
         return None
@@ -270,10 +277,13 @@ def _prepare_companion(
 ) -> CompanionRun | None:
     """Return the run of the function's companion, if a selected test has yet to observe it."""
     companion = get_declaration(function).companion
-    selected = request.config.stash.get(CHOSEN, [])
-    test = find_companion_test(request.node, function, selected)
-    if companion is None or test is None:
+    config = request.config
+    if companion is None or not config.stash[INPUTS].may_share_faults:
         return None
+    planned = find_companion_test(function, request.node.stash[MARKS].variant, list_scenario_tests(config))
+    if planned is None:
+        return None
+    test = next(item for item in request.session.items if item.nodeid == planned.nodeid)
     observations: Observations = request.getfixturevalue("_rmq_observations")
     variant = test.stash[MARKS].variant
     if observations.has(companion.experiment, variant):
@@ -326,7 +336,7 @@ def open_lease(
             stage.request_rebuild()
         elif has_faults:
             _add_ordinary_clients(item, stage)
-        excess = explain_excess_connections(config, load.connections) if load else ""
+        excess = config.stash[INPUTS].gate.explain_excess_connections(load.connections) if load else ""
         with carry_load(stage, load, excess):
             yield stage
 
@@ -379,10 +389,11 @@ def _add_ordinary_clients(item: pytest.Item, stage: Stage) -> None:
 
 def _apply_agreement(config: pytest.Config, stage: Stage) -> None:
     """Give the stage the time limits, the load and the losses that the user has agreed to."""
+    agreement = get_agreement(config)
     stage.objectives = get_objectives(config)
-    stage.agreed_load = config.stash[AGREEMENT].load
-    stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
-    stage.recovery_points = config.stash[AGREEMENT].recovery_points
+    stage.agreed_load = agreement.load
+    stage.lossy_queues = agreement.lossy_queues
+    stage.recovery_points = agreement.recovery_points
 
 
 def _describe_overload(item: pytest.Item) -> str:

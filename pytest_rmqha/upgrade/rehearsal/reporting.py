@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.rollout.step_checks import add_client_costs, measure_outage
 from pytest_rmqha.upgrade.findings import UpgradeStepReport
+from pytest_rmqha.upgrade.host_needs import find_host_needs
 from pytest_rmqha.upgrade.rehearsal.record import Rehearsal, StepRecord
+from pytest_rmqha.upgrade.release_notes import list_release_notes
+from pytest_rmqha.upgrade.steps import UpgradeStep
 
 
 def report_step(rehearsal: Rehearsal, index: int) -> UpgradeStepReport:
@@ -28,6 +33,18 @@ def report_step(rehearsal: Rehearsal, index: int) -> UpgradeStepReport:
     began, ended = record.window
     outage = max(measure_outage(history, record.window) for history in histories)
     return replace(report, seconds=ended - began, outage=outage)
+
+
+def add_checklist(
+    report: UpgradeStepReport,
+    deployed: Configuration,
+    corrected: Configuration,
+    steps: Sequence[UpgradeStep],
+    completed: Sequence[UpgradeStep],
+) -> UpgradeStepReport:
+    """Return the first step's report with the hosts' needs and the breaking changes of the whole upgrade."""
+    release_notes = list_release_notes(deployed, corrected, steps, completed)
+    return replace(report, host_needs=find_host_needs(deployed, steps), release_notes=release_notes)
 
 
 def write_runbook(rehearsal: Rehearsal, record: StepRecord) -> list[RunbookStep]:

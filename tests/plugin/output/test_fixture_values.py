@@ -20,7 +20,7 @@ from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.backends.containers import backend
-from pytest_rmqha.plugin.stash import CONFIGURATION
+from pytest_rmqha.plugin.stash import INPUTS
 from pytest_rmqha.stack.client_link import ClientLink
 from tests.support.doubles.fakes import World
 
@@ -31,7 +31,7 @@ def rmq_stack(request, rmq_settings, rmq_topology):
     world = World()
     Stack.__post_init__ = Stack.use_default_queue_type = lambda *_: None
     Stack.open_client_link = lambda _: ClientLink(dict(), (), world.proxies)
-    files = request.config.stash[CONFIGURATION]
+    files = request.config.stash[INPUTS].files
     stack = Stack("run-1", rmq_topology, dict(), files, rmq_settings.reports, world.timeline, rmq_settings.series)
     vars(stack).update(cluster=world.cluster, balancers=world.balancers, vip=world.vip, links=world.links)
     return stack

@@ -11,7 +11,7 @@ from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.plugin.lifecycle.mirroring import may_mirror
 from pytest_rmqha.plugin.runtest import notes
-from pytest_rmqha.plugin.stash import CONFIGURATION, SETTINGS
+from pytest_rmqha.plugin.stash import INPUTS, SETTINGS
 from tests.support.inputs.small_deployments import MINORITY, run_in_checkout, write_deployment
 
 POLICY = {"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}
@@ -37,7 +37,7 @@ def test_policies_of_the_running_brokers_count(tmp_path, is_reference, running, 
     files = Configuration.of_deployment(load_deployment(write_deployment(tmp_path, 3, MINORITY, "quorum")))
     config, stack = SimpleNamespace(stash=pytest.Stash()), Mock(series=Series("3.13"), configuration=files)
     config.stash[SETTINGS] = SimpleNamespace(is_reference=is_reference)
-    config.stash[CONFIGURATION] = files
+    config.stash[INPUTS] = SimpleNamespace(files=files)
     stack.cluster.any_answering().api.get.return_value = running
 
     assert may_mirror(config, stack) is expected

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.plugin.planning import durations
+from pytest_rmqha.plan import durations
 from tests.mutation.edits import Replaced
 from tests.mutation.mutant import write_reference
 from tests.mutation.scenarios import SUITES

@@ -12,8 +12,8 @@ from tests.support.upgrades import write_cluster
 SUITE = f"""{HEAD}
 import os, pathlib, shutil, signal
 {REQUIRE_NO_PROMISES}
-from pytest_rmqha.plugin.planning import upgrade
-upgrade.is_upgrade = lambda item: True  # lets it serve as the rehearsal
+from pytest_rmqha.plugin.lifecycle import stack_fixture
+stack_fixture.deselect = lambda item, reason: None  # lets it serve as the rehearsal, on a stack that is not upgraded
 
 @pytest.mark.rmq_scenario("R9")
 def test_one():

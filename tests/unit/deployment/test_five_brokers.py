@@ -14,7 +14,7 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.importers.compose.topology_file import from_compose
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.plugin.collection.capabilities import explain_missing
+from pytest_rmqha.plan.selection.capabilities import explain_missing
 from pytest_rmqha.rules.engine.suspects import suspects
 from tests.support.doubles.fakes import World
 from tests.support.inputs.configurations import read_configuration

@@ -11,9 +11,9 @@ from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, StackNotUp, ToolF
 from pytest_rmqha.execution import lifecycle
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.execution.scenario import OpenStack
-from pytest_rmqha.plugin.collection.applicability import explain_deselection
-from pytest_rmqha.plugin.collection.capabilities import explain_unsupported
-from pytest_rmqha.plugin.markers import Marks
+from pytest_rmqha.plan.selection.applicability import explain_deselection
+from pytest_rmqha.plan.selection.capabilities import explain_unsupported
+from pytest_rmqha.plan.selection.tests import Marks
 from tests.support.doubles.fake_publishing import publish
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 

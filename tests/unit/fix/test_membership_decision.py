@@ -13,7 +13,7 @@ from pytest_rmqha.fix.search import Search
 from pytest_rmqha.fix.trials import Failure, OpenTest, Trial
 from pytest_rmqha.formats.editing.changes import NotEditable
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.plugin.planning.empty_disk_notes import list_empty_disk_risks
+from pytest_rmqha.plan.empty_disk import list_empty_disk_risks
 from pytest_rmqha.rules.engine.stack_findings import list_findings
 from tests.support.inputs.balancer_copies import SHIPPED_IMAGE
 from tests.support.inputs.balancer_pair import HAPROXY, write_pair

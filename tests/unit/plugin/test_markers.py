@@ -9,9 +9,10 @@ import pytest
 
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import BrokerSpec, Topology
-from pytest_rmqha.plugin.collection.capabilities import CAPABILITIES, explain_missing
+from pytest_rmqha.plan.selection.capabilities import CAPABILITIES, explain_missing
+from pytest_rmqha.plan.selection.tests import Marks
 from pytest_rmqha.plugin.collection.collecting import get_user_scenarios
-from pytest_rmqha.plugin.markers import MARKERS, Marks, read
+from pytest_rmqha.plugin.markers import MARKERS, read
 from pytest_rmqha.scenarios import catalogue
 
 

@@ -12,8 +12,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.plugin.collection import code_inspection
-from pytest_rmqha.plugin.collection.code_inspection import (
+from pytest_rmqha.plan.selection import code_inspection
+from pytest_rmqha.plan.selection.code_inspection import (
     find_experiments,
     find_faults,
     search_experiments,
@@ -72,11 +72,15 @@ def flatten(value: object) -> Iterator[object]:
         yield contents
 
 
+def list_experiments(test: pytest.Function) -> list[FunctionType]:
+    return find_experiments(test.function, test.fixturenames, test.callspec.params.values())
+
+
 def list_sources(tests: list[pytest.Function]) -> list[FunctionType]:
     """Return the experiments, and the test functions that observe none."""
     sources = []
     for test in tests:
-        sources += find_experiments(test) or [test.function]
+        sources += list_experiments(test) or [test.function]
     return list(dict.fromkeys(sources))
 
 
@@ -95,7 +99,7 @@ def test_declared_experiments_are_those_in_the_code(shipped_tests):
         if "rmq_observe" in test.fixturenames:
             in_code = tuple(search_experiments(test.function))
             assert get_observed(test.function) == in_code, f"correct @observes on {test.nodeid}"
-            assert find_experiments(test), f"{test.nodeid} requests rmq_observe, but names no experiment"
+            assert list_experiments(test), f"{test.nodeid} requests rmq_observe, but names no experiment"
 
 
 def test_promises_of_one_experiment_wait_for_the_same_timers(shipped_tests):

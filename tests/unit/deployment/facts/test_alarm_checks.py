@@ -5,8 +5,8 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.deployment.facts.alarm_checks import find_alarm_checks
-from pytest_rmqha.plugin.collection import applicability
-from pytest_rmqha.plugin.markers import Marks
+from pytest_rmqha.plan.selection import applicability
+from pytest_rmqha.plan.selection.tests import Marks
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from tests.support.inputs.read_folders import read
 from tests.support.member_files import make_config_file

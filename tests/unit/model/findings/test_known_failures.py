@@ -20,10 +20,11 @@ from pytest_rmqha.model.findings.known_failures import (
 )
 from pytest_rmqha.model.findings.subjects import Subjects
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
-from pytest_rmqha.plugin.runtest.recorder import to_check, to_error
+from pytest_rmqha.plugin.runtest.recorder import to_error
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.known_draft import draft_run
 from pytest_rmqha.report.wording.known_failures import state_answer
+from pytest_rmqha.results.checks import to_check
 from pytest_rmqha.results.model import (
     Deselected,
     Error,

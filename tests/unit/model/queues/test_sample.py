@@ -5,14 +5,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.execution.lifecycle import read_settings
 from pytest_rmqha.model.queues.plan import make_plan
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.model.queues.sample import find_surplus
 from pytest_rmqha.plugin.lifecycle.sampling import reduce_queues
 from pytest_rmqha.plugin.runtest.notes import collect_notes
-from pytest_rmqha.plugin.stash import AGREEMENT, SETTINGS
+from pytest_rmqha.plugin.stash import SETTINGS
 from pytest_rmqha.stack.steady import SteadyState
 from tests.support.doubles.fakes import World
 from tests.support.inputs.definitions import bind, exchange, inventory, policy, queue
@@ -91,7 +90,6 @@ def test_a_run_deletes_the_surplus_and_names_it(monkeypatch, cores, keep, reuse,
     )
     item = SimpleNamespace(stash=pytest.Stash(), config=SimpleNamespace(stash=pytest.Stash()))
     item.config.stash[SETTINGS] = replace(read_settings(), keep=keep, reuse=reuse)
-    item.config.stash[AGREEMENT] = AgreementTerms()
 
     reduce_queues(item, stack)
 

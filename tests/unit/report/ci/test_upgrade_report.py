@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.plugin.planning.upgrade import NOT_UPGRADED, add_checklist
-from pytest_rmqha.plugin.stash import CONFIGURATION
+from pytest_rmqha.plugin.lifecycle.stack_fixture import NOT_UPGRADED
 from pytest_rmqha.report.ci.annotations import Checkout, build_annotations
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html import page
@@ -29,6 +27,7 @@ from pytest_rmqha.upgrade.findings import (
     UpgradeStepReport,
 )
 from pytest_rmqha.upgrade.host_needs import find_host_needs
+from pytest_rmqha.upgrade.rehearsal.reporting import add_checklist
 from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
 from tests.support.summaries import LOSS, make_failed_record, make_record
 from tests.support.upgrades import load_files, write_cluster, write_compose_broker
@@ -74,9 +73,8 @@ def render(request, tmp_path):
 
 def test_every_report_lists_host_requirements_and_the_terminal_counts_changes(render, tmp_path, request):
     files = load_files(write_cluster(tmp_path / "shop"))
-    config = SimpleNamespace(stash={CONFIGURATION: files})
     steps = plan_upgrade(Series("3.13"), [Waypoint("4.3")])
-    report = add_checklist(config, FIRST.upgrade, steps, completed=steps)
+    report = add_checklist(FIRST.upgrade, files, files, steps, completed=steps)
 
     text = render(make_manifest(replace(FIRST, upgrade=report), SECOND, GATE))
 

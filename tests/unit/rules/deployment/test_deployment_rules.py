@@ -16,7 +16,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.findings.known_failures import FailureKey, KnownFailure
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.plugin.planning.outlook import format_unread
+from pytest_rmqha.plan.output.outlook import format_unread
 from pytest_rmqha.report.locales.translator import CHINESE
 from pytest_rmqha.results.known.defects import Defects
 from pytest_rmqha.results.known.entries import Entries, Standing

@@ -13,9 +13,10 @@ from pytest_rmqha.importers.describe import describe
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.plugin.markers import MARKS, Marks
+from pytest_rmqha.plan.selection.tests import Marks
+from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest import stage_fixture
-from pytest_rmqha.plugin.stash import AGREEMENT, SETTINGS
+from pytest_rmqha.plugin.stash import INPUTS, SETTINGS
 from pytest_rmqha.rules.definitions.missing_policies import find_unjudged_queues
 from tests.support.advice import write_files
 
@@ -113,7 +114,8 @@ def test_stated_export_has_every_queue_judged(tmp_path):
 
 def test_stage_exempts_the_unjudged_queues_besides_those_of_the_agreement(tmp_path, monkeypatch):
     stack = Mock(configuration=Configuration.of_deployment(load(tmp_path, IMPORT + POLICY)), series=Series("4.1"))
-    config = Mock(stash={SETTINGS: Mock(), AGREEMENT: AgreementTerms(lossy_queues=(LossyQueues("quorum", "a cache"),))})
+    agreement = AgreementTerms(lossy_queues=(LossyQueues("quorum", "a cache"),))
+    config = Mock(stash={SETTINGS: Mock(), INPUTS: Mock(agreement=agreement)})
     item = Mock(config=config, stash={MARKS: Marks()})
     monkeypatch.setattr(stage_fixture, "open_stage", lambda *_, **__: nullcontext(MagicMock()))
     for name in ("get_objectives", "may_mirror", "is_scenario"):

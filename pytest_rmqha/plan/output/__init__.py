@@ -1,0 +1,1 @@
+"""Turns a plan into lines of text, and decides nothing."""

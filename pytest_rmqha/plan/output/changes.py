@@ -1,0 +1,65 @@
+"""The lines of a session's header about a change: the deployed files, the steps of an upgrade, and its new files."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.text.short_paths import shorten_paths
+from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.model.findings.notes import format_count, summarise_notes
+from pytest_rmqha.plan.deployed import EVERYTHING, compare_files
+from pytest_rmqha.plan.inputs import Inputs
+from pytest_rmqha.report.terminal.findings import format_briefly
+from pytest_rmqha.results.model import FileChange
+from pytest_rmqha.results.runs.estimates import minutes
+
+MAX_LINES = 20
+"""The changed lines that are shown for each file, without ``-v``."""
+MAX_LINE_LENGTH = 200
+
+
+def format_deployed_changes(inputs: Inputs) -> list[str]:
+    """List the files that differ from the deployed ones, and say if their rollout is not tested."""
+    base = inputs.settings.config_base
+    if base is None:
+        return []
+    changes = inputs.deployed.changes
+    untested = summarise_notes(inputs.deployed.list_rollout_notes())
+    if not changes:
+        return untested or [f"the copy's files are the same as in {base}"]
+    files = "; ".join(dict.fromkeys(f"{change.name} of {', '.join(change.members)}" for change in changes))
+    unreadable = [change.note for change in changes if change.name == EVERYTHING]
+    return [f"changed in {base}: {files}. The affected scenarios run first", *unreadable, *untested]
+
+
+def format_upgrade_steps(inputs: Inputs) -> Iterator[str]:
+    if inputs.settings.upgrade_to and not inputs.settings.upgrade_steps:
+        yield "upgrade: the steps are known once its images are on the engine"
+    for number, (step, seconds) in enumerate(inputs.upgrade_seconds.items(), 1):
+        image = f" with {step.image}" if step.image else ""
+        yield f"upgrade step {number}: {step.title}{image}; about {minutes(seconds)}"
+
+
+def format_new_config(inputs: Inputs, *, verbose: bool) -> list[str]:
+    """Return the files and lines that ``--rmq-new-config`` changes, with secrets masked, and the warnings about it."""
+    if inputs.new_config is None:
+        return []
+    changes = compare_files(inputs.files, inputs.new_config.files)
+    summary = "changes:" if changes else "changes nothing"
+    folder = inputs.settings.new_config
+    lines = [shorten_paths(f"new configuration {folder} {summary}", folder)]
+    for change in changes:
+        lines += _format_change(change, verbose=verbose)
+    lines += format_briefly(inputs.new_config.warnings, verbose=verbose, folder=folder)
+    return [clean(line) for line in lines]
+
+
+def _format_change(change: FileChange, *, verbose: bool) -> Iterator[str]:
+    state = f"{change.what}; {change.note}" if change.note else change.what
+    yield f"  {change.name} of {', '.join(change.members)} ({state})"
+    excerpt = change.lines if verbose else change.lines[:MAX_LINES]
+    for line in excerpt:
+        yield f"    {truncate(clean(line), MAX_LINE_LENGTH)}"
+    if hidden := len(change.lines) - len(excerpt):
+        yield f"    and {format_count(hidden, 'more line')} (see -v)"

@@ -1,0 +1,1 @@
+"""Decides which tests a session runs, in which order, and on which shard."""

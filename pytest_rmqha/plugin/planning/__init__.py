@@ -1,1 +1,0 @@
-"""Reads the inputs of a session, and works out its plan."""

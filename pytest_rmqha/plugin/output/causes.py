@@ -24,8 +24,8 @@ DETAIL_INDENT = "  "
 CONTINUATION_INDENT = "    "
 
 
-class _PrintedCause(TypedDict):
-    """One problem of a test. ``ids`` is its label."""
+class _ReportedProblem(TypedDict):
+    """One problem of a test, in the plain values that its report can carry. ``ids`` is the test's label."""
 
     ids: str
     outcome: str
@@ -42,14 +42,15 @@ def label_test(record: ScenarioRecord) -> str:
 def attach_causes(report: pytest.TestReport, record: ScenarioRecord, *, is_known: bool = False) -> None:
     """Attach each problem's message, findings and first suspect, masked: only this process may know the secrets."""
     if is_known:
-        setattr(report, CAUSES, [_PrintedCause(ids=label_test(record), outcome=FAILED, message=KNOWN, details=[])])
+        known = _ReportedProblem(ids=label_test(record), outcome=FAILED, message=KNOWN, details=[])
+        setattr(report, CAUSES, [known])
         return
     causes = []
     for problem in collect_test_problems(record):
         details = list(problem.findings)
         if problem.locations:
             details.append(f"see {problem.locations[0]}")
-        cause = _PrintedCause(
+        cause = _ReportedProblem(
             ids=label_test(record),
             outcome="has an undecided check" if problem.is_undecided_part else problem.result,
             message=clean(problem.message),
@@ -75,7 +76,7 @@ class CausePrinter:
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Print the causes that no earlier phase or test of the same scenario has reported."""
-        causes: list[_PrintedCause] = getattr(report, CAUSES, [])
+        causes: list[_ReportedProblem] = getattr(report, CAUSES, [])
         indent_by_text: dict[str, str] = {}  # a text that several causes share is printed once
         for cause in causes:
             key = (cause["ids"], cause["message"])
@@ -92,7 +93,7 @@ class CausePrinter:
         if lines:
             self._write(lines)
 
-    def _describe_once(self, cause: _PrintedCause) -> dict[str, str]:
+    def _describe_once(self, cause: _ReportedProblem) -> dict[str, str]:
         """Return the texts of a cause with their indents. If it was described before, only refer to that."""
         heading = f"{cause['ids']} {cause['outcome']}"
         content = (cause["message"], *cause["details"])

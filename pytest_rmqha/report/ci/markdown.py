@@ -16,7 +16,7 @@ from pytest_rmqha.report.wording.assumptions import AssumptionList
 from pytest_rmqha.report.wording.causes import CauseText
 from pytest_rmqha.report.wording.caveats import list_assumptions, list_note_lines, list_substitutions
 from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, is_partial
-from pytest_rmqha.report.wording.known_failures import ComparedCause, describe_groups, is_unconfirmed, select_details
+from pytest_rmqha.report.wording.known_failures import StandingText, describe_groups, is_unconfirmed, select_details
 from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
@@ -122,7 +122,7 @@ def _format_other_entries(words: Words, baseline: Baseline | None, items: Sequen
         yield _collapse(words("known_list"), "\n\n".join(groups))
 
 
-def _format_groups(words: Words, groups: Mapping[Standing, Sequence[ComparedCause]]) -> Iterator[str]:
+def _format_groups(words: Words, groups: Mapping[Standing, Sequence[StandingText]]) -> Iterator[str]:
     for heading, causes in groups.items():
         yield "### " + words(f"standing_{heading}")
         lines = []

@@ -91,14 +91,6 @@ class CoverList:
 
 
 @dataclass(frozen=True)
-class PrintedCause:
-    """A screen shows all of a cause. Paper shows only its title and its position, unless it ``has_details``."""
-
-    text: CauseText
-    has_details: bool
-
-
-@dataclass(frozen=True)
 class Cover:
     """On a crowded page, the link of each list stands beside it, which saves a line."""
 
@@ -108,7 +100,9 @@ class Cover:
     next_step: str
     figures: list[Figure]
     faults: list[FaultRow]
-    causes: list[PrintedCause]
+    causes: list[CauseText]
+    detailed_causes: int
+    """How many of the causes paper shows in full. It has only the title and the position of the others."""
     facts: list[tuple[str, str]]
     lists: list[CoverList]
     is_crowded: bool
@@ -129,10 +123,13 @@ def build_cover(doc: Document) -> Cover:
     for cover_list in lists:
         cover_list.lines = [1] * min(len(cover_list.texts), cover_list.least_entries)
     causes = []
+    detailed_causes = 0
     if doc.assessment.causes:
         budget -= CAUSES_HEADING_LINES
-        causes = _fit_causes(doc.describe_causes(), budget - _count_used_lines(lists, is_crowded=True))
-        budget -= sum(1 + CAUSE_DETAIL_LINES if cause.has_details else 1 for cause in causes)
+        available = budget - _count_used_lines(lists, is_crowded=True)
+        titled_causes, detailed_causes = _fit_causes(len(doc.assessment.causes), available)
+        causes = doc.describe_causes()[:titled_causes]
+        budget -= titled_causes + detailed_causes * CAUSE_DETAIL_LINES
 
     is_crowded = _count_used_lines(lists, is_crowded=False) > budget
     for is_routine in (False, True):
@@ -145,6 +142,7 @@ def build_cover(doc: Document) -> Cover:
         figures=list(_list_figures(doc)),
         faults=list_fault_rows(doc.words, doc.assessment),
         causes=causes,
+        detailed_causes=detailed_causes,
         facts=[*client_rows, *_list_facts(doc)],
         lists=lists,
         is_crowded=is_crowded,
@@ -293,15 +291,11 @@ def _list_upgrade_findings(doc: Document) -> list[str]:
     return texts
 
 
-def _fit_causes(causes: Sequence[CauseText], budget: float) -> list[PrintedCause]:
-    """Give a line to as many titles as possible, and the rest of the budget to the details of the worst causes."""
-    count = min(len(causes), MAX_CAUSES, max(1, int(budget) - CAUSE_DETAIL_LINES))
-    remaining = budget - count
-    printed = []
-    for cause in causes[:count]:
-        remaining -= CAUSE_DETAIL_LINES
-        printed.append(PrintedCause(cause, has_details=remaining >= 0))
-    return printed
+def _fit_causes(total: int, budget: float) -> tuple[int, int]:
+    """Return how many causes get a line for their title, and how many of those get details from the rest."""
+    titled = min(total, MAX_CAUSES, max(1, int(budget) - CAUSE_DETAIL_LINES))
+    detailed = max(0, int((budget - titled) // CAUSE_DETAIL_LINES))
+    return titled, min(titled, detailed)
 
 
 def _list_open_items(doc: Document) -> list[str]:

@@ -12,7 +12,7 @@ from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.report.wording.assumptions import AssumptionList, describe_assumptions
 from pytest_rmqha.report.wording.causes import CauseText, QuotedLine, describe_cause
 from pytest_rmqha.report.wording.known_failures import (
-    ComparedCause,
+    StandingText,
     describe_groups,
     describe_item,
     explain_item,
@@ -43,7 +43,7 @@ class Answer:
     """What only the changed files assume."""
     queue_changes: list[str]
     """What changes in effect for the queues."""
-    to_remove: dict[Standing, list[ComparedCause]]
+    to_remove: dict[Standing, list[StandingText]]
     """The entries that are no longer needed."""
     result: str
     """The number of causes of each standing, and whether the check passes."""
@@ -114,7 +114,7 @@ def describe_other_defects(words: Words, assessment: Assessment) -> list[CauseTe
     return texts
 
 
-def _list_to_remove(words: Words, items: Sequence[ComparedFailure]) -> dict[Standing, list[ComparedCause]]:
+def _list_to_remove(words: Words, items: Sequence[ComparedFailure]) -> dict[Standing, list[StandingText]]:
     return describe_groups(words, None, [item for item in items if item.standing in TO_REMOVE])
 
 

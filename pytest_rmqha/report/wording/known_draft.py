@@ -26,7 +26,7 @@ from pytest_rmqha.model.findings.known_failures import (
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.assumptions import name_hosts
 from pytest_rmqha.report.wording.known_failures import find_title
-from pytest_rmqha.results.known.draft import DraftedCause, draft_causes
+from pytest_rmqha.results.known.draft import DraftEntry, draft_causes
 from pytest_rmqha.results.known.entries import ComparedFailure
 from pytest_rmqha.results.known.timers import imply_ceiling
 from pytest_rmqha.results.model import Manifest
@@ -75,7 +75,7 @@ def _format_confirmation(group: Sequence[Difference]) -> str:
     return _format_entry(comment, {CONFIRMED: names, "owner": PLACEHOLDER})
 
 
-def _format_cause(baseline: Baseline, cause: str, drafted: DraftedCause) -> str:
+def _format_cause(baseline: Baseline, cause: str, drafted: DraftEntry) -> str:
     """Return an entry. One that continues a listed cause has no terms of its own, so it cannot renew that."""
     listed = [entry for entry in baseline.entries if entry.cause == cause]
     comment = find_title(ENGLISH, cause)
@@ -100,7 +100,7 @@ def _describe_subject(baseline: Baseline, subject: str, extent: Extent) -> objec
     return {"subject": subject, **bounds} if bounds else subject
 
 
-def _describe_effects(drafted: DraftedCause, subjects_of_cause: set[str]) -> Iterator[dict[str, object]]:
+def _describe_effects(drafted: DraftEntry, subjects_of_cause: set[str]) -> Iterator[dict[str, object]]:
     """Yield one effect for all subjects of a check that have the same extent."""
     groups: dict[tuple[FailureKey, Extent, bool], list[str]] = {}
     for key, extent in drafted.effects.items():

@@ -32,8 +32,8 @@ MOST_SHOWN = 5
 
 
 @dataclass(frozen=True)
-class ComparedCause:
-    """A cause under one heading, with a text for each thing that puts it there."""
+class StandingText:
+    """The words for a cause under one heading, with a text for each thing that puts it there."""
 
     id: str
     title: str
@@ -66,10 +66,10 @@ def group_items(items: Sequence[ComparedFailure]) -> dict[Standing, dict[str, li
 
 def describe_groups(
     words: Words, baseline: Baseline | None, items: Sequence[ComparedFailure]
-) -> dict[Standing, list[ComparedCause]]:
+) -> dict[Standing, list[StandingText]]:
     """Return the causes under each heading that has any. The ``baseline`` has the terms of the known ones."""
     terms_by_cause = {entry.cause: entry for entry in baseline.entries} if baseline else {}
-    groups: dict[Standing, list[ComparedCause]] = {}
+    groups: dict[Standing, list[StandingText]] = {}
     for heading, items_by_cause in group_items(items).items():
         for cause, own_items in items_by_cause.items():
             accepted = []
@@ -79,7 +79,7 @@ def describe_groups(
                 details = [_describe_terms(words, entry) for entry in entries if entry]
             else:
                 details = [describe_item(words, item) for item in own_items]
-            compared = ComparedCause(
+            compared = StandingText(
                 id=cause, title=find_title(words, cause), details=list(dict.fromkeys(details)), accepted=accepted
             )
             groups.setdefault(heading, []).append(compared)
@@ -214,7 +214,7 @@ def format_items(baseline: Baseline, items: Sequence[ComparedFailure], width: in
     return format_groups(describe_groups(ENGLISH, baseline, items), width)
 
 
-def format_groups(groups: Mapping[Standing, Sequence[ComparedCause]], width: int) -> list[str]:
+def format_groups(groups: Mapping[Standing, Sequence[StandingText]], width: int) -> list[str]:
     lines = []
     for heading, causes in groups.items():
         lines.append(ENGLISH(f"standing_{heading}") + ":")
@@ -224,7 +224,7 @@ def format_groups(groups: Mapping[Standing, Sequence[ComparedCause]], width: int
     return lines
 
 
-def select_details(words: Words, heading: Standing, cause: ComparedCause) -> list[str]:
+def select_details(words: Words, heading: Standing, cause: StandingText) -> list[str]:
     """Return the first details. The user has to find each entry that is to be removed, so those are all listed."""
     omitted = len(cause.details) - MOST_SHOWN
     if omitted <= 0 or heading in (Standing.REPAIRED, Standing.REMOVED):

@@ -17,12 +17,14 @@ from pytest_rmqha.results.known.timers import KnownTimers, compute_ceiling, impl
 
 
 @dataclass
-class DraftedCause:
+class DraftEntry:
+    """What an entry of ``known_failures`` is to accept beneath one cause."""
+
     subjects: list[tuple[str, Extent]] = field(default_factory=list)
     effects: dict[FailureKey, Extent] = field(default_factory=dict)
 
 
-def draft_causes(baseline: Baseline, items: Sequence[ComparedFailure]) -> dict[str, DraftedCause]:
+def draft_causes(baseline: Baseline, items: Sequence[ComparedFailure]) -> dict[str, DraftEntry]:
     """Return what the list lacks, by cause. An effect is drafted beneath each cause, so any one can be removed."""
     accepted: list[tuple[str, FailureKey, Extent]] = []
     timers = KnownTimers(baseline, [_accept_defect(item, baseline) for item in items if item.key.rule])
@@ -34,9 +36,9 @@ def draft_causes(baseline: Baseline, items: Sequence[ComparedFailure]) -> dict[s
     widest: dict[FailureKey, Extent] = {}
     for _, key, extent in accepted:
         widest[key] = _combine(widest.get(key, extent), extent)
-    causes: dict[str, DraftedCause] = {}
+    causes: dict[str, DraftEntry] = {}
     for cause, key, extent in dict.fromkeys(accepted):
-        drafted = causes.setdefault(cause, DraftedCause())
+        drafted = causes.setdefault(cause, DraftEntry())
         if key.rule:
             drafted.subjects.append((key.subject, extent))
         else:

@@ -108,17 +108,17 @@ class EntryFilter(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Place:
-    """A place that a finder yields. ``Match`` explains the fields."""
+    """A line of a parsed file, or a setting that the file lacks, as a rule's finder yields it."""
 
-    file: ConfigFile
-    number: int
-    text: str
-    detail: str = ""
-    at_most: Certainty = Certainty.FATAL
-    is_duplicate: bool = False
-    related_line: int = WHOLE_FILE
-    subject: str = ""
-    depends_on: str = ""
+    file: ConfigFile | None  # as searched, so it may be JoinedFiles; None if the broker has no settings file
+    number: int  # WHOLE_FILE for a missing setting
+    text: str  # the quote, in which secrets are not yet masked
+    detail: str = ""  # a sentence specific to this place, if the rule has one
+    at_most: Certainty = Certainty.FATAL  # the rule's stronger claims do not apply here; by default, all do
+    is_duplicate: bool = False  # the warning for another place, such as the other side of a difference, covers this one
+    related_line: int = WHOLE_FILE  # for a missing setting: the line of ``file`` that makes it necessary, if any
+    subject: str = ""  # what it is about, such as "queue orders in vhost /"; ``subjects.py`` has the default
+    depends_on: str = ""  # what the files do not show about this place, which makes it a risk instead of a defect
 
     @classmethod
     def at_line(
@@ -343,21 +343,15 @@ class Rule:
         return series.facts[self.needs].value is True
 
 
-@dataclass(frozen=True)
-class Match:
-    """A place at which a rule has found its defect."""
+@dataclass(frozen=True, kw_only=True)
+class Match(Place):
+    """A place with the rule that has found it and the parsed files around it: the input of conditions and edits.
+
+    It is not yet a result. A match becomes a ``Finding`` if its rule's claims hold, and is otherwise only a suspect.
+    """
 
     rule: Rule
     context: Context
-    file: ConfigFile | None  # as searched, so it may be JoinedFiles; None if the broker has no settings file
-    number: int  # WHOLE_FILE for a missing setting
-    text: str  # the quote, in which secrets are not yet masked
-    detail: str = ""  # a sentence specific to this place, if the rule has one
-    at_most: Certainty = Certainty.FATAL  # the rule's stronger claims do not apply here; by default, all do
-    is_duplicate: bool = False  # the warning for another match, such as the other side of a difference, covers this one
-    related_line: int = WHOLE_FILE  # for a missing setting: the line of ``file`` that makes it necessary, if any
-    subject: str = ""  # what it is about, such as "queue orders in vhost /"; ``subjects.py`` has the default
-    depends_on: str = ""  # what the files do not show about this place, which makes it a risk instead of a defect
 
     @property
     def fix_variant(self) -> str:

@@ -211,22 +211,10 @@ def _apply_rule(rule: Rule, context: Context) -> Iterator[Match]:
 
 
 def _match_place(rule: Rule, context: Context, place: Place) -> Match:
-    quote = place.text
-    if place.number != WHOLE_FILE:
-        quote = _quote_line(rule, place.file, place.number, place.text)
-    return Match(
-        rule=rule,
-        context=context,
-        file=place.file,
-        number=place.number,
-        text=quote,
-        detail=place.detail,
-        at_most=place.at_most,
-        is_duplicate=place.is_duplicate,
-        related_line=place.related_line,
-        subject=place.subject,
-        depends_on=place.depends_on or (_name_unread_settings(rule, context) if place.number == WHOLE_FILE else ""),
-    )
+    match = Match(rule=rule, context=context, **vars(place))
+    if match.file is None or match.number == WHOLE_FILE:
+        return replace(match, depends_on=match.depends_on or _name_unread_settings(rule, context))
+    return replace(match, text=_quote_line(rule, match.file, match.number, match.text))
 
 
 def _search_lines(rule: Rule, context: Context) -> Iterator[Match]:

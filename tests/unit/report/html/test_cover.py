@@ -125,7 +125,7 @@ def test_long_lists_are_cut_but_no_kind_and_no_open_item_is_hidden(tmp_path: Pat
     assert (len(open_items.shown), open_items.omitted) == (3, 0)
     assert sum(sum(cover_list.lines) for cover_list in cover.lists) + len(cover.sentences) <= LINES
     assert len(cover.causes) < 20
-    assert cover.causes[0].has_details and not cover.causes[-1].has_details
+    assert 0 < cover.detailed_causes < len(cover.causes)
 
 
 def test_every_section_is_in_the_contents_and_every_link_has_a_target(tmp_path: Path) -> None:

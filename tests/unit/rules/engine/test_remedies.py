@@ -66,8 +66,9 @@ def fail_at(matches):
 def test_no_remedy_for_erlang_terms_has_the_syntax_of_rabbitmq_conf(tmp_path, name, series):
     members = load_members(tmp_path, {name: TERMS.replace("SETTINGS", "")})
     context = Context(StackContext(members, Series(series)), members[0])
+    matches = [Match(rule=rule, context=context, file=None, number=0, text="") for rule in ALL_RULES]
 
-    fixes = {rule.id: locate_match(Match(rule, context, None, 0, "")).fix for rule in ALL_RULES}
+    fixes = {match.rule.id: locate_match(match).fix for match in matches}
 
     assert {rule_id for rule_id, fix in fixes.items() if CONF_SYNTAX.search(fix)} == CONF_IS_RIGHT
 

@@ -26,7 +26,7 @@ from pytest_rmqha.plan.deployed import DeployedStack
 from pytest_rmqha.plan.gate import Gate
 from pytest_rmqha.results.verdict.untested import SINGLE_BROKER
 from pytest_rmqha.rules.changes.assumptions import apply_confirmations
-from pytest_rmqha.rules.engine.stack_check import check_importable, check_stack
+from pytest_rmqha.rules.engine.stack_check import check_configuration, check_importable
 from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.upgrade.blockers import UpgradeBlocker, predict_blockers
@@ -207,7 +207,7 @@ def _check_files(files: Configuration, settings: Settings) -> tuple[Finding, ...
     """Return the findings of the static checks on the user's files. The programs' own checks need Docker."""
     if not files.own:
         return ()
-    findings = check_stack(files.topology, files.members, settings.version, files.imported)
+    findings = list(check_configuration(files, settings.version))
     if files.imported is not None and get_backend(settings).HAS_PREFLIGHT:
         findings += check_importable(files.imported, settings.version)
     return tuple(dict.fromkeys(findings))

@@ -196,6 +196,7 @@ MARKERS: Mapping[str, Callable[..., Any]] = {
         rmq_default_queue_type,
     )
 }
+_SIGNATURES = {name: inspect.signature(function) for name, function in MARKERS.items()}
 
 
 def describe_marker(name: str) -> str:
@@ -241,7 +242,7 @@ def read(
 def _evaluate(mark: pytest.Mark) -> Any:
     function = MARKERS[mark.name]
     try:
-        inspect.signature(function).bind(*mark.args, **mark.kwargs)
+        _SIGNATURES[mark.name].bind(*mark.args, **mark.kwargs)
     except TypeError as error:
         usage = describe_marker(mark.name).partition("): ")[0] + ")"
         arguments = [repr(value) for value in mark.args]

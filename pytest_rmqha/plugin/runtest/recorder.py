@@ -31,7 +31,6 @@ from pytest_rmqha.plan.inputs import runs_profile_on_copy
 from pytest_rmqha.plugin.inputs import accept_deviations, compares_failures
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest import inapplicable
-from pytest_rmqha.plugin.runtest.leads import collect_leads
 from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, RUNBOOK, UPGRADE_STEP, collect_notes
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.stash import DESELECTED, EARLIER, MEASURED, RECORDS, RUN, SETTINGS, list_scenario_tests
@@ -304,6 +303,8 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
     if record.outcome == FAILED and OBSERVED in item.stash:
         record = replace(record, observed=item.stash[OBSERVED].abnormal_state)
     if record.outcome == FAILED and record.kind == PROMISE:
+        from pytest_rmqha.plugin.runtest.leads import collect_leads  # slow to import, and only a failure needs it
+
         record = replace(record, leads=collect_leads(item, record, phases.list_symptoms()))
     faults = item.config.stash[RUN].facts.get("outages", {}).get(record.measured.experiment, ())
     return mark_test(record, mark_faults(faults, [record]))

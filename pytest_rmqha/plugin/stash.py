@@ -9,8 +9,7 @@ from pytest_rmqha.plan.forecast import Forecast
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.plan import Plan
 from pytest_rmqha.plan.selection.tests import CollectedTest, Marks
-from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.results.runs.records import Deselected, Measured, Run, ScenarioRecord
+from pytest_rmqha.results.runs.records import Measured, Run
 from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.settings.settings import Settings
 
@@ -24,11 +23,6 @@ PLAN: pytest.StashKey[Plan] = pytest.StashKey()
 ENGINE: pytest.StashKey[str] = pytest.StashKey()
 """The header line that says where the stack runs; set only if the session needs a stack."""
 RUN: pytest.StashKey[Run] = pytest.StashKey()
-RECORDS: pytest.StashKey[list[ScenarioRecord]] = pytest.StashKey()
-DESELECTED: pytest.StashKey[list[Deselected]] = pytest.StashKey()
-"""The deselected scenarios, each with its reason."""
-EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
-"""The manifest of the run to resume, or None without ``--rmq-resume``."""
 ASSESSMENT: pytest.StashKey[Assessment] = pytest.StashKey()
 """The assessment of the final manifest; not set after a usage error."""
 MEASURED: pytest.StashKey[Measured] = pytest.StashKey()

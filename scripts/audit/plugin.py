@@ -16,7 +16,7 @@ from pytest_rmqha.execution import scenario
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.plugin.markers import read
-from pytest_rmqha.plugin.stash import DESELECTED, list_scenario_tests
+from pytest_rmqha.plugin.stash import RUN, list_scenario_tests
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.scenarios.stage import Stage
@@ -67,7 +67,7 @@ class Audit:
         self._record_deselected(session.config)
 
     def _record_deselected(self, config: pytest.Config) -> None:
-        promises = [test for test in config.stash[DESELECTED] if test.kind == PROMISE]
+        promises = [test for test in config.stash[RUN].deselected if test.kind == PROMISE]
         self.result.deselected = {test.nodeid: (test.ids, test.reason) for test in promises}
         self.result.write(self.file)
 
@@ -81,7 +81,7 @@ class Audit:
             result = yield
 
         # A promise may find only on the running stack that it does not apply. A later stage can then still run it.
-        if any(test.nodeid == item.nodeid for test in item.config.stash[DESELECTED]):
+        if any(test.nodeid == item.nodeid for test in item.config.stash[RUN].deselected):
             del self.result.findings[item.nodeid]
             self._record_deselected(item.config)
         return result

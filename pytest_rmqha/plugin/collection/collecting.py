@@ -30,7 +30,6 @@ from pytest_rmqha.plugin.markers import MARKS, read
 from pytest_rmqha.plugin.pytest_internals import is_skipped_by_marker
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
-    DESELECTED,
     ENGINE,
     NOT_CHOSEN,
     RUN,
@@ -225,7 +224,7 @@ def _choose_scenarios(
     if is_in_charge(config):
         _prepare_ordinary_tests(config, collected, ordinary_tests, inputs, [items[test] for test in chosen.selected])
 
-    deselected = config.stash[DESELECTED]
+    deselected = config.stash[RUN].deselected
     deselected[:] = _hand_on_failures([*_refine_reasons(deselected, collected, inputs), *chosen.reasons], resumed)
     _record_facts(config, collected, inputs, chosen)
     ordered = order.sort_for_session(chosen.selected, inputs, is_worker=is_worker(config))
@@ -355,7 +354,7 @@ def cancel_plan(config: pytest.Config) -> None:
 def note_not_chosen(items: list[pytest.Item]) -> None:
     """Record the scenarios that -k, -m or --deselect removed, so that reports list them."""
     for item in items:
-        deselected = item.config.stash[DESELECTED]
+        deselected = item.config.stash[RUN].deselected
         marks, _ = read(item, get_user_scenarios(item.config))
         if marks.ids and item.nodeid not in {test.nodeid for test in deselected}:
             deselected.append(Deselected.because(runs_records.NOT_CHOSEN, item.nodeid, marks.ids, marks.kind))

@@ -13,7 +13,7 @@ from pytest_rmqha.plan.selection.experiments import estimate_from_options
 from pytest_rmqha.plan.selection.tests import CollectedTest
 from pytest_rmqha.plugin.collection.uncollected import list_collection_errors
 from pytest_rmqha.plugin.markers import MARKS, is_scenario
-from pytest_rmqha.plugin.stash import ACCEPTED, DESELECTED, INPUTS, PLAN, SETTINGS
+from pytest_rmqha.plugin.stash import ACCEPTED, INPUTS, PLAN, RUN, SETTINGS
 from pytest_rmqha.plugin.usage import ITEMS, uses_plugin
 from pytest_rmqha.upgrade.steps import StepKind
 
@@ -49,7 +49,7 @@ def store_plan(session: pytest.Session) -> None:
         items = [item for item in session.items if MARKS in item.stash and uses_plugin(item)]
 
     inputs = stash.get(INPUTS, None)
-    deselected = stash[DESELECTED]
+    deselected = stash[RUN].deselected
     stash[PLAN] = build_plan(
         stash[SETTINGS],
         [describe_test(item, inputs) for item in items],

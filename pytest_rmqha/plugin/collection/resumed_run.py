@@ -1,4 +1,4 @@
-"""Applies ``--rmq-resume`` to a session: inherits the seed, and finds the tests that have a verdict already."""
+"""Applies ``--rmq-resume`` to a session: finds the tests that have a verdict already."""
 
 from __future__ import annotations
 
@@ -12,12 +12,11 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.selection.tests import CollectedTest
-from pytest_rmqha.plugin.stash import EARLIER, RUN, is_dry_run
+from pytest_rmqha.plugin.stash import RUN, is_dry_run
 from pytest_rmqha.results.model import StackIdentity
 from pytest_rmqha.results.runs import identity, resume
 from pytest_rmqha.results.runs.digests import compute_code_digests, compute_config_digest, compute_keyed_digests
 from pytest_rmqha.results.runs.resume import Resumed
-from pytest_rmqha.settings.settings import Settings
 
 RESUMED: pytest.StashKey[Resumed] = pytest.StashKey()
 MAX_NAMED_TESTS = 5
@@ -25,16 +24,10 @@ ALL_PENDING = "a session that selects every test without a verdict in that run"
 SAME_SELECTION = "use the same paths, -k, -m and --rmq-shard as that run"
 
 
-def begin(config: pytest.Config, settings: Settings) -> Settings:
-    """Return the settings to continue with. Raise UserInputError if the run to resume cannot be read."""
-    config.stash[EARLIER] = resume.read_earlier(settings)
-    return resume.inherit_seed(settings, config.stash[EARLIER])
-
-
 def load_settled(config: pytest.Config, inputs: Inputs) -> Resumed:
     """Return the verdicts of the earlier run, if any, and record the digests that a later run will compare."""
     settings = inputs.settings
-    earlier = config.stash[EARLIER]
+    earlier = config.stash[RUN].earlier
     resumed = config.stash[RESUMED] = Resumed(run="")  # without an earlier run, nothing is settled
     if earlier is None and is_dry_run(config):  # no manifest is written, so nothing reads the digests
         return resumed
@@ -71,7 +64,7 @@ def _compute_input_digest(inputs: Inputs, *, is_exact: bool) -> str:
 
 def refuse_another_stack(config: pytest.Config) -> None:
     """Raise UserInputError if the stack that has just started differs from that of the earlier run."""
-    earlier = config.stash[EARLIER]
+    earlier = config.stash[RUN].earlier
     facts = config.stash[RUN].facts
     if earlier is None:
         return
@@ -85,12 +78,12 @@ def refuse_another_stack(config: pytest.Config) -> None:
 
 
 def is_requested(config: pytest.Config) -> bool:
-    return config.stash[EARLIER] is not None
+    return config.stash[RUN].earlier is not None
 
 
 def refuse_empty_selection(config: pytest.Config) -> None:
     """Raise UserInputError for a resuming session without scenarios, whose success would hide the earlier result."""
-    earlier = config.stash[EARLIER]
+    earlier = config.stash[RUN].earlier
     assert earlier is not None
     remedy = f"{SAME_SELECTION}, or run without {resume.OPTION}"
     raise UserInputError(resume.OPTION, f"{earlier.run}, and no scenario is selected", ALL_PENDING, remedy)

@@ -11,22 +11,21 @@ import pytest
 from pytest_rmqha.backends.choice import is_disposable
 from pytest_rmqha.base.waiting import scale_budgets
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.plugin.collection import resumed_run
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.plugin.lifecycle.new_failures import take_over_maxfail
 from pytest_rmqha.plugin.lifecycle.signals import keep_signals
 from pytest_rmqha.plugin.output import live, server_reports
 from pytest_rmqha.plugin.parallel import controller
 from pytest_rmqha.plugin.stash import (
-    DESELECTED,
     IN_CHARGE,
     NOT_CHOSEN,
-    RECORDS,
     RUN,
     SETTINGS,
     is_dry_run,
 )
 from pytest_rmqha.plugin.usage import get_environment, is_own_session
+from pytest_rmqha.results.model import Manifest
+from pytest_rmqha.results.runs import resume
 from pytest_rmqha.results.runs.records import Run
 from pytest_rmqha.settings.command_line import combine_values, find_values, list_added_words
 from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option, Settings, resolve
@@ -58,7 +57,9 @@ def read_settings(config: pytest.Config) -> Settings:
 def begin(config: pytest.Config, *, is_late: bool) -> None:
     """Read the settings and prepare the run. Raise UsageError, before anything is changed, for an invalid setting."""
     try:
-        settings = resumed_run.begin(config, read_settings(config))
+        settings = read_settings(config)
+        earlier = resume.read_earlier(settings)
+        settings = resume.inherit_seed(settings, earlier)
         _check_consent(config, settings)
         _refuse_workers_on_one_cluster(config, settings)
     except UserInputError as error:
@@ -66,12 +67,10 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
     if not is_disposable(settings):
         server_reports.begin_private_session(config)
 
-    run = _create_run(config, settings)
+    run = _create_run(config, settings, earlier)
     scale_budgets(settings.budget_scale)
     config.stash[SETTINGS] = settings
     config.stash[RUN] = run
-    config.stash[RECORDS] = []
-    config.stash[DESELECTED] = []
     config.stash[NOT_CHOSEN] = {}
     config.stash[IS_LATE] = is_late
     config.stash[CLEAN_STOP] = CleanStop()
@@ -83,13 +82,13 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
         _prepare_main_process(config, settings, is_late=is_late)
 
 
-def _create_run(config: pytest.Config, settings: Settings) -> Run:
+def _create_run(config: pytest.Config, settings: Settings, earlier: Manifest | None) -> Run:
     """Return a run that starts now, with a name such as ``20250131-142500-9f3a``."""
     started = time.time()
     timestamp = datetime.fromtimestamp(started, UTC).strftime("%Y%m%d-%H%M%S")
     name = f"{timestamp}-{secrets.token_hex(2)}"
     rerun = settings.rerun_command([str(argument) for argument in config.invocation_params.args])
-    return Run(name=name, folder=settings.reports / name, started=started, rerun=rerun)
+    return Run(name=name, folder=settings.reports / name, started=started, rerun=rerun, earlier=earlier)
 
 
 def is_worker(config: pytest.Config) -> bool:

@@ -17,7 +17,6 @@ from pytest_rmqha.plugin.runtest import recorder
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
     ASSESSMENT,
-    RECORDS,
     RUN,
     get_forecast,
     is_dry_run,
@@ -54,7 +53,7 @@ def fail_if_successful(session: pytest.Session) -> None:
 
 def _finish_run(session: pytest.Session, selected_nodeids: list[str]) -> None:
     config = session.config
-    if any(record.outcome not in SUCCESSFUL for record in config.stash.get(RECORDS, [])):
+    if any(record.outcome not in SUCCESSFUL for record in config.stash[RUN].records):
         fail_if_successful(session)
 
     run = config.stash[RUN]

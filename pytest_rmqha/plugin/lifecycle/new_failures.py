@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.plugin import pytest_internals
-from pytest_rmqha.plugin.stash import DESELECTED, RECORDS, RUN, SETTINGS
+from pytest_rmqha.plugin.stash import RUN, SETTINGS
 from pytest_rmqha.results.model import FAILED, ScenarioRecord
 from pytest_rmqha.results.runs import manifest
 from pytest_rmqha.results.verdict.assessment import assess
@@ -23,8 +23,8 @@ def mark_report(config: pytest.Config, report: pytest.TestReport, record: Scenar
     stash = config.stash
     if not stash[SETTINGS].fail_on_new or "baseline" not in stash[RUN].facts:
         return
-    records = [*(other for other in stash[RECORDS] if other.nodeid != record.nodeid), record]
-    deselected = stash[DESELECTED]
+    records = [*(other for other in stash[RUN].records if other.nodeid != record.nodeid), record]
+    deselected = stash[RUN].deselected
     assessment = assess(manifest.build(stash[RUN], stash[SETTINGS], records, deselected, (), exit_status=None))
     problems = collect_test_problems(record)
     setattr(report, IS_NEW, any(assessment.is_new(problem) for problem in problems))

@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.plugin.output.status import Status, cut
-from pytest_rmqha.plugin.stash import DESELECTED, read_optional_ini
+from pytest_rmqha.plugin.stash import RUN, read_optional_ini
 
 REDRAW_INTERVAL = 0.5
 HEARTBEAT = 30.0  # seconds between two lines if the output is not a terminal
@@ -163,7 +163,7 @@ class Display:
         try:
             return (yield)
         finally:
-            is_deselected = any(test.nodeid == item.nodeid for test in item.config.stash[DESELECTED])
+            is_deselected = any(test.nodeid == item.nodeid for test in item.config.stash[RUN].deselected)
             self.status.end(item.nodeid, is_deselected=is_deselected)
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)

@@ -22,9 +22,9 @@ from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest.notes import describe_series_assumptions, greets_ports
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
-    DESELECTED,
     ENGINE,
     INPUTS,
+    RUN,
     SETTINGS,
     get_verbosity,
     is_command_output,
@@ -63,7 +63,7 @@ def _describe_unmet_requests(config: pytest.Config, selected: Sequence[pytest.It
     settings = config.stash[SETTINGS]
     requested_ids = list_requested_ids(scenario=settings.scenario, upgrade_to=settings.upgrade_to)
     selected_ids = {name for item in selected for name in item.stash[MARKS].ids}
-    deselected = config.stash[DESELECTED]
+    deselected = config.stash[RUN].deselected
     requests = list_unmet_requests(requested_ids, selected_ids, deselected)
     return [f"{request.id} was asked for, but will not run: {request.reason}" for request in requests]
 

@@ -20,7 +20,6 @@ from pytest_rmqha.plugin.parallel import sizing
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
     ASSESSMENT,
-    DESELECTED,
     PLAN,
     RUN,
     SETTINGS,
@@ -58,7 +57,7 @@ def has_summary(config: pytest.Config) -> bool:
     plan = config.stash.get(PLAN, None)
     if plan is None or (plan.scenario_tests and ACCEPTED not in config.stash):
         return False
-    return bool(plan.tests or config.stash[DESELECTED])
+    return bool(plan.tests or config.stash[RUN].deselected)
 
 
 def has_plan(config: pytest.Config) -> bool:

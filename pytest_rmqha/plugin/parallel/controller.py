@@ -30,8 +30,6 @@ from pytest_rmqha.plugin.parallel.sizing import CAPACITY, is_scenario_run
 from pytest_rmqha.plugin.runtest import recorder
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
-    DESELECTED,
-    RECORDS,
     RUN,
     SETTINGS,
     get_verbosity,
@@ -394,7 +392,7 @@ class Controller:
     def _has_unreached(self) -> bool:
         """Return whether a selected test has neither a record nor a reason for its deselection."""
         stash = self._config.stash
-        done = {record.nodeid for record in stash[RECORDS]} | {test.nodeid for test in stash[DESELECTED]}
+        done = {record.nodeid for record in stash[RUN].records} | {test.nodeid for test in stash[RUN].deselected}
         return not done.issuperset(self._scenario_nodeids)
 
     def _await_workers(self) -> None:
@@ -414,16 +412,16 @@ class Controller:
             if manifest := peer.read_manifest():
                 manifests.append(manifest)
         records, facts, differences = merge_workers(manifests)
-        stash[RECORDS][:] = sorted(records, key=lambda record: chosen.index(record.nodeid))
+        stash[RUN].records[:] = sorted(records, key=lambda record: chosen.index(record.nodeid))
         self._merge_inapplicable_tests(manifests)
         stash[RUN].facts |= cast("Facts", facts)  # with the keys that users' hooks have added
         return differences
 
     def _merge_inapplicable_tests(self, manifests: Sequence[Manifest]) -> None:
         """List as deselected, once each, the tests that a worker found not to apply, or to lack disks."""
-        deselected = self._config.stash[DESELECTED].copy()
+        deselected = self._config.stash[RUN].deselected.copy()
         for manifest in manifests:
             for test in manifest.left_out:
                 if test.nodeid in self._scenario_nodeids and test.code in ("not_applicable", "no_disks"):
                     deselected.append(test)
-        self._config.stash[DESELECTED][:] = dict.fromkeys(deselected)
+        self._config.stash[RUN].deselected[:] = dict.fromkeys(deselected)

@@ -22,7 +22,6 @@ from pytest_rmqha.plugin.parallel.messages import ALLURE, RESULTS, WorkerMessage
 from pytest_rmqha.plugin.runtest import recorder
 from pytest_rmqha.plugin.stash import ACCEPTED, PLAN, RUN, SETTINGS, list_scenario_tests
 from pytest_rmqha.results.runs import mirror
-from pytest_rmqha.results.runs.records import Run
 from pytest_rmqha.settings.parsers import ShardSelection
 
 PLUGIN = "rmqha-worker"
@@ -90,7 +89,9 @@ class Worker:
         orders = self._orders
         stash[SETTINGS] = replace(stash[SETTINGS], seed=orders["seed"], shard=ShardSelection(*orders["shard"]))
         folder = self._folder / RESULTS if self._remote_sender else self._folder
-        stash[RUN] = Run(name=orders["run"], folder=folder, started=orders["started"], rerun=orders["rerun"])
+        stash[RUN] = replace(
+            stash[RUN], name=orders["run"], folder=folder, started=orders["started"], rerun=orders["rerun"]
+        )
 
     @pytest.hookimpl(wrapper=True)
     def pytest_collection_finish(self, session: pytest.Session) -> Generator[None, None, None]:

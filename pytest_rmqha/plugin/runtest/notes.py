@@ -25,7 +25,7 @@ from pytest_rmqha.model.releases.support import (
 from pytest_rmqha.plan.empty_disk import gate_tests_empty_disk, list_empty_disk_risks
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.selection.tests import Marks
-from pytest_rmqha.plugin.stash import DESELECTED, INPUTS, RUN, SETTINGS, list_scenario_tests
+from pytest_rmqha.plugin.stash import INPUTS, RUN, SETTINGS, list_scenario_tests
 from pytest_rmqha.results.model import CampaignResult
 from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
@@ -125,7 +125,7 @@ def greets_ports(config: pytest.Config, selected: Sequence[Marks]) -> bool:
     ids: set[str] = set()
     for marks in selected:
         ids.update(marks.ids)
-    for test in config.stash.get(DESELECTED, []):
+    for test in config.stash[RUN].deselected:
         if test.code == "shard" or test.is_settled:
             ids.update(test.ids)
     return bool(ids & find_ids(Trait.PLUGIN_PORTS))

@@ -33,7 +33,7 @@ from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest import inapplicable
 from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, RUNBOOK, UPGRADE_STEP, collect_notes
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
-from pytest_rmqha.plugin.stash import DESELECTED, EARLIER, MEASURED, RECORDS, RUN, SETTINGS, list_scenario_tests
+from pytest_rmqha.plugin.stash import MEASURED, RUN, SETTINGS, list_scenario_tests
 from pytest_rmqha.report.allure.verdict import write_verdict
 from pytest_rmqha.report.wording.upgrade import list_step_properties
 from pytest_rmqha.results.checks import OUTCOMES, to_check
@@ -253,7 +253,7 @@ def record_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioReco
 
 def save_record(item: pytest.Item, record: ScenarioRecord) -> None:
     """Replace the test's record, and write the manifest so far."""
-    records = item.config.stash[RECORDS]
+    records = item.config.stash[RUN].records
     records[:] = [known for known in records if known.nodeid != item.nodeid]
     if not inapplicable.list_as_deselected(item, record):
         records.append(record)
@@ -331,14 +331,14 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
 
 
 def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: int | None) -> Manifest:
-    records = config.stash[RECORDS]
-    deselected_tests = config.stash[DESELECTED]
+    records = config.stash[RUN].records
+    deselected_tests = config.stash[RUN].deselected
     deselected = {test.nodeid for test in deselected_tests}
     selected = [nodeid for nodeid in selected if nodeid not in deselected]
     own_results = manifest.build(
         config.stash[RUN], config.stash[SETTINGS], records, deselected_tests, selected, exit_status=exit_status
     )
-    earlier = config.stash.get(EARLIER, None)
+    earlier = config.stash[RUN].earlier
     return own_results if earlier is None else resume.take_over(own_results, earlier)
 
 

@@ -12,7 +12,7 @@ from pytest_rmqha.importers.describe import Description
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.results import model
-from pytest_rmqha.results.model import Deselected, Measured, Reason, ScenarioRecord, requires_profile
+from pytest_rmqha.results.model import Deselected, Manifest, Measured, Reason, ScenarioRecord, requires_profile
 
 __all__ = ["NOT_CHOSEN", "Deselected", "Measured", "Run", "ScenarioRecord", "requires_profile"]
 
@@ -69,3 +69,9 @@ class Run:
     started: float
     rerun: str
     facts: Facts = field(default_factory=Facts)
+    records: list[ScenarioRecord] = field(default_factory=list)
+    """The results so far."""
+    deselected: list[Deselected] = field(default_factory=list)
+    """The deselected scenarios, each with its reason. A running test can still add itself."""
+    earlier: Manifest | None = None
+    """The run that this one resumes."""

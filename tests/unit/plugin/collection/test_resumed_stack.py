@@ -15,7 +15,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.plugin.collection import resumed_run
 from pytest_rmqha.plugin.collection.resumed_run import refuse_another_stack
-from pytest_rmqha.plugin.stash import EARLIER, RUN
+from pytest_rmqha.plugin.stash import RUN
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs import identity
 from pytest_rmqha.results.runs.records import Facts, Run
@@ -35,8 +35,7 @@ def manifest(run: str, **more: Any) -> Manifest:
 
 def session(earlier: Manifest | None, **facts: Any) -> Any:
     stash = pytest.Stash()
-    stash[EARLIER] = earlier
-    stash[RUN] = Run("two", Path("two"), 0.0, "", {"config_digest": "abc", **STACK_FACTS, **facts})
+    stash[RUN] = Run("two", Path("two"), 0.0, "", {"config_digest": "abc", **STACK_FACTS, **facts}, earlier=earlier)
     return SimpleNamespace(stash=stash)
 
 

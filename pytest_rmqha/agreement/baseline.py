@@ -126,6 +126,7 @@ def _list_occurrences(
 
 
 def _to_defect(finding: Finding, files: Configuration) -> FileDefect:
+    rule = RULES_BY_ID[finding.rule]
     return FileDefect(
         rule=finding.rule,
         subject=finding.subject,
@@ -135,8 +136,8 @@ def _to_defect(finding: Finding, files: Configuration) -> FileDefect:
         line=finding.line,
         is_proven=finding.kind is FindingKind.DEFECT and (finding.severity == ERROR or not finding.is_accepted),
         prevents_start=finding.severity == ERROR or finding.promise == START,
-        races=RULES_BY_ID[finding.rule].races,
-        fix_variant=finding.fix_variant,
+        races=rule.races,
+        fix_variant="" if finding.fix == rule.fix else finding.fix,
     )
 
 

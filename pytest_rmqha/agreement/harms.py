@@ -13,8 +13,6 @@ from datetime import date
 
 from pytest_rmqha.agreement.predicting_rules import may_be_excused
 from pytest_rmqha.agreement.terms import DEVIATIONS, AgreementTerms
-from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.base.text.short_paths import shorten_paths
 from pytest_rmqha.base.text.text_layout import wrap
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.findings import Finding, FindingKind
@@ -87,9 +85,10 @@ def check_harms(harms: Sequence[Finding], files: Configuration) -> list[Verdict]
     groups: dict[tuple[str, bool], list[Finding]] = defaultdict(list)
     for finding in harms:
         groups[_get_cause(finding), finding.is_accepted].append(finding)
+    folder = files.deployment.folder
     verdicts = []
     for (cause, _), findings in groups.items():
-        locations = tuple(dict.fromkeys(_locate(finding, files) for finding in findings))
+        locations = tuple(dict.fromkeys(finding.relative_to(folder).location for finding in findings))
         verdict = Verdict(
             Outcome.BROKEN,
             f"{NO_DEFECT_IS_PROVEN}({cause})",
@@ -118,25 +117,13 @@ def list_conditions(
             depends_on = finding.depends_on
         else:
             continue
-        position = _locate(finding, files).position
+        position = finding.relative_to(files.deployment.folder).place
         name = f"{position} (this depends on {depends_on})" if depends_on else position
         yield Note(CONDITION, RULES_BY_ID[finding.rule].title, (name,))
 
 
 def _get_cause(finding: Finding) -> str:
     return RULES_BY_ID[finding.rule].cause
-
-
-def _locate(finding: Finding, files: Configuration) -> Location:
-    rule = RULES_BY_ID[finding.rule]
-    folder = files.deployment.folder
-    return Location(
-        file=shorten_paths(finding.file, folder),
-        line=finding.line or None,
-        text=shorten_paths(finding.text, folder),
-        fix=finding.fix_variant or rule.fix,
-        rule=rule.id,
-    )
 
 
 def draft_deviations(findings: Iterable[Finding], day: date) -> list[str]:

@@ -7,12 +7,14 @@ A defect that loses messages or causes an outage fails the run, but a clean chec
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from pathlib import Path
 
 from pytest_rmqha.base.masking.known import clean, mask_opaque
 from pytest_rmqha.base.text.escaping import escape, format_items
 from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.base.text.short_paths import shorten_paths
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.findings.severity import Severity
@@ -41,7 +43,11 @@ _KIND_ORDER = (FindingKind.DEFECT, FindingKind.RISK, None)
 
 @dataclass(frozen=True)
 class Finding:
-    """A message about a file. ``line`` is 0 if unknown; ``source`` is the program or document it is based on."""
+    """What a rule, a program's own checker or an inspection says about a line. ``line`` is 0 for a whole file.
+
+    ``text`` is not masked yet, because code still classifies it. ``source`` is the program or the document on which it
+    is based. Two findings are equal if they say the same about the same line and subject.
+    """
 
     file: str
     line: int
@@ -59,8 +65,8 @@ class Finding:
     """What it is about, without a line number. With ``rule``, it identifies the finding across edits."""
     depends_on: str = field(default="", compare=False)
     """For a risk: what the files do not show, unless ``text`` says it."""
-    fix_variant: str = field(default="", compare=False)
-    """The remedy that replaces the rule's usual one for this stack, if any."""
+    fix: str = field(default=CORRECT, compare=False)
+    """The remedy, as its rule words it for this stack."""
     is_accepted: bool = field(default=False, compare=False)
     """Whether a deviation of the agreement accepts this defect."""
 
@@ -74,9 +80,18 @@ class Finding:
         return f"{self.file}:{self.line}" if self.line else self.file
 
     @property
+    def location(self) -> Location:
+        """The finding as a failure or a refusal cites it, with its secrets masked."""
+        return Location(file=self.file, line=self.line or None, text=self.text, fix=self.fix, rule=self.rule)
+
+    @property
     def citation(self) -> str:
         """Return the suffix that names the source, or "" if there is none."""
         return f" [{self.source}]" if self.source else ""
+
+    def relative_to(self, folder: Path | None) -> Finding:
+        """Return the finding with its file, and those that its text names, relative to the user's folder."""
+        return replace(self, file=shorten_paths(self.file, folder), text=shorten_paths(self.text, folder))
 
     def __str__(self) -> str:
         return escape(f"{self.place}: {self.severity}: {clean(self.statement)}{self.citation}")
@@ -175,4 +190,4 @@ def _locate(error: Finding, findings: Sequence[Finding]) -> Location:
     """Return the error's location. A program knows no rule, so it gets the one that has warned of the same line."""
     rules = [finding.rule for finding in findings if finding.rule and error.line and finding.place == error.place]
     rule = error.rule or next(iter(rules), "")
-    return Location(error.file, error.line or None, error.text + error.citation, fix=CORRECT, rule=rule)
+    return replace(error, text=error.text + error.citation, fix=CORRECT, rule=rule).location

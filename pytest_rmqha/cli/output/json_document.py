@@ -147,7 +147,7 @@ def _describe_defect(defect: Finding) -> Document:
         "rule": defect.rule,
         "cause": rule.cause if rule else None,
         "title": rule.title if rule else None,
-        "fix": (defect.fix_variant or rule.fix) if rule else None,
+        "fix": defect.fix if rule else None,
         "severity": defect.severity,
         "message": defect.text,
         "promise": defect.promise or None,

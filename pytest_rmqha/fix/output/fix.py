@@ -198,10 +198,6 @@ def _format_repairs(repairs: Iterable[tuple[Repair, str]], originals: Revision, 
     return lines
 
 
-def _get_advice(finding: Finding) -> str:
-    return finding.fix_variant or RULES_BY_ID[finding.rule].fix
-
-
 def _list_wordings(rules: Iterable[Rule]) -> set[str]:
     wordings = set()
     for rule in rules:
@@ -210,7 +206,7 @@ def _list_wordings(rules: Iterable[Rule]) -> set[str]:
 
 
 def _describe_defect(finding: Finding) -> str:
-    return escape(f"{_format_title(finding.rule)}. {_get_advice(finding)} Found: {clean(finding.text)}.")
+    return escape(f"{_format_title(finding.rule)}. {finding.fix} Found: {clean(finding.text)}.")
 
 
 def _list_obstacles(plan: FixPlan) -> list[str]:
@@ -218,7 +214,7 @@ def _list_obstacles(plan: FixPlan) -> list[str]:
     obstacles = []
     for rule in ALL_RULES:
         if rule.id in plan.not_editable:
-            advice = rule.choose_fix(finding.fix_variant for finding in plan.findings)
+            advice = rule.choose_fix(finding.fix for finding in plan.findings)
             obstacles.append((rule.id, f"{advice} No edit was made, because {plan.not_editable[rule.id]}."))
     return _add_titles(obstacles)
 
@@ -231,11 +227,11 @@ def _list_suggestions(outcome: SearchResult, gate: Assessment) -> list[str]:
     causes = gate.causes
     advised = {cause.fix for cause in causes}
     # A rule that is only suspect has no finding, so its variant comes from the run.
-    variants = advised | {finding.fix_variant for finding in outcome.findings}
+    variants = advised | {finding.fix for finding in outcome.findings}
     not_editable = [rule for rule in ALL_RULES if rule.id in outcome.not_editable]
     obstacles = {rule.choose_fix(variants): outcome.not_editable[rule.id] for rule in not_editable}
 
-    suggestions = [_describe_defect(finding) for finding in outcome.without_edit if _get_advice(finding) not in advised]
+    suggestions = [_describe_defect(finding) for finding in outcome.without_edit if finding.fix not in advised]
     for cause in causes:
         text = describe_cause(ENGLISH, gate.manifest, cause)
         if not cause.ids or not text.fix or cause.fix in taken_up:

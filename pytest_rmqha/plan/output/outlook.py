@@ -16,7 +16,7 @@ from pytest_rmqha.base.text.location import format_locations
 from pytest_rmqha.base.text.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.fix.patch.outside_files import advise_enclosing_folder
-from pytest_rmqha.formats.findings import WARNING, Finding, FindingKind
+from pytest_rmqha.formats.findings import Finding, FindingKind
 from pytest_rmqha.model.findings.difference import group_differences
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.findings.verdict import Outcome
@@ -26,14 +26,14 @@ from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.plan import Plan
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.answer import format_answer, format_assumptions, format_queue_changes
-from pytest_rmqha.report.terminal.findings import PlanItem, group_by_cause
 from pytest_rmqha.report.terminal.summary import join_blocks
 from pytest_rmqha.report.wording.answer import answer_plan
 from pytest_rmqha.report.wording.assumptions import AssumptionList, describe_assumption, describe_assumptions
 from pytest_rmqha.report.wording.known_draft import draft_confirmations, format_draft
 from pytest_rmqha.report.wording.known_failures import format_items, state_result
 from pytest_rmqha.report.wording.queue_changes import describe_queue_changes
-from pytest_rmqha.rules.catalogue import ALL_RULES
+from pytest_rmqha.results.verdict.causes import Cause, group_by_cause
+from pytest_rmqha.rules.catalogue import ALL_RULES, RULES_BY_ID
 from pytest_rmqha.scenarios.catalogue import find_only_id
 
 NOTHING_STARTED = "Nothing was started. To test the stack, run the same command without --rmq-plan."
@@ -177,7 +177,7 @@ def _list_remarks(forecast: Forecast) -> list[str]:
     remarks = [*format_unread(files), *describe_excess(files.queue_count)]
     # The agreement does not record risks, so only the deployed files can show that one is old.
     new_findings = [finding for finding in forecast.findings if finding not in forecast.old_findings]
-    if risks := [_name_risk(item) for item in group_by_cause(new_findings) if item.kind == FindingKind.RISK]:
+    if risks := [_name_risk(cause) for cause in group_by_cause(new_findings) if cause.claim is FindingKind.RISK]:
         remarks.append(escape(f"Risks, which do not fail the check: {'; '.join(risks)}."))
     counts = _format_counts(forecast.findings, len(forecast.inputs.upgrade_blockers))
     remarks.append(f"In all, the files show {counts}; -v lists them, with what was assumed.")
@@ -185,9 +185,9 @@ def _list_remarks(forecast: Forecast) -> list[str]:
     return remarks
 
 
-def _name_risk(item: PlanItem) -> str:
-    first = item.findings[0]
-    return f"{item.cause.title} ({Path(first.place).name})"
+def _name_risk(cause: Cause) -> str:
+    first = cause.findings[0]
+    return f"{RULES_BY_ID[cause.rule].title} ({Path(first.place).name})"
 
 
 def format_unread(files: Configuration) -> list[str]:
@@ -200,12 +200,12 @@ def format_unread(files: Configuration) -> list[str]:
 
 
 def _format_counts(findings: Sequence[Finding], blocker_count: int = 0) -> str:
-    counts = Counter(item.kind for item in group_by_cause(findings))
+    counts = Counter(cause.claim for cause in group_by_cause(findings))
     parts = []
     if blocker_count:
         parts.append(format_count(blocker_count, "upgrade blocker"))
     parts.append(format_count(counts[FindingKind.DEFECT], "defect"))
     parts.append(format_count(counts[FindingKind.RISK], "risk"))
-    if counts[WARNING]:
-        parts.append(format_count(counts[WARNING], "warning"))
+    if warning_count := counts[None]:
+        parts.append(format_count(warning_count, "warning"))
     return f"{', '.join(parts[:-1])} and {parts[-1]}"

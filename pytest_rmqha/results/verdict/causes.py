@@ -1,4 +1,7 @@
-"""Groups the problems of a run by their cause: one thing to change, with its lines and its effects.
+"""Groups the findings of a plan, or the problems of a run, by their cause: one thing to change.
+
+A finding belongs to the cause of its rule. Causes that break the same promise are one step, and are listed together,
+because one change alone may not repair it.
 
 A problem belongs to each cause that its diagnosis names, but a failed start has only one. An outage without a diagnosis
 joins the cause that explains the same fault. Other such problems share an item if they share their experiment or their
@@ -11,13 +14,14 @@ Causes only order the reports: no verdict depends on them.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum, auto
 from itertools import zip_longest
 from typing import NamedTuple
 
 from pytest_rmqha.base.text.location import Location
+from pytest_rmqha.formats.findings import START, Finding, FindingKind, sort_worst_first
 from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.model.findings.leads import MAX_LEADS, Lead
 from pytest_rmqha.model.findings.severity import Severity
@@ -25,7 +29,6 @@ from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.known.entries import find_cause
 from pytest_rmqha.results.model import FAILED, WAIT_CHECKS, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
-from pytest_rmqha.rules.engine.steps import find_step, keep_steps_together
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
 
 
@@ -69,15 +72,19 @@ class Effect:
 
 @dataclass(frozen=True, kw_only=True)
 class Cause:
+    """One thing to change, with its lines and its remedy. A plan knows its findings, and a run its effects."""
+
     kind: CauseKind
     rule: str
     """The id of the rule that has its title, or ""."""
     fix: str
     """The remedy, or "" if none is known."""
     locations: tuple[Location, ...]
-    problems: tuple[RunProblem, ...]
-    effects: tuple[Effect, ...]
-    observed: tuple[str, ...]
+    findings: tuple[Finding, ...] = ()
+    """What the files show, worst first."""
+    problems: tuple[RunProblem, ...] = ()
+    effects: tuple[Effect, ...] = ()
+    observed: tuple[str, ...] = ()
     """Unless a rule fully explains it: the state of the stack at the failure, and what the hosts reported."""
     leads: tuple[Lead, ...] = ()
     """If no remedy is known: the settings that are worth a look. Unlike ``locations``, they are not blamed."""
@@ -93,9 +100,30 @@ class Cause:
         return list(dict.fromkeys(location.position for location in self.locations))
 
     @property
+    def claim(self) -> FindingKind | None:
+        """The strongest claim among its findings, or None if they are only warnings."""
+        kinds = {finding.kind for finding in self.findings}
+        return next((kind for kind in FindingKind if kind in kinds), None)
+
+    @property
+    def predicted_harm(self) -> Severity:
+        """The harm of its worst finding, if that is a defect or a risk."""
+        if self.findings and self.findings[0].kind:
+            return self.findings[0].harm
+        return Severity.OTHER
+
+    @property
     def step(self) -> str:
-        """The promise whose causes are to be changed together with this one, or ""."""
-        return find_step(self.rule, self.ids)
+        """The promise whose causes are to be changed together with this one, or "".
+
+        That is the one which its rule predicts. A change to the definitions repairs its own queues, and needs no other.
+        """
+        rule = RULES_BY_ID.get(self.rule)
+        if rule is None or rule.predicts is None or rule.program == "definitions":
+            return ""
+        promise = rule.predicts.promise
+        is_broken = promise in self.ids or any(finding.promise == promise for finding in self.findings)
+        return promise if is_broken and promise != START else ""
 
     @property
     def clearest_effect(self) -> Effect:
@@ -122,6 +150,26 @@ class _Identity(NamedTuple):
 
 _Attribution = dict[_Identity, list[Location]]
 """The causes of a problem, each with its lines."""
+
+
+def group_by_cause(findings: Iterable[Finding]) -> list[Cause]:
+    """Return the causes of a plan's findings, worst first. A finding without a rule belongs to none."""
+    findings_by_rule: dict[str, list[Finding]] = {}
+    for finding in sort_worst_first(findings):
+        if finding.rule:
+            findings_by_rule.setdefault(RULES_BY_ID[finding.rule].cause, []).append(finding)
+
+    causes = []
+    for rule, own_findings in findings_by_rule.items():
+        cause = Cause(
+            kind=CauseKind.RULE,
+            rule=rule,
+            fix=RULES_BY_ID[rule].choose_fix(finding.fix for finding in own_findings),
+            locations=tuple(dict.fromkeys(finding.location for finding in own_findings)),
+            findings=tuple(own_findings),
+        )
+        causes.append(cause)
+    return _join_steps(causes)
 
 
 def collect_causes(manifest: Manifest, problems: Sequence[RunProblem]) -> list[Cause]:
@@ -157,7 +205,16 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem]) -> list[C
             leads=_merge_leads(own_problems, records) if _takes_leads(identity) else (),
         )
         causes.append(cause)
-    ordered = keep_steps_together(sorted(causes, key=_rank), lambda cause: cause.step)
+    return _join_steps(sorted(causes, key=_rank))
+
+
+def _join_steps(causes: Sequence[Cause]) -> list[Cause]:
+    """Move each cause up to the first one of its step, and name its partners. In a plan, it stays under its harm."""
+    groups: dict[int | tuple[str, Severity], list[Cause]] = {}
+    for number, cause in enumerate(causes):
+        key = (cause.step, cause.predicted_harm) if cause.step else number
+        groups.setdefault(key, []).append(cause)
+    ordered = [cause for group in groups.values() for cause in group]
     return [replace(cause, partners=_list_partners(cause, ordered)) for cause in ordered]
 
 

@@ -37,6 +37,7 @@ def find_cut_routes(deployed: EffectiveQueues, tested: EffectiveQueues) -> Itera
                 text=f"{queue} {reason}",
                 source=rule.source,
                 rule=rule.id,
+                fix=rule.fix,
                 kind=FindingKind.DEFECT,
                 harm=rule.severity,
                 subject=str(queue),

@@ -354,10 +354,10 @@ class Match(Place):
     context: Context
 
     @property
-    def fix_variant(self) -> str:
-        """The remedy that replaces the rule's usual one here, or an empty string."""
+    def fix(self) -> str:
+        """The remedy here: the first of the rule's variants whose circumstance holds, or else its usual one."""
         variants = self.rule.fix_variants.items()
-        return next((fix for circumstance, fix in variants if circumstance.holds(self)), "")
+        return next((fix for circumstance, fix in variants if circumstance.holds(self)), self.rule.fix)
 
     def is_at(self, line: ReadLine) -> bool:
         return line.number == self.number and line.file == self.file

@@ -123,13 +123,13 @@ def make_warning(match: Match) -> Finding:
         finding = Finding(file=rule.file, line=0, severity=severity, text=text, source=rule.source)
     else:
         finding = make_finding(match.file, match.number or match.related_line, text, rule.source, severity)
-    finding = replace(finding, depends_on=match.depends_on, fix_variant=match.fix_variant)
-    return _attribute(finding, rule, name_subject(match))
+    finding = _attribute(finding, rule, name_subject(match))
+    return replace(finding, depends_on=match.depends_on, fix=match.fix)
 
 
 def _attribute(finding: Finding, rule: Rule, subject: str) -> Finding:
-    """Add the rule, its harm and the subject. A file that a program refuses is a defect, whatever the rule says."""
-    finding = replace(finding, rule=rule.id, harm=rule.severity, subject=subject)
+    """Add the rule, its fix, its harm and the subject. A file that a program refuses is always a defect."""
+    finding = replace(finding, rule=rule.id, fix=rule.fix, harm=rule.severity, subject=subject)
     if finding.severity == ERROR:
         return replace(finding, kind=FindingKind.DEFECT, harm=Severity.NO_START)
     return finding

@@ -180,12 +180,11 @@ def locate_match(match: Match) -> Location:
     """Return a match as a failure lists it: where the plan has it, with secrets masked."""
     match = anchor(match)
     rule = match.rule
-    fix = match.fix_variant or rule.fix
     if match.file is None:
         text = f"{match.text} on the brokers that have no such file"
-        return Location(rule.file, text=text, why=rule.message, fix=fix, rule=rule.id)
+        return Location(rule.file, text=text, why=rule.message, fix=match.fix, rule=rule.id)
     number = match.number or match.related_line
-    location = locate(match.file, number, match.text, why=rule.message, fix=fix, rule=rule.id)
+    location = locate(match.file, number, match.text, why=rule.message, fix=match.fix, rule=rule.id)
     return replace(location, subject=name_entries(match))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from pytest_rmqha.base.text.location import Location
@@ -69,7 +70,7 @@ def check_store(stage: Stage, control: UpgradeControl, record: StepRecord) -> No
 
 def _locate(error: Finding, fix: str) -> Location:
     short_path = "/".join(Path(error.file).parts[-2:])
-    return Location(short_path, error.line or None, error.text, fix=fix)
+    return replace(error, file=short_path, fix=fix).location
 
 
 def plan_script(stage: Stage, control: UpgradeControl) -> ScriptPlan:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
-from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.text.short_paths import shorten_paths
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import GapInCopy
@@ -26,8 +26,7 @@ def raise_for_gaps(findings: Sequence[Finding], files: Configuration, image: str
         return
     locations = []
     for error, remedy in zip(errors, remedies, strict=True):
-        file = shorten_paths(error.file, files.own)
-        locations.append(Location(file, error.line or None, error.text, fix=remedy))
+        locations.append(replace(error, file=shorten_paths(error.file, files.own), fix=remedy).location)
     raise GapInCopy("HAProxy needs something to start that the copy lacks", dict.fromkeys(locations))
 
 

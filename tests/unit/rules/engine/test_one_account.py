@@ -14,6 +14,7 @@ from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.report.ci.annotations import Checkout
 from pytest_rmqha.report.locales.translator import CHINESE
+from pytest_rmqha.results.verdict.causes import group_by_cause
 from pytest_rmqha.rules.capacity.judging import describe_limits
 from pytest_rmqha.rules.capacity.stack import read_client_limits
 from pytest_rmqha.rules.catalogue import RULES, RULES_BY_ID
@@ -72,6 +73,20 @@ def check_account(folder: Path) -> list[Location]:
 @pytest.mark.parametrize("name", STACKS)
 def test_run_has_the_lines_of_the_plan_and_each_opens(name: str) -> None:
     check_account(EXAMPLES / name)
+
+
+@pytest.mark.parametrize("name", ["howto-2016", "typical-pair"])
+def test_cause_in_a_plan_has_the_remedy_of_its_rule_and_no_effects(name: str) -> None:
+    causes = group_by_cause(list_findings(load(EXAMPLES / name), SERIES))
+
+    assert causes
+    for cause in causes:
+        rule = RULES_BY_ID[cause.rule]
+        remedies = {location.fix for location in cause.locations}
+        assert cause.fix in remedies
+        assert remedies <= {rule.fix, *rule.fix_variants.values()}
+        assert set(cause.positions) == {finding.place for finding in cause.findings}
+        assert cause.effects == ()
 
 
 def write_servers(folder: Path, definitions: object) -> Path:

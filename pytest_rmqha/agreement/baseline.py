@@ -19,9 +19,9 @@ from pytest_rmqha.model.findings.known_failures import (
     BALANCER,
     BROKER,
     Baseline,
+    DefectRecord,
     Extent,
     FailureKey,
-    FileDefect,
     KnownFailure,
     MemberNames,
 )
@@ -40,7 +40,7 @@ from pytest_rmqha.rules.engine.values import read_values
 class _Occurrence(NamedTuple):
     """A defect in the files of one member. ``service`` is "" if it concerns the whole stack."""
 
-    defect: FileDefect
+    defect: DefectRecord
     service: str
 
 
@@ -86,11 +86,11 @@ def _read_balancers(files: Configuration, series: Series) -> list[Context]:
     return [Context(stack, member) for member in files.balancers.values()]
 
 
-def _list_measured_defects(files: Configuration, series: Series) -> Iterator[FileDefect]:
+def _list_measured_defects(files: Configuration, series: Series) -> Iterator[DefectRecord]:
     for match, _kind in list_stated_matches(files, series):
         for part, extent in product(name_parts(match, files), read_values(match)):
             if extent.at_most is not None:
-                yield FileDefect(rule=match.rule.id, subject=part, extent=extent)
+                yield DefectRecord(rule=match.rule.id, subject=part, extent=extent)
 
 
 def _to_entry(deviation: Deviation) -> KnownFailure:
@@ -125,9 +125,9 @@ def _list_occurrences(
                 yield _Occurrence(own_defect, _find_service(match, files))
 
 
-def _to_defect(finding: Finding, files: Configuration) -> FileDefect:
+def _to_defect(finding: Finding, files: Configuration) -> DefectRecord:
     rule = RULES_BY_ID[finding.rule]
-    return FileDefect(
+    return DefectRecord(
         rule=finding.rule,
         subject=finding.subject,
         message=finding.text,
@@ -149,7 +149,7 @@ def _find_service(match: Match, files: Configuration) -> str:
     return next((service for service, member in files.members.items() if member is match.context.files), "")
 
 
-def _count_hosts(occurrences: Sequence[_Occurrence], files: Configuration) -> Iterator[FileDefect]:
+def _count_hosts(occurrences: Sequence[_Occurrence], files: Configuration) -> Iterator[DefectRecord]:
     """Yield each defect with the number of hosts on which it is at least as bad, unless that is all of its role."""
     by_part: dict[tuple[str, str], list[_Occurrence]] = defaultdict(list)
     for occurrence in occurrences:

@@ -26,6 +26,7 @@ from pytest_rmqha.plan.output.faults import name_faults
 from pytest_rmqha.plan.output.outlook import list_obstacles
 from pytest_rmqha.plan.plan import Plan
 from pytest_rmqha.plugin.stash import PLAN, RUN, get_forecast
+from pytest_rmqha.report.ci.saved_plan import SavedFinding
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import format_final_lines, name_result
 from pytest_rmqha.report.terminal.findings import count_findings, get_promise_title
@@ -104,7 +105,7 @@ def _describe_forecast(plan: Plan, forecast: Forecast) -> Document:
         "counts": {f"{kind}s": counts[kind] for kind in (*FindingKind, WARNING)},
         "deviations": forecast.draft_deviations(),
         "expected_verdict": plan.expected_verdict,
-        "errors": [_describe_defect(error) for error in select_errors(inputs.static_findings) if not error.rule],
+        "errors": _describe_errors(inputs.static_findings),
         "client_limit": inputs.gate.client_limit_note.text,
         "obstacles": list_obstacles(plan),
         "upgrade_blockers": [_describe_blocker(blocker) for blocker in inputs.upgrade_blockers],
@@ -131,33 +132,36 @@ def _describe_defects(forecast: Forecast) -> list[Document]:
     for defect in defects:
         is_deployed = defect in forecast.old_findings
         line = None if is_deployed else causing_lines.get(defect)
-        document = _describe_defect(defect)
-        document["is_new"] = forecast.is_new(defect)
-        document["is_deployed"] = is_deployed
-        document["changed_line"] = asdict(line) if line else None
-        documents.append(document)
+        comparison = {"is_new": forecast.is_new(defect), "is_deployed": is_deployed, "changed_line": line}
+        documents.append(_save_finding(defect).model_copy(update=comparison).model_dump())
     return documents
 
 
-def _describe_defect(defect: Finding) -> Document:
-    rule = RULES_BY_ID.get(defect.rule)
-    return {
-        "file": defect.file,
-        "line": defect.line or None,
-        "rule": defect.rule,
-        "cause": rule.cause if rule else None,
-        "title": rule.title if rule else None,
-        "fix": defect.fix if rule else None,
-        "severity": defect.severity,
-        "message": defect.text,
-        "promise": defect.promise or None,
-        "promise_title": get_promise_title(defect) or None,
-        "kind": defect.kind.value if defect.kind else None,
-        "is_accepted": defect.is_accepted,
-        "harm": defect.harm.value,
-        "subject": defect.subject,
-        "depends_on": defect.depends_on or None,
-    }
+def _describe_errors(findings: Sequence[Finding]) -> list[Document]:
+    """Return the errors that no rule has found. They are not compared, so they lack the keys for that."""
+    errors = [error for error in select_errors(findings) if not error.rule]
+    return [_save_finding(error).model_dump(exclude_unset=True) for error in errors]
+
+
+def _save_finding(finding: Finding) -> SavedFinding:
+    rule = RULES_BY_ID.get(finding.rule)
+    return SavedFinding(
+        file=finding.file,
+        line=finding.line or None,
+        rule=finding.rule,
+        cause=rule.cause if rule else None,
+        title=rule.title if rule else None,
+        fix=finding.fix if rule else None,
+        severity=finding.severity,
+        message=finding.text,
+        promise=finding.promise or None,
+        promise_title=get_promise_title(finding) or None,
+        kind=finding.kind,
+        is_accepted=finding.is_accepted,
+        harm=finding.harm.value,
+        subject=finding.subject,
+        depends_on=finding.depends_on or None,
+    )
 
 
 def _describe_blocker(blocker: UpgradeBlocker) -> Document:

@@ -116,8 +116,8 @@ class KnownFailure:
 
 
 @dataclass(frozen=True, kw_only=True)
-class FileDefect:
-    """What a rule has found in the files."""
+class DefectRecord:
+    """A finding as the manifest stores it for comparison, with one record for each of its parts and extents."""
 
     rule: str
     subject: str
@@ -151,7 +151,7 @@ class Baseline:
 
     day: str
     entries: tuple[KnownFailure, ...] = ()
-    defects: tuple[FileDefect, ...] = ()
+    defects: tuple[DefectRecord, ...] = ()
     deviations: tuple[KnownFailure, ...] = ()
     """The agreement's deviations, each with its metric in place of a check."""
     made_for: dict[str, int] = field(default_factory=dict)
@@ -173,7 +173,7 @@ class Baseline:
     """The seconds by which the health checks alone can make one outage longer than another. For drafts only."""
     deployed_timer: float | None = None
     """The same for the deployed files, if they are at hand."""
-    deployed_defects: tuple[FileDefect, ...] = ()
+    deployed_defects: tuple[DefectRecord, ...] = ()
     """Their measured defects, for entries that accept a defect without stating its value."""
     untested_parts: tuple[str, ...] = ()
     """The ports and VIPs other than those through which the load's clients connect."""

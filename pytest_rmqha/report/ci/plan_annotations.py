@@ -11,7 +11,7 @@ from pytest_rmqha.model.findings.known_failures import MADE_FOR
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.changes import CitedLine
 from pytest_rmqha.report.ci.annotations import Annotation, AnnotationLevel, Checkout, annotate_assumptions
-from pytest_rmqha.report.ci.saved_plan import PlanFinding, SavedPlan
+from pytest_rmqha.report.ci.saved_plan import SavedFinding, SavedPlan
 from pytest_rmqha.report.locales.translator import ENGLISH
 
 MAX_ANNOTATIONS = 50
@@ -40,15 +40,15 @@ def build_plan_annotations(plan: SavedPlan, checkout: Checkout) -> list[Annotati
     return [*shown, Annotation(AnnotationLevel.NOTICE, "more findings", text)]
 
 
-def _is_known(finding: PlanFinding) -> bool:
+def _is_known(finding: SavedFinding) -> bool:
     if finding.severity == ERROR:
         return False
     return not finding.is_new if finding.kind is FindingKind.DEFECT else finding.is_deployed
 
 
-def _annotate_findings(findings: Sequence[PlanFinding], checkout: Checkout) -> Iterator[Annotation]:
+def _annotate_findings(findings: Sequence[SavedFinding], checkout: Checkout) -> Iterator[Annotation]:
     """Yield an annotation for each finding, but only one for all that a changed line causes in unchanged files."""
-    consequences: dict[tuple[CitedLine, str, FindingKind | None], list[PlanFinding]] = {}
+    consequences: dict[tuple[CitedLine, str, FindingKind | None], list[SavedFinding]] = {}
     for finding in findings:
         line = finding.changed_line
         if line and checkout.make_relative(line.file):
@@ -59,7 +59,7 @@ def _annotate_findings(findings: Sequence[PlanFinding], checkout: Checkout) -> I
         yield _annotate_changed_line(line, its_findings, checkout)
 
 
-def _annotate_changed_line(line: CitedLine, findings: Sequence[PlanFinding], checkout: Checkout) -> Annotation:
+def _annotate_changed_line(line: CitedLine, findings: Sequence[SavedFinding], checkout: Checkout) -> Annotation:
     places = [f"{checkout.make_relative(finding.file) or finding.file}:{finding.line or 1}" for finding in findings]
     moved = findings[0].model_copy(update={"file": line.file, "line": line.line, "subject": ""})
     annotation = _annotate(moved, checkout)
@@ -67,7 +67,7 @@ def _annotate_changed_line(line: CitedLine, findings: Sequence[PlanFinding], che
     return replace(annotation, text=f"{annotation.text}\n{found_in}")
 
 
-def _annotate(finding: PlanFinding, checkout: Checkout) -> Annotation:
+def _annotate(finding: SavedFinding, checkout: Checkout) -> Annotation:
     level, title = _classify(finding)
     if finding.rule:
         title += f" [{finding.rule}]"
@@ -81,7 +81,7 @@ def _annotate(finding: PlanFinding, checkout: Checkout) -> Annotation:
     return Annotation(level=level, title=sanitise(title), text=_describe(finding), file=file, line=finding.line or 1)
 
 
-def _describe(finding: PlanFinding, place: str = "") -> str:
+def _describe(finding: SavedFinding, place: str = "") -> str:
     """Return the title of the finding's cause, what was found, and the remedy, each on a line of its own."""
     statement = f"{place}: {finding.message}" if place else finding.message
     if finding.depends_on:
@@ -97,7 +97,7 @@ def _describe(finding: PlanFinding, place: str = "") -> str:
     return "\n".join(map(sanitise, lines))
 
 
-def _classify(finding: PlanFinding) -> tuple[AnnotationLevel, str]:
+def _classify(finding: SavedFinding) -> tuple[AnnotationLevel, str]:
     """Return the level, and the words with which the title begins."""
     if finding.severity == ERROR:
         return AnnotationLevel.ERROR, "invalid configuration"

@@ -1,4 +1,4 @@
-"""Reads the output of ``rmqha verify --plan --json``."""
+"""Defines the findings in the output of ``rmqha verify --plan --json``, and reads that output."""
 
 from __future__ import annotations
 
@@ -14,20 +14,26 @@ from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing, find_cause
 
 
-class PlanFinding(BaseModel):
-    """An entry of a plan's ``defects`` or ``errors``."""
+class SavedFinding(BaseModel):
+    """A finding as a plan's JSON has it in ``defects`` or ``errors``. The fields are its keys, in their order.
+
+    It has its rule's words too, so that another release can report a saved plan.
+    """
 
     file: str
     line: int | None
-    severity: str
-    message: str
     rule: str = ""
+    cause: str | None = None
     title: str | None = None
     fix: str | None = None
-    subject: str = ""
-    kind: FindingKind | None = None
+    severity: str
+    message: str
     promise: str | None = None
     promise_title: str | None = None
+    kind: FindingKind | None = None
+    is_accepted: bool = False
+    harm: str = ""
+    subject: str = ""
     depends_on: str | None = None
     is_new: bool = True
     is_deployed: bool = False
@@ -40,8 +46,8 @@ class SavedPlan(BaseModel):
     """The keys of a plan that reports need. A plan that was refused has at most the reason."""
 
     exit_code: int
-    defects: tuple[PlanFinding, ...] = ()
-    errors: tuple[PlanFinding, ...] = ()
+    defects: tuple[SavedFinding, ...] = ()
+    errors: tuple[SavedFinding, ...] = ()
     obstacles: tuple[str, ...] = ()
     known_failures: tuple[ComparedFailure, ...] | None = None
     """None if the plan was not asked to compare."""
@@ -58,7 +64,7 @@ class SavedPlan(BaseModel):
         return [_to_new_item(finding) for finding in self.defects if finding.kind is FindingKind.DEFECT]
 
 
-def _to_new_item(finding: PlanFinding) -> ComparedFailure:
+def _to_new_item(finding: SavedFinding) -> ComparedFailure:
     return ComparedFailure(
         standing=Standing.NEW,
         key=FailureKey(rule=finding.rule, subject=finding.subject),

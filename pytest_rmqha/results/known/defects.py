@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pytest_rmqha.formats import yaml_reader
-from pytest_rmqha.model.findings.known_failures import MADE_FOR, Baseline, FailureKey, FileDefect, KnownFailure
+from pytest_rmqha.model.findings.known_failures import MADE_FOR, Baseline, DefectRecord, FailureKey, KnownFailure
 from pytest_rmqha.results.known.entries import ComparedFailure, Entries, Standing, find_cause, normalise_key
 from pytest_rmqha.results.known.subjects import normalise_subject
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
@@ -36,7 +36,7 @@ class Defects:
         self._entries = entries
         self._parts = {normalise_subject(part) for part in baseline.parts}
         self._suspect_keys = {*map(_identify, baseline.defects), *map(_identify_beneath_cause, baseline.defects)}
-        self._defects_by_line: dict[tuple[object, ...], list[FileDefect]] = {}
+        self._defects_by_line: dict[tuple[object, ...], list[DefectRecord]] = {}
         for defect in baseline.defects:
             if defect.part.startswith(PORT):
                 self._defects_by_line.setdefault(_locate(defect), []).append(defect)
@@ -46,7 +46,7 @@ class Defects:
             if item := self.compare_defect(defect):
                 yield item
 
-    def compare_defect(self, defect: FileDefect) -> ComparedFailure | None:
+    def compare_defect(self, defect: DefectRecord) -> ComparedFailure | None:
         """Return how it compares, or None if it needs no entry."""
         listed_as = _identify_beneath_cause(defect)
         candidates = self._entries.find_beneath_cause(listed_as) or self._find_for_other_ports(defect)
@@ -69,14 +69,14 @@ class Defects:
         judged = self._entries.judge(item, candidates)
         return replace(item, can_be_listed=False) if defect.prevents_start else judged
 
-    def _find_for_other_ports(self, defect: FileDefect) -> list[KnownFailure]:
+    def _find_for_other_ports(self, defect: DefectRecord) -> list[KnownFailure]:
         """Return the entries for the other ports behind which the same line has this defect."""
         entries = []
         for other in self._defects_by_line.get(_locate(defect), ()):
             entries += self._entries.find_beneath_cause(_identify_beneath_cause(other))
         return entries
 
-    def _find_deviation(self, defect: FileDefect) -> list[KnownFailure]:
+    def _find_deviation(self, defect: DefectRecord) -> list[KnownFailure]:
         """Return the deviation for the only metric that the defect breaks, unless the files show a longer time."""
         prediction = RULES_BY_ID[defect.rule].predicts if defect.rule in RULES_BY_ID else None
         deviation = self._entries.find_deviation(prediction.promise, prediction.metric) if prediction else None
@@ -94,19 +94,19 @@ class Defects:
         return Standing.REPAIRED
 
 
-def _exceeds_listed_bound(defect: FileDefect, candidates: list[KnownFailure]) -> bool:
+def _exceeds_listed_bound(defect: DefectRecord, candidates: list[KnownFailure]) -> bool:
     """Return whether a listed value has become worse. That counts even if the files no longer prove the harm."""
     bounds = [entry.extent for entry in candidates if entry.extent.value == defect.extent.value]
     return bool(bounds) and not any(replace(bound, hosts=None).covers(defect.extent) for bound in bounds)
 
 
-def _locate(defect: FileDefect) -> tuple[object, ...]:
+def _locate(defect: DefectRecord) -> tuple[object, ...]:
     return defect.rule, defect.subject, defect.file, defect.line
 
 
-def _identify(defect: FileDefect) -> FailureKey:
+def _identify(defect: DefectRecord) -> FailureKey:
     return FailureKey(rule=defect.rule, subject=normalise_subject(defect.subject))
 
 
-def _identify_beneath_cause(defect: FileDefect) -> FailureKey:
+def _identify_beneath_cause(defect: DefectRecord) -> FailureKey:
     return FailureKey(rule=find_cause(defect.rule), subject=normalise_subject(defect.part or defect.subject))

@@ -12,7 +12,7 @@ from pydantic import TypeAdapter
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.formats.findings import Finding
-from pytest_rmqha.model.findings.known_failures import FileDefect
+from pytest_rmqha.model.findings.known_failures import DefectRecord
 from pytest_rmqha.model.findings.subjects import Subjects
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.report.locales.translator import ENGLISH
@@ -41,7 +41,7 @@ def read_mixed_queues():
     for scenario in stored["scenarios"]:
         checks = TypeAdapter(list[Check]).validate_python(scenario["checks"])
         records.append(make_failed_record(scenario["ids"][0], *checks))
-    defects = TypeAdapter(tuple[FileDefect, ...]).validate_python(stored["defects"])
+    defects = TypeAdapter(tuple[DefectRecord, ...]).validate_python(stored["defects"])
     return build_manifest(records, replace(read_baseline(), entries=(), made_for={}, defects=defects))
 
 

@@ -14,8 +14,8 @@ from pytest_rmqha.checkers.verdict import judge, recording
 from pytest_rmqha.errors import InvariantNotUpheld, NotHealed, NoVerdict, add_further_error
 from pytest_rmqha.model.findings.known_failures import (
     WAITS,
+    DefectRecord,
     Extent,
-    FileDefect,
     Race,
 )
 from pytest_rmqha.model.findings.subjects import Subjects
@@ -38,7 +38,7 @@ from pytest_rmqha.results.verdict.exit_code import INTERRUPTED, NO_VERDICT, SAFE
 from tests.support.known_failures import append_draft
 from tests.support.known_runs import check, entry, record, run, standings, undecided, wait
 
-DEFECT = FileDefect(rule="keepalived.no-garp-refresh", subject="gw1")
+DEFECT = DefectRecord(rule="keepalived.no-garp-refresh", subject="gw1")
 
 
 @pytest.fixture
@@ -162,7 +162,7 @@ def test_undecided_check_is_not_hidden_by_a_known_failure_of_its_test():
     ("rule", "scenario"), [("keepalived.no-garp-refresh", "V6"), ("rabbitmq.partition-strategy", "P2")]
 )
 def test_check_that_has_not_failed_is_not_drafted_even_if_chance_decides_it(adopt, rule, scenario):
-    first = run(record(scenario, check("other")), defects=[FileDefect(rule=rule, subject="gw1")])
+    first = run(record(scenario, check("other")), defects=[DefectRecord(rule=rule, subject="gw1")])
 
     assert [entry.key.check for entry in adopt(first) if entry.key.scenario] == ["other"]
 
@@ -283,7 +283,7 @@ def test_effect_names_neither_a_host_nor_a_queue_of_the_test(adopt, seen, later,
 
 def test_many_queues_are_one_entry_that_names_each_once(adopt):
     queues = tuple(f"queue q{number} in vhost /" for number in range(50))
-    defects = [FileDefect(rule="definitions.classic-queue", subject=queue) for queue in queues]
+    defects = [DefectRecord(rule="definitions.classic-queue", subject=queue) for queue in queues]
     failed = record("G3", check("replicas", failed=queues))
     first = run(failed, defects=defects)
 

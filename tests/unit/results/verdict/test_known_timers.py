@@ -7,7 +7,14 @@ import pytest
 
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.model.findings.known_failures import WAITS, Extent, FailureKey, FileDefect, KnownFailure, MemberNames
+from pytest_rmqha.model.findings.known_failures import (
+    WAITS,
+    DefectRecord,
+    Extent,
+    FailureKey,
+    KnownFailure,
+    MemberNames,
+)
 from pytest_rmqha.report.wording.known_draft import draft_run
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
@@ -16,7 +23,7 @@ from tests.support.known_runs import TODAY, check, record, run, standings, wait
 
 SLOW_CHECK = "haproxy.slow-check"
 FIFTEEN_SECONDS = Extent(value="seconds to notice a dead broker", at_most=15)
-DEFECT = FileDefect(rule=SLOW_CHECK, subject="listen amqp on gw1", part="port 5672", extent=FIFTEEN_SECONDS)
+DEFECT = DefectRecord(rule=SLOW_CHECK, subject="listen amqp on gw1", part="port 5672", extent=FIFTEEN_SECONDS)
 ENTRY = KnownFailure(
     key=FailureKey(rule=SLOW_CHECK, subject="port 5672"),
     cause=SLOW_CHECK,

@@ -7,7 +7,7 @@ import re
 import sys
 from pathlib import Path
 
-from pytest_rmqha.formats.findings import START
+from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.report.terminal.findings import HARMS
 from pytest_rmqha.rules.catalogue import ALL_RULES
 from pytest_rmqha.rules.engine.examples import BASE_STACK, HARMLESS_SETTING, Example

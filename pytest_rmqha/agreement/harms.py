@@ -15,7 +15,7 @@ from pytest_rmqha.agreement.predicting_rules import may_be_excused
 from pytest_rmqha.agreement.terms import DEVIATIONS, AgreementTerms
 from pytest_rmqha.base.text.text_layout import wrap
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.formats.findings import Finding, FindingKind
+from pytest_rmqha.model.findings.finding import Finding, FindingKind
 from pytest_rmqha.model.findings.known_failures import DRAFT_LIFETIME, NO_DEFECT_IS_PROVEN, PLACEHOLDER
 from pytest_rmqha.model.findings.notes import CONDITION, Note
 from pytest_rmqha.model.findings.severity import Severity

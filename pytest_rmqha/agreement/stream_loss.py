@@ -9,7 +9,7 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.base.text.text_layout import wrap
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.write_back import (
     SUGGESTED_SECONDS,

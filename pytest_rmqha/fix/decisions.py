@@ -12,7 +12,7 @@ from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.fix.patch.repairs import Repair
 from pytest_rmqha.fix.patch.workspace import Workspace
 from pytest_rmqha.fix.trials import Failure, RunScenarios, Trial, is_worse, select_scenarios
-from pytest_rmqha.formats.findings import START
+from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.rules.engine.rule import Rule
 
 WITH_DECISIONS = "with the decisions"

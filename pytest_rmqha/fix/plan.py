@@ -9,7 +9,7 @@ from pytest_rmqha.agreement.harms import DECISIONS
 from pytest_rmqha.fix.patch.draft import Hindrance, PatchDraft
 from pytest_rmqha.fix.patch.repairs import Basis, Repair
 from pytest_rmqha.fix.proof import JudgedRepair, judge_repair
-from pytest_rmqha.formats.findings import Finding, FindingKind
+from pytest_rmqha.model.findings.finding import Finding, FindingKind
 from pytest_rmqha.rules.catalogue import ALL_RULES
 from pytest_rmqha.rules.engine.rule import Rule
 from pytest_rmqha.rules.engine.stack_findings import list_findings

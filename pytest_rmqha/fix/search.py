@@ -28,7 +28,7 @@ from pytest_rmqha.fix.trials import (
     never_starts,
     select_scenarios,
 )
-from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.catalogue import ALL_RULES, WARNING_RULES

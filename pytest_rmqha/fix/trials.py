@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from pathlib import Path
 
-from pytest_rmqha.formats.findings import START
+from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.scenarios.catalogue import order
 
 WHOLE_GATE: tuple[str, ...] = ()

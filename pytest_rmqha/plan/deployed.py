@@ -15,10 +15,10 @@ from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.findings import Finding, FindingKind
 from pytest_rmqha.importers.common.listing import list_folder
 from pytest_rmqha.importers.overrides import FILE_NAME
 from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect
+from pytest_rmqha.model.findings.finding import Finding, FindingKind
 from pytest_rmqha.model.findings.notes import CONDITION, Note, format_list
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.model.releases.series import Series

@@ -12,7 +12,7 @@ from pytest_rmqha.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.agreement.stream_loss import list_unaccepted_streams, omit_accepted_streams
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
-from pytest_rmqha.formats.findings import START, Finding, FindingKind, select_errors
+from pytest_rmqha.model.findings.finding import START, Finding, FindingKind, select_errors
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.plan.inputs import Inputs

@@ -11,7 +11,7 @@ from pytest_rmqha.agreement import harms
 from pytest_rmqha.agreement.stream_loss import list_unaccepted_streams, omit_accepted_streams
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.notes import CLIENT_LIMIT, Note
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.plan.deployed import DeployedStack

@@ -15,10 +15,10 @@ from pytest_rmqha.backends.common.upgrade_files import derive_settings, find_sof
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment
-from pytest_rmqha.formats.findings import Finding, refuse
 from pytest_rmqha.importers.common.cluster_state import has_stock_brokers, refuse_unknown_flags
 from pytest_rmqha.importers.describe import Description, describe
 from pytest_rmqha.model.findings.difference import Difference
+from pytest_rmqha.model.findings.finding import Finding, refuse
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.topology import Topology

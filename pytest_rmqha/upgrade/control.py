@@ -7,7 +7,7 @@ from typing import Protocol, cast
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.rollout.control import ChangeControl
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.node import Node

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import ImageFile
 from pytest_rmqha.formats.config_file import ConfigFile, get_member
-from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.findings.finding import Finding
 
 
 def omit_lines(configuration: Configuration, errors: Collection[Finding]) -> Configuration:

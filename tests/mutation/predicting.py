@@ -11,7 +11,7 @@ from pytest_rmqha.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.cli.commands.fix import request as fix_request
-from pytest_rmqha.formats.findings import START
+from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.rules.engine.rule import Match
 from pytest_rmqha.rules.engine.suspects import locate_match
 from tests.mutation.blame import THE_LINE, classify_first_suspect

@@ -27,7 +27,7 @@ from pytest_rmqha.backends.containers.startup.definitions import import_file
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.formats.compose.env_files import load_variables
 from pytest_rmqha.formats.compose.interpolation import interpolate_tree
-from pytest_rmqha.formats.findings import ERROR, WARNING, Finding
+from pytest_rmqha.model.findings.finding import ERROR, WARNING, Finding
 from pytest_rmqha.rollout.control import Release
 
 SAYS = "TEST_SAYS"

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.engine.rule import Match, Rule
 from pytest_rmqha.rules.engine.stack_check import check_member_files, match_configuration

@@ -44,8 +44,8 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
-from pytest_rmqha.formats.findings import format_each_once, refuse
 from pytest_rmqha.importers.application import read_application
+from pytest_rmqha.model.findings.finding import format_each_once, refuse
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.results.runs.records import Facts
 from pytest_rmqha.rollout.control import Release

@@ -30,8 +30,8 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.files.tree import TOPOLOGY_FILE
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.findings import ERROR, UNCHECKED, WARNING, Finding, format_findings
 from pytest_rmqha.importers.describe import format_description
+from pytest_rmqha.model.findings.finding import ERROR, UNCHECKED, WARNING, Finding, format_findings
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.releases.series import REFERENCE, SERIES
 from pytest_rmqha.model.releases.support import describe_asked_patch

@@ -14,9 +14,9 @@ from pytest_rmqha.base.masking.known import masked_data
 from pytest_rmqha.cli.output.console import get_command
 from pytest_rmqha.cli.output.refusal import describe_refusal
 from pytest_rmqha.cli.output.spelling import spell_options
-from pytest_rmqha.formats.findings import WARNING, Finding, FindingKind, select_errors
 from pytest_rmqha.importers.describe import COLUMNS
 from pytest_rmqha.model.findings.difference import Difference
+from pytest_rmqha.model.findings.finding import WARNING, Finding, FindingKind, select_errors
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.notes import CLIENT_LIMIT
 from pytest_rmqha.model.findings.stored_differences import store_assumption

@@ -11,12 +11,13 @@ from typing import NamedTuple
 
 from pytest_rmqha.deployment.files.haproxy_paths import HaproxyPaths, find_haproxy_paths, locate_key, read_crt_list
 from pytest_rmqha.formats.config_file import ConfigFile, find_file_at, get_member
-from pytest_rmqha.formats.findings import Finding, make_finding
+from pytest_rmqha.formats.findings import make_finding
 from pytest_rmqha.formats.haproxy.parser import expand_variables
 from pytest_rmqha.formats.rabbitmq.broker_environment import find_effective_assignment
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.formats.references import PathReference, find_erlang_strings
 from pytest_rmqha.formats.shell.shell_syntax import restore_literals
+from pytest_rmqha.model.findings.finding import Finding
 
 _ARGUMENT_VARIABLES = ("SERVER_ERL_ARGS", "SERVER_ADDITIONAL_ERL_ARGS", "SERVER_START_ARGS", "CTL_ERL_ARGS")
 _TLS_KEY = re.compile(r"(?P<owner>.*[._]|)(?P<role>cacertfile|certfile|keyfile)")

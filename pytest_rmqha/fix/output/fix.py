@@ -16,7 +16,7 @@ from pytest_rmqha.fix.plan import DeferredEdit, FixPlan
 from pytest_rmqha.fix.proof import JudgedRepair, Proof
 from pytest_rmqha.fix.search import SearchResult
 from pytest_rmqha.fix.trials import Failure
-from pytest_rmqha.formats.findings import Finding, describe_expected_failure
+from pytest_rmqha.model.findings.finding import Finding, describe_expected_failure
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.causes import describe_cause

@@ -14,7 +14,7 @@ from pytest_rmqha.fix.patch.reach import EditReach, measure_reach
 from pytest_rmqha.fix.patch.stand_ins import list_doubts, refuse_reliance_on_stand_ins
 from pytest_rmqha.fix.patch.workspace import Revision, Workspace
 from pytest_rmqha.formats.editing.changes import Change, NotEditable, Splice
-from pytest_rmqha.formats.findings import FindingKind
+from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.engine.rule import Certainty, Edit, Match, Rule
 from pytest_rmqha.rules.engine.stack_check import match_configuration

@@ -16,8 +16,8 @@ from pytest_rmqha.base.text.location import format_locations
 from pytest_rmqha.base.text.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.fix.patch.outside_files import advise_enclosing_folder
-from pytest_rmqha.formats.findings import Finding, FindingKind
 from pytest_rmqha.model.findings.difference import group_differences
+from pytest_rmqha.model.findings.finding import Finding, FindingKind
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.queues.limit import MAX_QUEUES, describe_excess

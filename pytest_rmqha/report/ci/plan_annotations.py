@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.formats.findings import ERROR, WARNING, FindingKind, describe_expected_failure
+from pytest_rmqha.model.findings.finding import ERROR, WARNING, FindingKind, describe_expected_failure
 from pytest_rmqha.model.findings.known_failures import MADE_FOR
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.changes import CitedLine

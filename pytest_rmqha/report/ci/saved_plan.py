@@ -7,7 +7,7 @@ from pathlib import Path
 from pydantic import BaseModel, ValidationError
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.findings import FindingKind
+from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.findings.known_failures import FailureKey
 from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange

@@ -10,7 +10,7 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.base.text.short_paths import join_copies
 from pytest_rmqha.base.text.text_layout import get_width, wrap, wrap_all
-from pytest_rmqha.formats.findings import (
+from pytest_rmqha.model.findings.finding import (
     ERROR,
     WARNING,
     Finding,

@@ -21,7 +21,7 @@ from itertools import zip_longest
 from typing import NamedTuple
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.formats.findings import START, Finding, FindingKind, sort_worst_first
+from pytest_rmqha.model.findings.finding import START, Finding, FindingKind, sort_worst_first
 from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.model.findings.leads import MAX_LEADS, Lead
 from pytest_rmqha.model.findings.severity import Severity

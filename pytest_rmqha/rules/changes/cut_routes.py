@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, judge_published_keys
 from pytest_rmqha.formats.definitions.declared_queues import DeclaredQueue, get_name, get_object
-from pytest_rmqha.formats.findings import WARNING, Finding, FindingKind
+from pytest_rmqha.model.findings.finding import WARNING, Finding, FindingKind
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.changes import DEAD_LETTERS, SOURCE, TYPE
 from pytest_rmqha.model.queues.queue import Queue, quote_name

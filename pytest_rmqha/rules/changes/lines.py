@@ -7,7 +7,7 @@ from difflib import SequenceMatcher
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.queues.changes import CitedLine
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.rules.engine.suspects import find_symptoms

@@ -25,9 +25,9 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.definitions import Entry
 from pytest_rmqha.formats.editing.changes import Change
-from pytest_rmqha.formats.findings import FindingKind
 from pytest_rmqha.formats.keepalived.parser import ReadLine
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting
+from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.findings.known_failures import Extent, Race
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity

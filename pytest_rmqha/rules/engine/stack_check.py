@@ -14,7 +14,8 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, get_member
-from pytest_rmqha.formats.findings import ERROR, WARNING, Finding, FindingKind, make_finding
+from pytest_rmqha.formats.findings import make_finding
+from pytest_rmqha.model.findings.finding import ERROR, WARNING, Finding, FindingKind
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.releases import MNESIA
 from pytest_rmqha.model.releases.series import Series

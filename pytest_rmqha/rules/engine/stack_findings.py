@@ -14,7 +14,7 @@ from pytest_rmqha.formats.definitions.dead_letter_routes import (
 )
 from pytest_rmqha.formats.definitions.declared_queues import get_name
 from pytest_rmqha.formats.definitions.definitions import read_definitions
-from pytest_rmqha.formats.findings import ERROR, Finding, FindingKind, sort_worst_first
+from pytest_rmqha.model.findings.finding import ERROR, Finding, FindingKind, sort_worst_first
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.queues.queue import LossyQueues

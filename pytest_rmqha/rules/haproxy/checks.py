@@ -8,7 +8,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from pytest_rmqha.formats.findings import START
 from pytest_rmqha.formats.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.formats.haproxy.parser import (
     DEFAULT_FALL,
@@ -20,6 +19,7 @@ from pytest_rmqha.formats.haproxy.parser import (
     parse_duration,
     split_words,
 )
+from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.objectives import BROKER_FREEZE, ISOLATED_BROKER

@@ -9,9 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
-from pytest_rmqha.formats.findings import START
 from pytest_rmqha.formats.keepalived.announcements import RECOMMENDED_GARP_REFRESH, read_garp_refresh
 from pytest_rmqha.formats.keepalived.vrrp import PASSWORD_LENGTH, VrrpInstance, VrrpSetting, is_ipv4
+from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.model.findings.known_failures import WAITS, Race
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity

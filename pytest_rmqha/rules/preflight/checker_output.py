@@ -7,8 +7,8 @@ from collections.abc import Iterable, Sequence
 
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import BALANCER_TARGETS
-from pytest_rmqha.formats.findings import ERROR, WARNING, Finding, select_errors
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.model.findings.finding import ERROR, WARNING, Finding, select_errors
 
 _HAPROXY_CFG = BALANCER_TARGETS["haproxy.cfg"]
 _HAPROXY_MESSAGE = re.compile(r"\[(?P<level>ALERT|WARNING)\][^:]*?\(\d+\) : (?:config : )?(?P<text>.*)")

@@ -10,11 +10,12 @@ from collections.abc import Iterator, Mapping
 
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config, get_member
-from pytest_rmqha.formats.findings import Finding, report_unchecked
+from pytest_rmqha.formats.findings import report_unchecked
 from pytest_rmqha.formats.haproxy.parser import read_sections
 from pytest_rmqha.formats.rabbitmq.broker_environment import find_unevaluated
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.formats.rabbitmq.env_conf import read_env_conf
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.rules.preflight.vrrp import check_vrrp
 
 _NONSTANDARD_SETTINGS_PATH = re.compile(

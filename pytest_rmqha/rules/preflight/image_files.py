@@ -9,9 +9,10 @@ from enum import StrEnum
 from pytest_rmqha.deployment.copy.haproxy_changes import FILES_PER_CONNECTION
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import find_haproxy_config
-from pytest_rmqha.formats.findings import ERROR, UNCHECKED, WARNING, Finding, make_finding
+from pytest_rmqha.formats.findings import make_finding
 from pytest_rmqha.formats.haproxy.parser import Section, get_word, merge_global_sections, read_sections
 from pytest_rmqha.formats.references import find_required_paths
+from pytest_rmqha.model.findings.finding import ERROR, UNCHECKED, WARNING, Finding
 
 ABSENT = "is in neither the folder nor the image"
 EXTRA_FILES = 100

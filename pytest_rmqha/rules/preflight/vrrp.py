@@ -6,8 +6,9 @@ from collections.abc import Iterator
 
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import get_member
-from pytest_rmqha.formats.findings import Finding, report_unchecked
+from pytest_rmqha.formats.findings import report_unchecked
 from pytest_rmqha.formats.keepalived.vrrp import is_ipv4, read_vrrp
+from pytest_rmqha.model.findings.finding import Finding
 
 KEEPALIVED_MANUAL = "keepalived.conf(5)"
 

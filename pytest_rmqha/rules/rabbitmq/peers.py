@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
-from pytest_rmqha.formats.findings import START
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting
+from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.rules.engine import remedies

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
 from pytest_rmqha.model.releases import KHEPRI
 from pytest_rmqha.model.releases.series import KHEPRI_FLAG

@@ -9,7 +9,7 @@ from tests.plugin.conftest import CONFTEST, Session
 
 REFUSES = """
 from types import SimpleNamespace
-from pytest_rmqha.formats.findings import Finding, refuse
+from pytest_rmqha.model.findings.finding import Finding, refuse
 from pytest_rmqha.plugin.lifecycle import stack_fixture
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.base.timeline import Timeline

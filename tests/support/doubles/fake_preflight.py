@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from pytest_rmqha.cli.commands import config
-from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.findings.finding import Finding
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from pytest_rmqha.fix.patch.check_power import read_powers
 from pytest_rmqha.fix.trials import Failure, OpenTest, Trial
-from pytest_rmqha.formats.findings import START
+from pytest_rmqha.model.findings.finding import START
 
 GATE = ("G3", "G8", "V12")
 UNDECIDED = "undecided"

@@ -7,7 +7,7 @@ import pytest
 
 from pytest_rmqha.agreement.harms import list_conditions, select_harms
 from pytest_rmqha.agreement.terms import AgreementTerms, Deviation
-from pytest_rmqha.formats.findings import FindingKind
+from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.engine.stack_findings import list_findings
 from tests.support.inputs.balancer_copies import load_servers

@@ -13,7 +13,7 @@ from pytest_rmqha.agreement.stream_loss import (
 )
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.cli.commands.fix import request as fix_request
-from pytest_rmqha.formats.findings import FindingKind
+from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.queues.queue import RecoveryPoint
 from pytest_rmqha.rules.definitions.streams import UNSYNCED_STREAM
 from pytest_rmqha.rules.engine.stack_findings import list_findings

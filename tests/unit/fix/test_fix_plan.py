@@ -6,7 +6,7 @@ from pytest_rmqha.agreement.harms import DECISIONS
 from pytest_rmqha.fix.output.fix import format_plan
 from pytest_rmqha.fix.plan import FixPlan
 from pytest_rmqha.formats.editing.changes import NeedsChoice
-from pytest_rmqha.formats.findings import FindingKind
+from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.plan.empty_disk import list_empty_disk_risks
 from pytest_rmqha.rules.engine.stack_findings import list_findings

@@ -8,7 +8,7 @@ from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.fix.proof import Proof
 from pytest_rmqha.fix.search import Search
 from pytest_rmqha.fix.trials import Failure, Trial
-from pytest_rmqha.formats.findings import START
+from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.model.releases.series import Series
 from tests.mutation.run_mutants import CASES
 from tests.support.client_limits import write_limited_folder

@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.findings import ERROR, WARNING, Finding, refuse
+from pytest_rmqha.model.findings.finding import ERROR, WARNING, Finding, refuse
 
 
 def test_only_the_error_on_the_same_line_gets_the_rule():

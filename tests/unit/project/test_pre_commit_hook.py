@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from pytest_rmqha import cli
-from pytest_rmqha.formats.findings import ERROR, Finding
+from pytest_rmqha.model.findings.finding import ERROR, Finding
 from tests.support.doubles.fake_preflight import engine as engine
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.formats.findings import START
+from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.model.findings.known_failures import WAITS
 from pytest_rmqha.model.findings.verdict import RECOVERS
 from pytest_rmqha.rules.catalogue import ALL_RULES

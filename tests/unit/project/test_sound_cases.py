@@ -4,7 +4,7 @@ import pytest
 
 from pytest_rmqha.agreement.harms import DECISIONS
 from pytest_rmqha.cli.commands.fix import request as fix_request
-from pytest_rmqha.formats.findings import FindingKind
+from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.rules.engine.stack_findings import list_findings
 from tests.mutation.mutant import Harmless
 from tests.mutation.run_mutants import CASES

@@ -11,7 +11,7 @@ import pytest
 from pydantic import TypeAdapter
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.formats.findings import Finding
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.known_failures import DefectRecord
 from pytest_rmqha.model.findings.subjects import Subjects
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict

@@ -11,8 +11,8 @@ import pytest
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.deployment.files.folder import load_member_files
 from pytest_rmqha.formats.config_file import MemberFiles, read_file
-from pytest_rmqha.formats.findings import UNCHECKED, Finding
 from pytest_rmqha.model.balancer_system import BalancerSystem
+from pytest_rmqha.model.findings.finding import UNCHECKED, Finding
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.catalogue import ALL_RULES, RULES, WARNING_RULES

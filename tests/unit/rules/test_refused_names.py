@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_rmqha.formats.config_file import MemberFiles
-from pytest_rmqha.formats.findings import ERROR, WARNING
+from pytest_rmqha.model.findings.finding import ERROR, WARNING
 from tests.support.inputs.balancer_copies import load_project, with_version
 from tests.support.inputs.balancer_pair import HAPROXY, HAPROXY_TEXT, list_balancer_findings, write_pair
 from tests.support.member_files import make_config_file

@@ -9,8 +9,8 @@ from dataclasses import replace
 from pytest_rmqha.deployment.copy.variable_gaps import VariableGap, find_blamed_variable
 from pytest_rmqha.errors import GapInCopy, StackNotUp
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.findings import ERROR, UNCHECKED, Finding
 from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, make_missing_part
+from pytest_rmqha.model.findings.finding import ERROR, UNCHECKED, Finding
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.topology import BalancerSpec
 from pytest_rmqha.rules.preflight.checker_output import is_about_syntax

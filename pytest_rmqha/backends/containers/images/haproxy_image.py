@@ -11,9 +11,9 @@ from pytest_rmqha.backends.containers.images.store import read_registry
 from pytest_rmqha.backends.containers.preflight.preflight import check_in_images
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.formats.findings import Finding, select_errors
 from pytest_rmqha.formats.haproxy.parser import read_balancer_sections
 from pytest_rmqha.formats.haproxy.removed_keywords import find_removed_keywords
+from pytest_rmqha.model.findings.finding import Finding, select_errors
 from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
 from pytest_rmqha.model.haproxy_series import SERIES_BY_HAPROXY, list_nearest
 from pytest_rmqha.model.releases import parse_version

@@ -20,7 +20,7 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, NoVerdict
-from pytest_rmqha.formats.findings import UNCHECKED, Finding, select_errors
+from pytest_rmqha.model.findings.finding import UNCHECKED, Finding, select_errors
 from pytest_rmqha.rollout.control import Release
 from pytest_rmqha.rollout.state import omit_harness
 from pytest_rmqha.rollout.steps import plan_replacement

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pytest_rmqha.base.text.short_paths import shorten_paths
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import GapInCopy
-from pytest_rmqha.formats.findings import Finding, select_errors
+from pytest_rmqha.model.findings.finding import Finding, select_errors
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.rules.preflight.checker_output import is_about_syntax
 from pytest_rmqha.rules.preflight.image_files import ABSENT

@@ -31,10 +31,10 @@ from pytest_rmqha.backends.containers.preflight.scripts import (
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import BALANCER_TARGETS, ConfigFile, build_drop_in_options, find_file
-from pytest_rmqha.formats.findings import UNCHECKED, Finding
 from pytest_rmqha.formats.keepalived.parser import read as read_keepalived
 from pytest_rmqha.formats.line_changes import ChangedFile, apply_changes
 from pytest_rmqha.formats.references import find_required_paths
+from pytest_rmqha.model.findings.finding import UNCHECKED, Finding
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, Topology
 from pytest_rmqha.rules.engine.stack_check import check_stack
 from pytest_rmqha.rules.preflight.checker_output import (

@@ -12,7 +12,7 @@ from pathlib import Path
 from pytest_rmqha.agreement.harms import DECISIONS
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.fix.trials import Failure, OpenTest, Trial
-from pytest_rmqha.formats.findings import START
+from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.model.findings.notes import format_count, format_list
 from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, WAIT_CHECKS, Check, Error, Manifest, ScenarioRecord

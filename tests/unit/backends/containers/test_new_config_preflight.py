@@ -7,7 +7,8 @@ import pytest
 from pytest_rmqha.backends.containers import stack as stack_module
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import read_file
-from pytest_rmqha.formats.findings import ERROR, make_finding
+from pytest_rmqha.formats.findings import make_finding
+from pytest_rmqha.model.findings.finding import ERROR
 
 
 def test_error_in_the_new_balancer_files_refuses_the_run(tmp_path, monkeypatch):

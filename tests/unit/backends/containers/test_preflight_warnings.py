@@ -5,8 +5,8 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from pytest_rmqha.backends.containers import stack
-from pytest_rmqha.formats.findings import WARNING, Finding
 from pytest_rmqha.importers.describe import Description
+from pytest_rmqha.model.findings.finding import WARNING, Finding
 from tests.support.summaries import make_record, summarise
 
 FINDINGS = [

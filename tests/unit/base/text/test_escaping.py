@@ -9,8 +9,8 @@ from pytest_rmqha.base.problems import SeveralProblems
 from pytest_rmqha.base.text.advice import Command, Correction, Draft, NewFile, Untestable, advise, quote_word
 from pytest_rmqha.base.text.escaping import escape, format_items, join_lines
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.findings import ERROR, Finding, refuse
 from pytest_rmqha.importers.describe import Description, format_description
+from pytest_rmqha.model.findings.finding import ERROR, Finding, refuse
 from tests.support.inputs import kubernetes_folders
 
 TEXTS = ["a\nSAFE: b", "a\rSAFE: b", "a\x1b[2K\x1b[1GSAFE: b", "a\x85SAFE: b", "a\u2028SAFE: b", "a\n    SAFE: b\n"]

@@ -18,8 +18,8 @@ from pytest_rmqha.cli.commands import config
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.files.folder import check_folder, find_unused_files
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.findings import ERROR, UNCHECKED, WARNING, Finding
 from pytest_rmqha.importers.compose.topology_file import from_compose
+from pytest_rmqha.model.findings.finding import ERROR, UNCHECKED, WARNING, Finding
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings import exported
 from tests.support.doubles.fake_preflight import engine as engine

@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.fix.search import SHORTEST_RUN, Search
 from pytest_rmqha.fix.trials import WHOLE_GATE, Trial
 from pytest_rmqha.formats.editing.changes import NotEditable
-from pytest_rmqha.formats.findings import START
+from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.stack.readiness import parse_script_results
 from tests.mutation.run_mutants import CASES

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from pytest_rmqha.formats.definitions.definitions import read_definitions
-from pytest_rmqha.formats.findings import ERROR, WARNING
+from pytest_rmqha.model.findings.finding import ERROR, WARNING
 from pytest_rmqha.rules.engine.stack_check import check_importable
 from tests.support.rewritten import VARIANT_COUNT, file
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.formats.findings import UNCHECKED
 from pytest_rmqha.formats.haproxy.binds import listens, read_binds
 from pytest_rmqha.formats.haproxy.parser import read_sections, split_words
 from pytest_rmqha.formats.haproxy.timeouts import find_idle_timeouts
+from pytest_rmqha.model.findings.finding import UNCHECKED
 from tests.support.rewritten import file, generate_variants
 from tests.support.static_checks import check_members
 

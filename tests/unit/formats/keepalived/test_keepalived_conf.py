@@ -8,9 +8,9 @@ import pytest
 
 from pytest_rmqha.deployment.files.passwords import extract_secrets
 from pytest_rmqha.formats.config_file import MemberFiles
-from pytest_rmqha.formats.findings import UNCHECKED, WARNING
 from pytest_rmqha.formats.keepalived.parser import read
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, find_other_vips, read_vrrp
+from pytest_rmqha.model.findings.finding import UNCHECKED, WARNING
 from pytest_rmqha.rules.engine.suspects import suspects
 from tests.support.inputs import read_folders
 from tests.support.rewritten import file, generate_variants

@@ -13,10 +13,10 @@ from pytest_rmqha.deployment.files.folder import load_members
 from pytest_rmqha.deployment.files.passwords import extract_secrets
 from pytest_rmqha.deployment.origin import find_imported_definitions, loaded_definitions
 from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, get_member
-from pytest_rmqha.formats.findings import UNCHECKED, WARNING
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.formats.rabbitmq.distribution import find_distribution_port
 from pytest_rmqha.formats.rabbitmq.listeners import amqp_ports
+from pytest_rmqha.model.findings.finding import UNCHECKED, WARNING
 from pytest_rmqha.model.topology import BrokerSpec, Topology
 from pytest_rmqha.rules.engine.suspects import suspects
 from tests.support.inputs.file_variants import ENCODINGS, QUICK, reformatted, separators

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.findings import UNCHECKED
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.formats.rabbitmq.listeners import amqp_ports
+from pytest_rmqha.model.findings.finding import UNCHECKED
 from pytest_rmqha.rules.preflight.consistency import check_settings
 from tests.support.inputs.read_folders import read
 from tests.support.rewritten import file

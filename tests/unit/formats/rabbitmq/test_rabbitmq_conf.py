@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.formats.findings import WARNING
 from pytest_rmqha.formats.rabbitmq.broker_settings import parse_settings
+from pytest_rmqha.model.findings.finding import WARNING
 from tests.support.rewritten import file, generate_variants
 from tests.support.static_checks import check_members
 

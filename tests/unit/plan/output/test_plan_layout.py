@@ -7,7 +7,7 @@ import pytest
 
 from pytest_rmqha.base.masking.known import clean, learn
 from pytest_rmqha.base.text.short_paths import shorten_paths
-from pytest_rmqha.formats.findings import ERROR, UNCHECKED, WARNING, Finding, FindingKind
+from pytest_rmqha.model.findings.finding import ERROR, UNCHECKED, WARNING, Finding, FindingKind
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.plan.output.faults import NO_FAULT, FaultGroup, FaultName, format_faults
 from pytest_rmqha.plan.output.outlook import _format_counts

@@ -17,11 +17,11 @@ from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.containers.preflight.preflight import read, script
 from pytest_rmqha.deployment.copy.site_settings import SiteSettings
 from pytest_rmqha.formats.config_file import ConfigFile, join_haproxy_configs
-from pytest_rmqha.formats.findings import UNCHECKED, WARNING
 from pytest_rmqha.formats.haproxy.binds import listens
 from pytest_rmqha.formats.haproxy.parser import read_sections
 from pytest_rmqha.formats.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.formats.keepalived.vrrp import read_vrrp
+from pytest_rmqha.model.findings.finding import UNCHECKED, WARNING
 from pytest_rmqha.model.topology import BalancerSpec
 from pytest_rmqha.rules.engine.suspects import suspects
 from tests.support.inputs.file_variants import QUICK, reformatted

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.findings import ERROR, UNCHECKED, WARNING
+from pytest_rmqha.model.findings.finding import ERROR, UNCHECKED, WARNING
 from pytest_rmqha.rules.engine.stack_check import check_importable
 from pytest_rmqha.rules.preflight.consistency import check_settings
 from tests.support.rewritten import file

@@ -10,8 +10,8 @@ from pytest_rmqha.backends.containers.preflight.preflight import _check_member
 from pytest_rmqha.backends.containers.preflight.scripts import MARK
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.errors import GapInCopy, StackNotUp
-from pytest_rmqha.formats.findings import ERROR, select_errors
 from pytest_rmqha.model.findings.difference import format_parts
+from pytest_rmqha.model.findings.finding import ERROR, select_errors
 from pytest_rmqha.model.findings.problems import Symptom, blaming
 from tests.support.inputs.balancer_copies import SHIPPED_IMAGE, get_east, load_project, load_servers
 from tests.support.inputs.unset_variables import IN_AMQP_CHECK, IN_LOG_FORMAT, IN_MANAGEMENT_CHECK, with_backend

@@ -5,7 +5,7 @@ import pytest
 from pytest_rmqha.backends.containers.images import haproxy_image
 from pytest_rmqha.backends.containers.images.haproxy_image import choose_image, describe_choice
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.formats.findings import ERROR, Finding
+from pytest_rmqha.model.findings.finding import ERROR, Finding
 from pytest_rmqha.settings.image_spec import find_haproxy_series, specify_balancer
 from pytest_rmqha.settings.settings import list_image_specs
 from tests.support.inputs.balancer_copies import OWN_IMAGE, load_project, load_servers, with_global, with_version

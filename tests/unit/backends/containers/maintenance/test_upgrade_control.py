@@ -8,7 +8,7 @@ from pytest_rmqha.backends.containers.maintenance import upgrade
 from pytest_rmqha.backends.containers.maintenance.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.members import adaptation, member_files, project
 from pytest_rmqha.errors import HarnessError, NoVerdict
-from pytest_rmqha.formats.findings import ERROR, UNCHECKED, Finding
+from pytest_rmqha.model.findings.finding import ERROR, UNCHECKED, Finding
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rollout.control import Release
 from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade, select_broker_steps

@@ -13,7 +13,7 @@ from pytest_rmqha.backends.containers.members.member_setup import PreflightConta
 from pytest_rmqha.backends.containers.preflight.preflight import check_in_images
 from pytest_rmqha.backends.containers.startup.bring_up import settle_limits
 from pytest_rmqha.formats.config_file import find_haproxy_config
-from pytest_rmqha.formats.findings import select_errors
+from pytest_rmqha.model.findings.finding import select_errors
 from tests.support.compositions import ENGINE, IMAGES, LABELS
 from tests.support.inputs.balancer_copies import load_project, with_global
 

@@ -14,7 +14,7 @@ from pytest_rmqha.backends.containers.preflight.preflight import BALANCER, read,
 from pytest_rmqha.deployment.origin import read_topology_to_import
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
-from pytest_rmqha.formats.findings import ERROR, UNCHECKED, WARNING, Finding, format_findings, refuse
+from pytest_rmqha.model.findings.finding import ERROR, UNCHECKED, WARNING, Finding, format_findings, refuse
 from pytest_rmqha.rules.engine.stack_check import check_importable
 from pytest_rmqha.rules.preflight.checker_output import (
     parse_broker_output,

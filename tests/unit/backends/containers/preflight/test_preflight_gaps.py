@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.backends.containers.preflight.gaps import ADD_FILE, NAME_IMAGE, raise_for_gaps
 from pytest_rmqha.errors import GapInCopy
-from pytest_rmqha.formats.findings import ERROR, WARNING, Finding
+from pytest_rmqha.model.findings.finding import ERROR, WARNING, Finding
 from pytest_rmqha.rules.preflight.image_files import ABSENT
 from tests.support.inputs.balancer_copies import (
     COLLECTED,

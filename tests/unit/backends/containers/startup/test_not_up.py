@@ -15,7 +15,7 @@ from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
-from pytest_rmqha.formats.findings import WARNING, Finding
+from pytest_rmqha.model.findings.finding import WARNING, Finding
 from pytest_rmqha.model.findings.problems import Problem, Symptom, blaming
 from pytest_rmqha.plugin.lifecycle.start_failure import blame_configuration
 from pytest_rmqha.rules.catalogue import RULES

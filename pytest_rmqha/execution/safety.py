@@ -1,6 +1,7 @@
 """The safety checks of a lease: no confirmed message is lost, none is invented, and the VIP is not held twice.
 
 They are made for every scenario, whatever it asserts or raises. Only what a scenario has declared is exempt.
+``execution.judge`` decides what they mean for its result.
 
 A *stream* is the numbered messages of one publisher, and a *batch* is the streams of one run of a workload. A confirmed
 message that never arrived is either *lost*, which fails the check, or *unseen*: it may still be in a queue, so the
@@ -13,7 +14,7 @@ another queue, or be on the other side of a split. It has a verdict of its own, 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
@@ -53,21 +54,6 @@ def check_safety(stage: Stage) -> tuple[Verdict, ...]:
             name = LOSS if isinstance(error, HarnessError) else ACCOUNTED_FOR
             verdicts.append(Verdict(Outcome.UNDECIDED, name, f"a safety check crashed: {format_error(error)}"))
     return tuple(verdicts)
-
-
-def find_unreported(safety: Iterable[Verdict], reported: Iterable[Verdict]) -> list[Verdict]:
-    """Return the verdicts of the lease that the scenario's own checks have not reached already."""
-    known = set()
-    known_losses: set[tuple[str, str]] = set()
-    for verdict in reported:
-        known.add((verdict.checker, verdict.outcome))
-        known_losses |= verdict.lost_streams
-
-    def is_reported(verdict: Verdict) -> bool:
-        has_further_loss = known_losses and not verdict.lost_streams <= known_losses
-        return (verdict.checker, verdict.outcome) in known and not has_further_loss
-
-    return [verdict for verdict in safety if not is_reported(verdict)]
 
 
 def _check_workloads(stage: Stage) -> Iterator[Verdict]:

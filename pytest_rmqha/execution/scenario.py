@@ -10,8 +10,7 @@ from pytest_rmqha.backends.clients.debug_log import warn_on_error
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.checkers.audit.logs import AllowedLog
-from pytest_rmqha.checkers.verdict import judge
-from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.execution.judge import Judge
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.execution.mirroring import detect_mirroring
 from pytest_rmqha.execution.overload import (
@@ -23,7 +22,6 @@ from pytest_rmqha.execution.overload import (
 from pytest_rmqha.execution.stated_load import carry_load, judge_load
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.releases import MIRRORS_MISS_BOOTING_BROKERS
@@ -52,7 +50,7 @@ def prepare_stack(stack: ManagedStack, variant: str | None = None, *, is_fresh: 
 def open_stage(
     stack: ManagedStack, settings: Settings, name: str, allowed_logs: Sequence[AllowedLog], *, is_loaded: bool
 ) -> Iterator[Stage]:
-    """Lease the stack and watch for starvation. The caller must judge ``stage.safety`` afterwards."""
+    """Lease the stack and watch for starvation. The caller must give ``stage.safety`` to the ``Judge``."""
     queues = stack.steady.queue_count
     chaos = partial(Chaos, stack.timeline, on_step=allure.step, queue_count=queues)
     if stack.guard:
@@ -101,20 +99,11 @@ class OpenStack:
                 with carry_load(stage, load), excuse_time_limits(lambda: describe_overload_so_far(stage)):
                     yield stage
         except BaseException as error:
-            if stage is not None:
-                _report_safety_failures(stage, error)
+            if stage is not None and (failure := Judge().conclude(stage.safety, error).error):
+                raise failure from error
             raise
 
-        if stage.safety:
-            judge(*stage.safety)
+        if failure := Judge().conclude(stage.safety).error:
+            raise failure
         if stage.load:
             judge_load(stage.load, ())
-
-
-def _report_safety_failures(stage: Stage, error: BaseException) -> None:
-    """Raise the failed safety checks in place of ``error``. If that is a failure or an interrupt, note them on it."""
-    failures = [verdict for verdict in stage.safety if verdict.outcome is Outcome.BROKEN]
-    if failures and isinstance(error, Exception) and not isinstance(error, InvariantNotUpheld):
-        judge(*failures)
-    for verdict in failures:
-        error.add_note(f"Also: {verdict}")

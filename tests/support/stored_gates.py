@@ -25,8 +25,7 @@ from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.verdict import RECOVERS, Outcome, Verdict
 from pytest_rmqha.plan.selection.tests import Marks
 from pytest_rmqha.plugin.markers import MARKS
-from pytest_rmqha.plugin.runtest import own_lease, recorder
-from pytest_rmqha.plugin.runtest.safety_checks import OBSERVED_SAFETY, judge_safety_afterwards
+from pytest_rmqha.plugin.runtest import judgement, recorder
 from pytest_rmqha.plugin.stash import RUN, SETTINGS
 from pytest_rmqha.results.model import WAIT_CHECKS
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
@@ -161,10 +160,14 @@ def replay(test):
     with _use_fakes(test):
         lease = open_lease(FakeStack(world, FakeClient()))
         stage = lease.__enter__()
-        item.stash[own_lease.LEASE] = lease
-        item.stash[own_lease.STAGE] = stage
+        item.stash[judgement.LEASE] = lease
+        item.stash[judgement.STAGE] = stage
         try:
-            with judge_safety_afterwards(item), own_lease.end_lease_afterwards(item), recorder.require_verdict(item):
+            with (
+                judgement.judge_safety_afterwards(item),
+                judgement.end_lease_afterwards(item),
+                recorder.require_verdict(item),
+            ):
                 _run(test, stage, world)
         except Exception as error:
             phases.outcomes.append(recorder.classify(error))
@@ -177,7 +180,7 @@ def _use_fakes(test):
     """Let no wait take time, write no chart or note, and answer for the test's queue."""
     with pytest.MonkeyPatch.context() as patch:
         FakeClock(stride=25).install(patch)
-        patch.setattr(own_lease, "report_observation", lambda *_: None)
+        patch.setattr(judgement, "report_observation", lambda *_: None)
         patch.setattr(recorder, "collect_notes", lambda _: ())
         patch.setattr(Cluster, "holds_messages", lambda *_: _is_unreadable_at_the_end(test))
         yield
@@ -224,5 +227,5 @@ def _make_item(test):
     config.stash[SETTINGS] = SimpleNamespace(fail_on_new=True, servers=None, campaign=0, replay=None, upgrade_to=None)
     item = SimpleNamespace(config=config, stash=pytest.Stash(), nodeid=f"gate.py::{test.name}")
     item.stash[MARKS] = Marks(scenarios=(CATALOGUE[test.scenario],), safety_checks=True)
-    item.stash[OBSERVED_SAFETY] = list(test.safety)
+    item.stash[judgement.OBSERVED_SAFETY] = list(test.safety)
     return item

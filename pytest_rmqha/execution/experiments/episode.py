@@ -11,8 +11,8 @@ from pytest_rmqha.checkers.time_limits import excuse_time_limit, is_timed
 from pytest_rmqha.checkers.verdict import is_accepted
 from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld
 from pytest_rmqha.execution.experiments.observation import Observed
+from pytest_rmqha.execution.judge import find_unreported
 from pytest_rmqha.execution.overload import has_lost
-from pytest_rmqha.execution.safety import find_unreported
 from pytest_rmqha.execution.stated_load import check_load
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.verdict import RECOVERS as RECOVERS

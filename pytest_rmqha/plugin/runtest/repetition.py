@@ -21,11 +21,17 @@ from pytest_rmqha.execution.experiments.repetition import is_harness_failure, is
 from pytest_rmqha.plugin import pytest_internals
 from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
 from pytest_rmqha.plugin.markers import MARKS, is_scenario
+from pytest_rmqha.plugin.runtest.judgement import (
+    CALL_ENDS_LEASE,
+    LATEST_STAGE,
+    LEASE,
+    OBSERVED_SAFETY,
+    STAGE,
+    WANTS_LEASE,
+)
 from pytest_rmqha.plugin.runtest.notes import add_notes, describe_repetition
 from pytest_rmqha.plugin.runtest.observations import OBSERVED, ORDINARY_VERDICTS
-from pytest_rmqha.plugin.runtest.own_lease import CALL_ENDS_LEASE, LEASE, STAGE, WANTS_LEASE
 from pytest_rmqha.plugin.runtest.recorder import PHASES, Phases
-from pytest_rmqha.plugin.runtest.safety_checks import LATEST_STAGE, OBSERVED_SAFETY
 from pytest_rmqha.plugin.stash import MEASURED, SETTINGS
 from pytest_rmqha.scenarios.catalogue import Trait
 

@@ -50,18 +50,20 @@ from pytest_rmqha.plugin.lifecycle.stack_fixture import CPU, STACK
 from pytest_rmqha.plugin.markers import MARKS, is_scenario
 from pytest_rmqha.plugin.output import allure_view, failure_evidence
 from pytest_rmqha.plugin.runtest.inapplicable import deselect
-from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, add_notes, describe_repetition, note_untested_power_cuts
-from pytest_rmqha.plugin.runtest.observations import OBSERVED, judge_stated_load, report_observation
-from pytest_rmqha.plugin.runtest.own_lease import (
+from pytest_rmqha.plugin.runtest.judgement import (
+    LATEST_STAGE,
     LEASE,
+    OBSERVED_SAFETY,
     STAGE,
     WANTS_LEASE,
     end_lease_afterwards,
     end_lease_if_uncalled,
+    judge_safety_afterwards,
 )
+from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, add_notes, describe_repetition, note_untested_power_cuts
+from pytest_rmqha.plugin.runtest.observations import OBSERVED, judge_stated_load, report_observation
 from pytest_rmqha.plugin.runtest.recorder import add_divergence, save_failures
 from pytest_rmqha.plugin.runtest.repetition import allows_repetition
-from pytest_rmqha.plugin.runtest.safety_checks import LATEST_STAGE, OBSERVED_SAFETY, judge_safety_afterwards
 from pytest_rmqha.plugin.stash import (
     INPUTS,
     MEASURED,

@@ -176,7 +176,7 @@ def test_merge_refuses_a_run_that_stopped_at_its_first_failures(rmqha, tmp_path)
 
 def plant_safety_check(check, outcome):
     return (
-        "from pytest_rmqha.plugin.runtest.safety_checks import OBSERVED_SAFETY\n"
+        "from pytest_rmqha.plugin.runtest.judgement import OBSERVED_SAFETY\n"
         f"request.node.stash[OBSERVED_SAFETY] = [Verdict(Outcome.{outcome}, {check!r}, 'seen by the lease')]\n"
     )
 

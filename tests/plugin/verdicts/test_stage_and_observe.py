@@ -90,6 +90,13 @@ def test_it(leased, case):
     act(leased, case)
     check(case)
 """
+WITH_LATE_STAGE = """
+@pytest.mark.parametrize("case", {cases})
+@experiment(under_load=True)
+def test_it(request, stack, case):
+    act(request.getfixturevalue("leased"), case)
+    check(case)
+"""
 WITH_OBSERVE = """
 @pytest.mark.parametrize("case", {cases})
 def test_it(request, observe, case):
@@ -102,6 +109,7 @@ OUTCOMES = {
     "sound": "passed",
     "wrong": "failed",
     "late": "failed",
+    "loses": "failed",
     "unmet": "undecided",
     "unmet-loses": "failed",
     "down": "failed",
@@ -151,3 +159,14 @@ def test_both_fixtures_give_the_same_result(session, pytester):
         assert record == observed[case], case
     assert staged.keys() == observed.keys()
     assert staged_rest == observed_rest
+
+
+@pytest.mark.slow
+def test_lease_that_the_test_takes_in_its_body_is_judged_alike(session, pytester):
+    (pytester.path / "agreed.yaml").write_text("load: {rate: 1000}")
+
+    session(BODY + WITH_LATE_STAGE.format(cases=[*OUTCOMES]), "--rmq-agreement=agreed.yaml")
+
+    [folder] = Path("reports").glob("*")
+    records = read_manifest(folder, asked_by="the test").scenarios
+    assert {record.nodeid.partition("[")[2][:-1]: record.outcome for record in records} == OUTCOMES

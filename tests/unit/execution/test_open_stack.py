@@ -32,12 +32,24 @@ def test_a_sound_scenario_passes(stack):
     assert (stage.safety, stack.managed.needs_rebuild) == ((), False)
 
 
-@pytest.mark.parametrize("error", [None, NoVerdict("precondition"), ToolFailed("tool")])
+@pytest.mark.parametrize("error", [None, NoVerdict("precondition"), ToolFailed("tool"), AssertionError("own")])
 def test_a_loss_raises_however_the_scenario_ends(stack, error):
     with pytest.raises(InvariantNotUpheld, match="10 of 20 confirmed messages were lost"), stack.lease("x") as stage:
         publish(stage, lost=10)
         if error:
             raise error
+
+
+@pytest.mark.parametrize("kind", [InvariantNotUpheld, KeyboardInterrupt])
+def test_a_loss_is_noted_on_another_failure_or_an_interrupt(stack, kind):
+    error = kind("the scenario's own")
+
+    with pytest.raises(kind) as raised, stack.lease("x") as stage:
+        publish(stage, lost=10)
+        raise error
+
+    assert raised.value is error
+    assert "10 of 20 confirmed messages were lost" in error.__notes__[-1]
 
 
 def test_messages_that_were_never_accounted_for_raise(stack):

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP, CleanStop
-from pytest_rmqha.plugin.runtest.own_lease import CALL_ENDS_LEASE, STAGE, end_lease_if_uncalled
+from pytest_rmqha.plugin.runtest.judgement import CALL_ENDS_LEASE, STAGE, end_lease_if_uncalled
 from tests.support.doubles.fakes import FakeStack, World
 
 

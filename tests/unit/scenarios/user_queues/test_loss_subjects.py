@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.checkers.messages.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.execution.safety import find_unreported
+from pytest_rmqha.execution.judge import find_unreported
 from pytest_rmqha.model.queues.plan import Inventory, make_plan
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.workload.history import History, Stream

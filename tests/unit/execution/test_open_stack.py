@@ -3,14 +3,17 @@
 import contextlib
 import subprocess
 import sys
+from datetime import date
 from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, StackNotUp, ToolFailed, UserInputError
 from pytest_rmqha.execution import lifecycle
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.execution.scenario import OpenStack
+from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.selection.applicability import explain_deselection
 from pytest_rmqha.plan.selection.capabilities import explain_unsupported
 from pytest_rmqha.plan.selection.tests import Marks
@@ -115,20 +118,25 @@ def test_replacing_the_stack_requires_a_disposable_one(marks):
     assert explain_unsupported(Marks(requires=("vip",), on_servers="one").capabilities, ()) == ""
 
 
+def make_inputs(topology):
+    files = Mock(topology=topology)
+    return Inputs(settings=read_settings(), topology=topology, files=files, agreement=AgreementTerms(), day=date.min)
+
+
 def test_the_selection_asks_the_back_end(monkeypatch):
-    settings, marks = read_settings(), Marks(fresh_cluster=True)
-    files = Mock(topology=Mock(balancers=()))
-    assert explain_deselection(marks, settings, files, {}) == ""
+    marks = Marks(fresh_cluster=True)
+    inputs = make_inputs(Mock(balancers=()))
+    assert explain_deselection(marks, inputs, {}) == ""
 
-    monkeypatch.setattr(lifecycle.get_backend(settings), "CAPABILITIES", frozenset())
+    monkeypatch.setattr(lifecycle.get_backend(inputs.settings), "CAPABILITIES", frozenset())
 
-    assert "this back end does not provide" in explain_deselection(marks, settings, files, {})
+    assert "this back end does not provide" in explain_deselection(marks, inputs, {})
 
 
 @pytest.mark.parametrize(("requires", "suits_stack"), [((), True), (("vip",), False)])
 def test_a_scenario_of_a_larger_profile_records_whether_it_suits_the_stack(requires, suits_stack):
     marks = Marks(profile="weekly", requires=requires)
 
-    reason = explain_deselection(marks, read_settings(), Mock(topology=Mock(balancers=(), vip=None)), {})
+    reason = explain_deselection(marks, make_inputs(Mock(balancers=(), vip=None)), {})
 
     assert (reason.code, reason.suits_stack) == ("profile", suits_stack)

@@ -18,7 +18,7 @@ from pytest_rmqha.backends.containers.images.building import build, run_tool
 from pytest_rmqha.backends.containers.images.pulling import Puller
 from pytest_rmqha.backends.containers.images.store import ensure, ensure_base
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.model.releases.series import REFERENCE
+from pytest_rmqha.model.releases import REFERENCE
 from pytest_rmqha.settings.image_spec import ImageSpec, image_specs
 
 EXAMPLES = Path(__file__).resolve().parent.parent / "examples" / "apps"

@@ -10,7 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.model.releases.series import SERIES, format_series
+from pytest_rmqha.model.releases import SERIES
+from pytest_rmqha.model.releases.series import format_series
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 
 FILE = Path(__file__).resolve().parents[1] / "examples" / "howto-2016" / "claims.md"

@@ -22,7 +22,7 @@ from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.matrix import matrix, name_series
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.manifest import read_verified
-from pytest_rmqha.settings.settings import PROFILES
+from pytest_rmqha.settings.options import PROFILES
 from scripts.soak import LONGEST, ROOT, Interrupted, interrupts, run_for
 from scripts.soak_record import find_last_error
 

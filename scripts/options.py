@@ -13,7 +13,8 @@ from pytest_rmqha.model.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, 
 from pytest_rmqha.plan.selection.capabilities import CAPABILITIES
 from pytest_rmqha.plugin.markers import MARKERS, describe_marker
 from pytest_rmqha.plugin.usage import PLAIN_MARKERS
-from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option
+from pytest_rmqha.settings.options import OPTIONS, Option
+from pytest_rmqha.settings.settings import CONSENT
 
 ROOT = Path(__file__).resolve().parents[1]
 FILE = ROOT / "docs" / "options.md"

@@ -22,14 +22,16 @@ from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.releases.series import SERIES, format_series
+from pytest_rmqha.model.releases import SERIES
+from pytest_rmqha.model.releases.series import format_series
 from pytest_rmqha.model.releases.upgrades import PATHS
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.selection.applicability import explain_deselection
 from pytest_rmqha.plan.selection.tests import SEVERAL, Marks
 from pytest_rmqha.plugin.markers import MARKS, rmq_scenario
 from pytest_rmqha.scenarios import catalogue
-from pytest_rmqha.settings.settings import PROFILES, Settings, resolve
+from pytest_rmqha.settings.options import PROFILES
+from pytest_rmqha.settings.settings import Settings, resolve
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "scenarios.md"
 

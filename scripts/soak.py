@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.backends.clients.deferred_signals import defer_signals
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.settings.settings import PROFILES
+from pytest_rmqha.settings.options import PROFILES
 from scripts.soak_record import (
     PASSING_VERDICTS,
     SoakRun,

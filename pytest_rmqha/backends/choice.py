@@ -1,4 +1,4 @@
-"""Chooses the back end. ``session/`` and ``execution/`` reach the back ends only through this module."""
+"""Chooses the back end. ``plugin/`` and ``execution/`` reach the back ends only through this module."""
 
 from __future__ import annotations
 

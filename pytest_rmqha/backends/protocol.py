@@ -11,11 +11,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from pytest_rmqha.checkers.audit.logs import AllowedLog, BrokerBugs
+from pytest_rmqha.checkers.audit.logs import BrokerBugs
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.protocols import ServiceControl

@@ -21,7 +21,7 @@ from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import STEADY_STATE, EventKind
 from pytest_rmqha.base.waiting import Budget, seconds
-from pytest_rmqha.checkers.audit.logs import ENDED, AllowedLog
+from pytest_rmqha.checkers.audit.logs import ENDED
 from pytest_rmqha.errors import (
     FaultWithheld,
     HarnessError,
@@ -36,6 +36,7 @@ from pytest_rmqha.execution.experiments.failure_causes import explain_by_known_b
 from pytest_rmqha.execution.overload import raise_if_out_of_memory
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.verdict import LOGS, RECOVERS, Outcome
 from pytest_rmqha.scenarios.checks import add_diagnosis

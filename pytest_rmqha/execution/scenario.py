@@ -9,7 +9,6 @@ from functools import partial
 from pytest_rmqha.backends.clients.debug_log import warn_on_error
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.backends.slow_boot import BootExtender
-from pytest_rmqha.checkers.audit.logs import AllowedLog
 from pytest_rmqha.execution.judge import Judge
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.execution.mirroring import detect_mirroring
@@ -22,6 +21,7 @@ from pytest_rmqha.execution.overload import (
 from pytest_rmqha.execution.stated_load import carry_load, judge_load
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.releases import MIRRORS_MISS_BOOTING_BROKERS

@@ -24,8 +24,9 @@ from pytest_rmqha.importers.overrides import (
     Overrides,
     StatedRole,
 )
+from pytest_rmqha.model.releases import STORES
 from pytest_rmqha.model.releases.feature_flags import KNOWN_FLAGS, is_known_flag
-from pytest_rmqha.model.releases.series import STORES, normalise_version
+from pytest_rmqha.model.releases.series import normalise_version
 
 MAX_PORT = 65535
 FLAG_STATES = {

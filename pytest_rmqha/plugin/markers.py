@@ -15,10 +15,10 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from pytest_rmqha.checkers.audit.logs import AllowedLog
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.execution.client_access import require_queue_type
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.budgets import BUDGETS
 from pytest_rmqha.model.releases.scenarios import EXPECTATIONS
 from pytest_rmqha.plan.selection.capabilities import CAPABILITIES
@@ -26,7 +26,7 @@ from pytest_rmqha.plan.selection.tests import SEVERAL, Marks
 from pytest_rmqha.plugin.usage import PLAIN_MARKERS
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.scenarios.catalogue import TURNS, Scenario, Trait
-from pytest_rmqha.settings.settings import PROFILES
+from pytest_rmqha.settings.options import PROFILES
 
 VARIANT_NAME = re.compile(r"[\w.-]+")  # "autoheal"
 

@@ -18,12 +18,12 @@ from typing import Any
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, seconds
-from pytest_rmqha.checkers.audit.logs import AllowedLog
 from pytest_rmqha.checkers.availability.ordinary_record import OrdinaryRecord
 from pytest_rmqha.checkers.availability.vip import interruptions, stretches
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.objectives import Objectives

@@ -10,8 +10,8 @@ from importlib.metadata import version
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.haproxy_series import SERIES_BY_HAPROXY, list_nearest
-from pytest_rmqha.model.releases import EXPIRING_SUITES, PACKAGED, Packages
-from pytest_rmqha.model.releases.series import SERIES, find_newest_series
+from pytest_rmqha.model.releases import EXPIRING_SUITES, PACKAGED, SERIES, Packages
+from pytest_rmqha.model.releases.series import find_newest_series
 from pytest_rmqha.settings.client_files import read_client_files
 from pytest_rmqha.settings.parsers import suggest_series
 

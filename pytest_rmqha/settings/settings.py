@@ -17,8 +17,8 @@ from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model import releases
+from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.model.releases.series import (
-    SERIES,
     Series,
     find_series,
     find_unknown_series,
@@ -29,9 +29,7 @@ from pytest_rmqha.model.releases.series import (
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings import exported
 from pytest_rmqha.settings.image_spec import ROLES, ImageSpec, image_specs
-from pytest_rmqha.settings.options import OPTIONS as OPTIONS
-from pytest_rmqha.settings.options import PROFILES as PROFILES
-from pytest_rmqha.settings.options import Option as Option
+from pytest_rmqha.settings.options import OPTIONS, Option
 from pytest_rmqha.settings.parsers import BadValue, ShardSelection
 from pytest_rmqha.upgrade.steps import UpgradeStep
 

@@ -7,7 +7,6 @@ from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Event, EventKind
 from pytest_rmqha.base.waiting import Budget, await_match, matches_in_time, poll_until, seconds, watch_for, with_grace
-from pytest_rmqha.checkers.audit.logs import AllowedLog
 from pytest_rmqha.checkers.availability.availability import (
     delivery_stalls_for_at_most,
     measure_stall_after,
@@ -60,7 +59,7 @@ from pytest_rmqha.faults.vip import (
     vrrp_dropped,
 )
 from pytest_rmqha.faults.vip import host_killed as balancer_host_killed
-from pytest_rmqha.model.allowed_logs import BOOT_RACE
+from pytest_rmqha.model.allowed_logs import BOOT_RACE, AllowedLog
 from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.findings.notes import (
     ASSUMPTION,

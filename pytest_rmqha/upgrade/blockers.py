@@ -14,11 +14,11 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.site_settings import find_settings, locate_line
 from pytest_rmqha.deployment.deployment import BrokerSoftware
 from pytest_rmqha.formats.definitions.definitions import find_entry_line, is_mirroring_policy, iter_policies
+from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.releases import KHEPRI
 from pytest_rmqha.model.releases.breaking_changes import BreakingChange, RehearsalCheck
 from pytest_rmqha.model.releases.series import KHEPRI_FLAG
-from pytest_rmqha.rules.engine.suspects import locate
 from pytest_rmqha.upgrade.release_notes import list_changes_on_path
 from pytest_rmqha.upgrade.script.hazards import predict_hazards
 from pytest_rmqha.upgrade.sources import Sources

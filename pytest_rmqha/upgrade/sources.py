@@ -13,9 +13,9 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.site_settings import locate_line
 from pytest_rmqha.formats.config_file import ConfigFile, find_file
 from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
+from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.importers import collected, overrides
 from pytest_rmqha.rollout.state import NAMES, Entry, describe_entry
-from pytest_rmqha.rules.engine.suspects import locate
 
 SETTINGS_FILES = (".conf", ".config", "enabled_plugins")
 STATE_FILES = (overrides.FILE_NAME, collected.FILE_NAME)

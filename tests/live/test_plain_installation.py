@@ -19,7 +19,7 @@ from pytest_rmqha.backends.containers.images.store import is_present
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import UnsupportedSetting
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
-from pytest_rmqha.model.releases.series import SERIES
+from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.settings.image_spec import image_specs
 
 FILES = {

@@ -35,6 +35,7 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, get_member
+from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.releases.series import Series
@@ -43,7 +44,7 @@ from pytest_rmqha.rules.catalogue import RULES
 from pytest_rmqha.rules.engine.rule import CHECK_SCRIPTS, WHOLE_FILE
 from pytest_rmqha.rules.engine.searched_lines import find_searched_files
 from pytest_rmqha.rules.engine.stack_context import TopologyFacts
-from pytest_rmqha.rules.engine.suspects import find_suspects, locate
+from pytest_rmqha.rules.engine.suspects import find_suspects
 from pytest_rmqha.rules.text.differences import FileDifference, compare
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.node import Node

@@ -30,8 +30,8 @@ from pytest_rmqha.importers.overrides_reader import read_overrides
 from pytest_rmqha.importers.refusals.damaged_files import reject_damaged_members
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.limit import refuse_too_many_queues
-from pytest_rmqha.model.releases import parse_version
-from pytest_rmqha.model.releases.series import SERIES, Series, find_series, format_series
+from pytest_rmqha.model.releases import SERIES, parse_version
+from pytest_rmqha.model.releases.series import Series, find_series, format_series
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.rules.preflight.logins import require_password_login
 from pytest_rmqha.settings.inputs import ComposeReader, import_deployment, import_for_series, read_topology

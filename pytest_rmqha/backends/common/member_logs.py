@@ -11,13 +11,8 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.checkers.audit.crashes import find_crash_reason
-from pytest_rmqha.checkers.audit.logs import (
-    AllowedLog,
-    BrokerBugs,
-    find_known_bugs,
-    find_unexpected_lines,
-    format_log_lines,
-)
+from pytest_rmqha.checkers.audit.logs import BrokerBugs, find_known_bugs, find_unexpected_lines, format_log_lines
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
 

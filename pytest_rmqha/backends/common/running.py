@@ -17,11 +17,12 @@ from pytest_rmqha.backends.common.watchers import Watchers
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.checkers.audit.logs import AllowedLog, BrokerBugs
+from pytest_rmqha.checkers.audit.logs import BrokerBugs
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.files.masked_digests import compute_masked_digests
 from pytest_rmqha.deployment.files.passwords import extract_secrets
 from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.protocols import ClientWire, ServiceControl
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import ServiceEndpoint, Services, Topology

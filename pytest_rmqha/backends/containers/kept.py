@@ -30,7 +30,7 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputError
-from pytest_rmqha.model.releases.series import REFERENCE
+from pytest_rmqha.model.releases import REFERENCE
 from pytest_rmqha.settings.options import DEFAULT_TOPOLOGY
 from pytest_rmqha.stack.member import CLIENT
 from pytest_rmqha.stack.steady import VHOST_PREFIX

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.model.allowed_logs import AllowedLog as AllowedLog
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.notes import format_list
 
 LINES_SHOWN = 3

@@ -33,13 +33,14 @@ from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.importers.describe import format_description
 from pytest_rmqha.model.findings.finding import ERROR, UNCHECKED, WARNING, Finding, format_findings
 from pytest_rmqha.model.findings.notes import format_count
-from pytest_rmqha.model.releases.series import REFERENCE, SERIES
+from pytest_rmqha.model.releases import REFERENCE, SERIES
 from pytest_rmqha.model.releases.support import describe_asked_patch
 from pytest_rmqha.rules.engine.stack_check import check_importable
 from pytest_rmqha.rules.preflight.peers import describe_two_node_cluster
 from pytest_rmqha.settings import exported
 from pytest_rmqha.settings.folder_kinds import is_configuration_folder, is_evident_deployment
-from pytest_rmqha.settings.settings import OPTIONS, Settings, list_image_specs, resolve_without_ini
+from pytest_rmqha.settings.options import OPTIONS
+from pytest_rmqha.settings.settings import Settings, list_image_specs, resolve_without_ini
 
 EXPORT_HELP = """\
 Write the reference configuration into a folder, as a starting point.

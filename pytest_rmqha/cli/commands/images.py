@@ -21,14 +21,8 @@ from pytest_rmqha.backends.containers.images.store import (
     is_present,
 )
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.releases import PACKAGED
-from pytest_rmqha.model.releases.series import (
-    SERIES,
-    find_series,
-    is_patch_release,
-    normalise_version,
-    remove_patch,
-)
+from pytest_rmqha.model.releases import PACKAGED, SERIES
+from pytest_rmqha.model.releases.series import find_series, is_patch_release, normalise_version, remove_patch
 from pytest_rmqha.model.releases.support import describe_asked_patch
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings import parsers

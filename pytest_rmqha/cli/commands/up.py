@@ -15,7 +15,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.lifecycle import STACK_OPTIONS, load_files, open_stack, read_settings
 from pytest_rmqha.model.releases.support import describe_asked_patch
 from pytest_rmqha.plugin.lifecycle.clean_stop import CleanStop
-from pytest_rmqha.settings.settings import OPTIONS
+from pytest_rmqha.settings.options import OPTIONS
 
 UP_HELP = "Start a stack, print how to connect to it, and leave it running. This needs Docker."
 

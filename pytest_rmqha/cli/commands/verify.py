@@ -34,8 +34,8 @@ from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.results.runs.folder import refuse_unwritable
 from pytest_rmqha.results.verdict.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
 from pytest_rmqha.settings.command_line import combine_values, find_values, list_added_words
-from pytest_rmqha.settings.options import OPTIONS, TASKS
-from pytest_rmqha.settings.settings import DEFAULT, Option, Settings, resolve_without_ini
+from pytest_rmqha.settings.options import OPTIONS, TASKS, Option
+from pytest_rmqha.settings.settings import DEFAULT, Settings, resolve_without_ini
 
 INSTALL = "--install-engine"
 JSON = "--json"
@@ -262,9 +262,11 @@ def _refuse_unknown_names(line: CommandLine, settings: Settings) -> None:
 
 
 def _prepare_machine(settings: Settings, log: Callable[[str], None], *, install_engine: bool) -> None:
-    from pytest_rmqha.backends.containers.docker import machine  # slow to import, and not needed for a plan or the help
+    # These are slow to import, and not needed for a plan or the help.
+    from pytest_rmqha.backends.containers.docker import machine
+    from pytest_rmqha.backends.containers.images.store import read_registry
 
-    registry = machine.read_registry()
+    registry = read_registry()
     if install_engine:
         machine.install_engine()
     machine.make_ready(settings, registry=registry, say=log)

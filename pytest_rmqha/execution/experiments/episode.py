@@ -15,8 +15,7 @@ from pytest_rmqha.execution.judge import find_unreported
 from pytest_rmqha.execution.overload import has_lost
 from pytest_rmqha.execution.stated_load import check_load
 from pytest_rmqha.model.findings.notes import Note
-from pytest_rmqha.model.findings.verdict import RECOVERS as RECOVERS
-from pytest_rmqha.model.findings.verdict import Outcome, Verdict
+from pytest_rmqha.model.findings.verdict import RECOVERS, Outcome, Verdict
 
 RAN = "the_schedule_ran"
 

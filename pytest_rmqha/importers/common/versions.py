@@ -12,8 +12,8 @@ from pytest_rmqha.base.text.advice import Advice, Draft, Step, Untestable, advis
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.importers.common.listing import read_head, search_folder
 from pytest_rmqha.importers.compose.images.broker_image import is_official
-from pytest_rmqha.model.releases import parse_version
-from pytest_rmqha.model.releases.series import SERIES, find_series
+from pytest_rmqha.model.releases import SERIES, parse_version
+from pytest_rmqha.model.releases.series import find_series
 from pytest_rmqha.model.topology import BY_SCRIPT
 
 UNKNOWN_SERIES = "SERIES"

@@ -51,7 +51,7 @@ from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import FILE_NAME, Overrides, StatedRole
 from pytest_rmqha.model.findings.difference import BROKER_IMAGE, Effect
 from pytest_rmqha.model.findings.notes import format_list
-from pytest_rmqha.model.releases.series import SERIES
+from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BrokerSpec, HostSpec, Topology
 from pytest_rmqha.rules.preflight.peers import BACKEND, NODES, get_backend_name
 

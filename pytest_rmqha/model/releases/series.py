@@ -15,10 +15,7 @@ from typing import Generic, TypeVar, cast
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model import releases
-from pytest_rmqha.model.releases import KHEPRI, MNESIA, parse_version
-from pytest_rmqha.model.releases import REFERENCE as REFERENCE
-from pytest_rmqha.model.releases import SERIES as SERIES
-from pytest_rmqha.model.releases import STORES as STORES
+from pytest_rmqha.model.releases import KHEPRI, MNESIA, REFERENCE, SERIES, STORES, parse_version
 
 T = TypeVar("T")
 KHEPRI_FLAG = "khepri_db"

@@ -9,7 +9,7 @@ from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.facts.alarm_checks import find_alarm_checks
-from pytest_rmqha.model.releases.series import REFERENCE
+from pytest_rmqha.model.releases import REFERENCE
 from pytest_rmqha.plan.empty_disk import gate_tests_empty_disk
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.selection.capabilities import Lack, explain_missing, explain_unsupported
@@ -20,7 +20,8 @@ from pytest_rmqha.results.verdict.untested import SINGLE_BROKER
 from pytest_rmqha.rules.definitions.mirroring import declares_mirroring
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.scenarios.catalogue import Trait
-from pytest_rmqha.settings.settings import PROFILES, Settings
+from pytest_rmqha.settings.options import PROFILES
+from pytest_rmqha.settings.settings import Settings
 
 Objection = Reason | str
 """Why a test must not run. A plain string is short for a ``Reason`` with the code "not_applicable"."""

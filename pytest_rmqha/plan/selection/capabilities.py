@@ -13,8 +13,8 @@ from enum import StrEnum
 from pytest_rmqha.backends.protocol import OPTIONAL_CAPABILITIES
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.notes import format_count
-from pytest_rmqha.model.releases import KHEPRI, MNESIA
-from pytest_rmqha.model.releases.series import SERIES, Series, format_series
+from pytest_rmqha.model.releases import KHEPRI, MNESIA, SERIES
+from pytest_rmqha.model.releases.series import Series, format_series
 from pytest_rmqha.model.topology import HAPROXY, Topology
 
 Lack = Callable[[Topology, str], str]

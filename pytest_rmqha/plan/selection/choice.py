@@ -20,7 +20,8 @@ from pytest_rmqha.results.model import Reason
 from pytest_rmqha.results.runs.records import NOT_CHOSEN, Deselected
 from pytest_rmqha.results.verdict.requests import parse_named_ids
 from pytest_rmqha.scenarios.catalogue import Trait, find_only_id
-from pytest_rmqha.settings.settings import PROFILES, Settings
+from pytest_rmqha.settings.options import PROFILES
+from pytest_rmqha.settings.settings import Settings
 
 NOT_NAMED = Reason("not chosen on the command line (--rmq-scenario)", NOT_CHOSEN.code)
 

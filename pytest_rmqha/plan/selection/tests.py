@@ -6,11 +6,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from types import FunctionType
 
-from pytest_rmqha.checkers.audit.logs import AllowedLog
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.results.runs.estimates import Estimate
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.scenarios.catalogue import Scenario, Trait
-from pytest_rmqha.settings.settings import PROFILES
+from pytest_rmqha.settings.options import PROFILES
 
 SEVERAL = "several"
 """The value of ``Marks.on_servers`` for a test that strikes several members at once."""

@@ -28,7 +28,8 @@ from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.runs import resume
 from pytest_rmqha.results.runs.records import Run
 from pytest_rmqha.settings.command_line import combine_values, find_values, list_added_words
-from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option, Settings, resolve
+from pytest_rmqha.settings.options import OPTIONS, Option
+from pytest_rmqha.settings.settings import CONSENT, Settings, resolve
 
 IS_LATE: pytest.StashKey[bool] = pytest.StashKey()
 """Whether pytest had printed its header when the plugin was activated."""

@@ -22,7 +22,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.plugin import pytest_internals
 from pytest_rmqha.plugin.lifecycle.clean_stop import SIGNALS
 from pytest_rmqha.results.runs.identity import DISTRIBUTION, our_version
-from pytest_rmqha.settings.settings import OPTIONS
+from pytest_rmqha.settings.options import OPTIONS
 
 TIMEOUT = 120.0
 EXCEPTION_NAME = re.compile(r"^[\w.]+(Error|Failed): ")  # "pytest_rmqha.errors.ToolFailed: "

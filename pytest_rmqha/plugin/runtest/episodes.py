@@ -25,13 +25,13 @@ from pytest_rmqha.checkers.audit.logs import BrokerBugs
 from pytest_rmqha.checkers.time_limits import is_timed
 from pytest_rmqha.checkers.verdict import is_accepted, judge
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.execution.experiments.episode import RAN, RECOVERS, Episode, name_check
+from pytest_rmqha.execution.experiments.episode import RAN, Episode, name_check
 from pytest_rmqha.execution.experiments.experiment_runner import run_experiment
 from pytest_rmqha.execution.experiments.observation import Observed
 from pytest_rmqha.execution.experiments.presentation import present
 from pytest_rmqha.execution.leasing import LOGS
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note, merge_notes
-from pytest_rmqha.model.findings.verdict import Outcome, Verdict
+from pytest_rmqha.model.findings.verdict import RECOVERS, Outcome, Verdict
 from pytest_rmqha.plugin.inputs import get_agreement
 from pytest_rmqha.plugin.output.failure_evidence import save_for_experiment
 from pytest_rmqha.plugin.parallel.worker import send_evidence

@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.model.releases import parse_version
-from pytest_rmqha.model.releases.series import SERIES, Series
+from pytest_rmqha.model.releases import SERIES, parse_version
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Ids, Result, collect_ids, collect_results
 from pytest_rmqha.results.model import UNDECIDED, Manifest

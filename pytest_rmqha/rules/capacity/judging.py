@@ -8,6 +8,7 @@ from dataclasses import replace
 
 from pytest_rmqha.base.text.location import MAX_SHOWN, Location
 from pytest_rmqha.base.text.short_paths import join_copies
+from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
@@ -22,7 +23,6 @@ from pytest_rmqha.rules.capacity.limits import (
     iter_shortfalls,
 )
 from pytest_rmqha.rules.capacity.stack import ClientLimits
-from pytest_rmqha.rules.engine.suspects import locate
 
 CHECK = "limits_admit_the_stated_connections"
 HAPROXY_RULE = "haproxy.low-maxconn"

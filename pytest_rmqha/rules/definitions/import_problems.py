@@ -1,6 +1,6 @@
 """Finds what prevents a release series from importing a definitions file.
 
-One problem can hide the others, so they are found together. ``rules/definitions_import.py`` has a rule for each kind.
+One problem can hide the others, so they are found together. ``importing.py`` has a rule for each kind.
 """
 
 from __future__ import annotations

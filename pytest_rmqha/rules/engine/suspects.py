@@ -21,14 +21,13 @@ from pytest_rmqha.formats.config_file import (
     BROKER_TARGETS,
     ConfigFile,
 )
-from pytest_rmqha.formats.findings import locate as locate
+from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.formats.haproxy.parser import DEFAULT_AMQP_PORTS, Lines, join_words, split_words
 from pytest_rmqha.formats.rabbitmq.broker_settings import has_computed_structure
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.catalogue import RULES
 from pytest_rmqha.rules.engine.context import Context
-from pytest_rmqha.rules.engine.rule import WHOLE_FILE as WHOLE_FILE
-from pytest_rmqha.rules.engine.rule import Certainty, Match, Place, Rule, describe_unread
+from pytest_rmqha.rules.engine.rule import WHOLE_FILE, Certainty, Match, Place, Rule, describe_unread
 from pytest_rmqha.rules.engine.searched_lines import select_lines
 from pytest_rmqha.rules.engine.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.rules.engine.subjects import anchor, name_entries

@@ -7,12 +7,12 @@ import re
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.audit.logs import AllowedLog
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.maintenance import drained, revived_unless_stopped
 from pytest_rmqha.faults.node import stopped
 from pytest_rmqha.faults.upgrade import upgraded_and_booted
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.scenarios.oracle import require
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Node

@@ -11,8 +11,7 @@ from pytest_rmqha import cli
 from pytest_rmqha.backends.containers.docker import machine
 from pytest_rmqha.cli.commands.verify import parse_settings
 from pytest_rmqha.model.findings.notes import KNOWN_RISK
-from pytest_rmqha.model.releases import RELEASES
-from pytest_rmqha.model.releases.series import SERIES
+from pytest_rmqha.model.releases import RELEASES, SERIES
 from pytest_rmqha.plugin.runtest.notes import list_series_notes
 from pytest_rmqha.settings.settings import resolve
 

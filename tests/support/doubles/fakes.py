@@ -14,16 +14,11 @@ import pytest
 from pytest_rmqha.base import waiting
 from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
-from pytest_rmqha.checkers.audit.logs import (
-    AllowedLog,
-    BrokerBugs,
-    find_known_bugs,
-    find_unexpected_lines,
-    format_log_lines,
-)
+from pytest_rmqha.checkers.audit.logs import BrokerBugs, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.protocols import ClientWire
 from pytest_rmqha.model.releases.series import Series

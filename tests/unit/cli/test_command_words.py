@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.cli.commands import run, verify
-from pytest_rmqha.model.releases import series
+from pytest_rmqha.model import releases
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.settings import options
 from pytest_rmqha.settings.settings import NEVER_EMPTY
@@ -139,7 +139,7 @@ def test_every_command_has_a_summary():
 
 def test_copied_constants_are_equal():
     assert options.PROFILES == catalogue.PROFILES
-    assert (options.SERIES, options.REFERENCE, options.STORES) == (series.SERIES, series.REFERENCE, series.STORES)
+    assert (options.SERIES, options.REFERENCE, options.STORES) == (releases.SERIES, releases.REFERENCE, releases.STORES)
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,8 @@ import pytest
 from pytest_rmqha import cli
 from pytest_rmqha.cli import index
 from pytest_rmqha.cli.commands import verify
-from pytest_rmqha.settings.settings import CONSENT, OPTIONS
+from pytest_rmqha.settings.options import OPTIONS
+from pytest_rmqha.settings.settings import CONSENT
 
 RUN_COMMANDS = ("verify", "fix", "upgrade", "accept")
 SCREEN_COLUMNS = 80

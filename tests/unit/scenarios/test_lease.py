@@ -12,7 +12,6 @@ import pytest
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.audit.logs import AllowedLog
 from pytest_rmqha.errors import (
     FaultNotInjected,
     HarnessError,
@@ -29,6 +28,7 @@ from pytest_rmqha.errors import (
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.problems import Symptom, blaming
 from pytest_rmqha.plugin.runtest.recorder import to_error
 from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.settings.settings import OPTIONS, Settings, configuration_folders, resolve
+from pytest_rmqha.settings.options import OPTIONS
+from pytest_rmqha.settings.settings import Settings, configuration_folders, resolve
 
 
 def resolve_settings(

@@ -12,8 +12,7 @@ from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers.application import list_images
 from pytest_rmqha.backends.containers.docker import doctor, endpoint
 from pytest_rmqha.backends.containers.docker.doctor import MachineRequirement
-from pytest_rmqha.backends.containers.images.store import ensure, find_missing
-from pytest_rmqha.backends.containers.images.store import read_registry as read_registry
+from pytest_rmqha.backends.containers.images.store import ensure, find_missing, read_registry
 from pytest_rmqha.backends.containers.maintenance.next_version import (
     list_broker_images,
     list_named_images,

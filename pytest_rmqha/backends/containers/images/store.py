@@ -22,10 +22,8 @@ from pytest_rmqha.backends.containers.images.jobs import Job, run_jobs
 from pytest_rmqha.backends.containers.images.pulling import Log, Puller, is_exact
 from pytest_rmqha.backends.containers.images.toxiproxy_source import toxiproxy_server
 from pytest_rmqha.errors import MissingImages, ToolFailed, UserInputError
-from pytest_rmqha.model.releases import EXPIRING_SUITES, PACKAGED
+from pytest_rmqha.model.releases import EXPIRING_SUITES, PACKAGED, REFERENCE, SERIES
 from pytest_rmqha.model.releases.series import (
-    REFERENCE,
-    SERIES,
     find_newest_series,
     find_series,
     find_unknown_series,

@@ -12,8 +12,8 @@ from pytest_rmqha.deployment.deployment import BrokerSoftware
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.compose.images.broker_image import is_official, name_management_image
 from pytest_rmqha.importers.kubernetes.pod.workload import is_private_build
-from pytest_rmqha.model.releases import PACKAGED, upgrades
-from pytest_rmqha.model.releases.series import SERIES, Series
+from pytest_rmqha.model.releases import PACKAGED, SERIES, upgrades
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rollout.control import Release
 from pytest_rmqha.settings.image_spec import ImageSpec, image_specs, official_image
 from pytest_rmqha.settings.settings import Settings

@@ -12,8 +12,8 @@ from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
 from pytest_rmqha.model.haproxy_series import SERIES_BY_HAPROXY
-from pytest_rmqha.model.releases import PACKAGED, parse_version
-from pytest_rmqha.model.releases.series import SERIES, find_newest_series, find_series
+from pytest_rmqha.model.releases import PACKAGED, SERIES, parse_version
+from pytest_rmqha.model.releases.series import find_newest_series, find_series
 from pytest_rmqha.settings.image_spec import find_haproxy_series
 from pytest_rmqha.settings.settings import Settings, image_overrides
 

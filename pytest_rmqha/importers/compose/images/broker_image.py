@@ -20,8 +20,8 @@ from pytest_rmqha.importers.compose.candidate import Candidate, split_image
 from pytest_rmqha.importers.compose.container_settings import SHIPPED_IMAGE_PREFIX
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.model.findings.difference import BROKER_IMAGE
-from pytest_rmqha.model.releases import parse_release, parse_version
-from pytest_rmqha.model.releases.series import SERIES, is_patch_release
+from pytest_rmqha.model.releases import SERIES, parse_release, parse_version
+from pytest_rmqha.model.releases.series import is_patch_release
 
 COPIED_FOLDER = "copied"
 

@@ -7,13 +7,8 @@ import re
 
 import pytest
 
-from pytest_rmqha.checkers.audit.logs import (
-    AllowedLog,
-    find_failed_boots,
-    find_known_bugs,
-    find_unexpected_lines,
-    format_log_lines,
-)
+from pytest_rmqha.checkers.audit.logs import find_failed_boots, find_known_bugs, find_unexpected_lines, format_log_lines
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.plugin.markers import rmq_allows_log
 from tests.support.inputs.diverged_queue import FORMER_LEADER_LOG, NEW_LEADER_LOG
 

@@ -8,7 +8,6 @@ from functools import partial
 import pytest
 
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.checkers.audit.logs import AllowedLog
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.experiments import companion as running
 from pytest_rmqha.execution.experiments.measurement import find_outages
@@ -16,6 +15,7 @@ from pytest_rmqha.execution.experiments.observation import Observed
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.scenarios.experiment import Companion
 from tests.support.doubles.fake_publishing import publish

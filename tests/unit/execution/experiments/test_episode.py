@@ -7,9 +7,9 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.execution.experiments.episode import RECOVERS, Episode
+from pytest_rmqha.execution.experiments.episode import Episode
 from pytest_rmqha.execution.leasing import LOGS
-from pytest_rmqha.model.findings.verdict import Outcome, Verdict
+from pytest_rmqha.model.findings.verdict import RECOVERS, Outcome, Verdict
 
 
 @pytest.mark.parametrize(

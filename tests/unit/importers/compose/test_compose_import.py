@@ -17,7 +17,7 @@ from pytest_rmqha.importers.compose.selection.search import find_compose_files
 from pytest_rmqha.importers.describe import describe
 from pytest_rmqha.importers.overrides import Overrides
 from pytest_rmqha.model.findings.notes import summarise_notes
-from pytest_rmqha.model.releases.series import SERIES
+from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.model.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT, HAPROXY
 from pytest_rmqha.plugin.runtest.notes import known_risks
 

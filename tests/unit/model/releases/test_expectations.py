@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.model.releases.partitions import PartitionOutcome, expect_partial_partition, expect_partition
 from pytest_rmqha.model.releases.queues import QueueOutcome, expect_promotion
 from pytest_rmqha.model.releases.scenarios import describe_expectations, describe_test
-from pytest_rmqha.model.releases.series import SERIES, Series, find_series
+from pytest_rmqha.model.releases.series import Series, find_series
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 
 ALL = {"ha-mode": "all"}

@@ -16,7 +16,7 @@ from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.deployment import BrokerSoftware
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.importers.compose.topology_file import from_compose
-from pytest_rmqha.model.releases.series import SERIES
+from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.model.releases.upgrades import PATHS, find_upgrade_path, refuse_upgrade
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings.settings import Settings, resolve

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from itertools import pairwise
 
-from pytest_rmqha.model.releases.series import SERIES
+from pytest_rmqha.model.releases import SERIES
 from scripts import claims, scenarios
 
 ROW = re.compile(r"^\| (?:<a id=\"\w+\"></a>)?(\w+) \|.*\| ([^|]+) \| \w+ \|$", re.MULTILINE)

@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.settings import parsers as values
-from pytest_rmqha.settings.settings import CONSENT, OPTIONS, Option
+from pytest_rmqha.settings.options import OPTIONS, Option
+from pytest_rmqha.settings.settings import CONSENT
 from scripts import options
 
 OPTION = Option("how_much", "1", values.factor, "A|B", "how much it is")

@@ -14,7 +14,7 @@ from pytest_rmqha.results.runs.estimates import (
     minutes,
 )
 from pytest_rmqha.scenarios.experiment import experiment, get_declaration
-from pytest_rmqha.settings.settings import PROFILES
+from pytest_rmqha.settings.options import PROFILES
 from tests.support.manifests import manifest, parse, scenario
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_rmqha.results.verdict.assessment import Assessment, assess
 from pytest_rmqha.scenarios import catalogue
-from pytest_rmqha.settings.settings import PROFILES
+from pytest_rmqha.settings.options import PROFILES
 from tests.support.manifests import NOT_CHOSEN, left_out, merge, parse, scenario
 from tests.support.run_folders import measured, old_manifest
 

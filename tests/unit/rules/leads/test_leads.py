@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.deployment.shipped import compose_folder
 from pytest_rmqha.model.findings.problems import Symptom
-from pytest_rmqha.model.releases.series import SERIES
+from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.rules.leads.ranking import FailureSigns, find_leads
 from pytest_rmqha.rules.leads.settings import list_reference_settings, list_settings
 from pytest_rmqha.rules.leads.topics import TOPICS

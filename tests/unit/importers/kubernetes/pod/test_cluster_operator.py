@@ -5,8 +5,8 @@ import json
 import pytest
 
 from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
+from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.formats.rabbitmq.plugins import read_enabled_plugins
-from pytest_rmqha.rules.engine.suspects import locate
 from tests.support.inputs.kubernetes_folders import copy_resources, load, quote, read_first_broker, refuse
 
 SPEC = "spec:\n  replicas: 3\n"

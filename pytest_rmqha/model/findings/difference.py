@@ -134,6 +134,11 @@ class Difference:
         return self.is_essential and not self.confirmed_by
 
 
+def locate_need(file: str, line: int) -> Location:
+    """Return the location of a line for which the copy assumes something. ``line`` is 0 for a whole file."""
+    return Location(file, line or None, fix="Make sure that the host has what this line needs.")
+
+
 def make_guess(text: str, *, effect: Effect = Effect.NAMED, subject: str = "") -> Difference:
     """Return a guess about something that the files leave open. ``text`` is a sentence for the user."""
     return Difference(kind=DifferenceKind.GUESS, effect=effect, text=text, subject=subject)

@@ -11,7 +11,13 @@ from typing import Annotated
 from pydantic import BaseModel, Field, PlainSerializer, PlainValidator
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, choose_effect, make_missing_part
+from pytest_rmqha.model.findings.difference import (
+    Difference,
+    DifferenceKind,
+    choose_effect,
+    locate_need,
+    make_missing_part,
+)
 
 
 class StoredAssumption(BaseModel, title="Assumption", defer_build=True):
@@ -69,7 +75,7 @@ def _read_assumption(value: object) -> Difference:
         effect=choose_effect(is_essential=stored.is_essential, is_invented=stored.is_invented),
         text=stored.text,
         subject=stored.subject,
-        location=Location(file, stored.line or None) if file else None,
+        location=locate_need(file, stored.line) if file else None,
         path=stored.file,
         host=stored.host,
         command=stored.command,

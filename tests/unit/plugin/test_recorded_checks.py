@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect
 from pytest_rmqha.plugin.lifecycle.stack_fixture import _record_keepalived_checks
 from pytest_rmqha.plugin.stash import RUN, SETTINGS
 from tests.support.doubles.fakes import World
@@ -14,7 +15,10 @@ def test_replaced_check_is_recorded_as_not_passing():
         "lb1": ["VRRP_Script(agent) succeeded", "VRRP_Script(curl) succeeded"],
         "lb2": ["VRRP_Script(curl) succeeded"],
     }
-    gaps = [SimpleNamespace(kind="check", name="agent"), SimpleNamespace(kind="program", name="curl")]
+    gaps = [
+        Difference(kind=kind, effect=Effect.INCOMPLETE, text="", subject=name)
+        for kind, name in ((DifferenceKind.CHECK, "agent"), (DifferenceKind.PROGRAM, "curl"))
+    ]
     run = SimpleNamespace(facts={"missing_parts": gaps})
     config = SimpleNamespace(stash={SETTINGS: make_settings(), RUN: run})
 

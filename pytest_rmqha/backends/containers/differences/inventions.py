@@ -9,7 +9,6 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import replace
 
-from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import StandIn
 from pytest_rmqha.formats.config_file import ConfigFile, find_file
@@ -21,7 +20,7 @@ from pytest_rmqha.formats.haproxy.removed_keywords import (
 )
 from pytest_rmqha.importers.common.generated import MANAGEMENT_PLUGIN, PLUGINS_FILE
 from pytest_rmqha.importers.compose.images.broker_image import is_official
-from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect, choose_effect
+from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect, choose_effect, locate_need
 from pytest_rmqha.model.haproxy_series import NEWEST_PACKAGED
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec
@@ -76,7 +75,7 @@ def _read_balancers(files: Configuration) -> Iterator[tuple[BalancerSpec, Contex
 
 def locate_assumption(assumption: Difference, file: ConfigFile, line: int) -> Difference:
     source, number = file.place(line)
-    return replace(assumption, location=Location(source.shown_path, number or None), path=str(source.origin))
+    return replace(assumption, location=locate_need(source.shown_path, number), path=str(source.origin))
 
 
 def _locate(assumption: Difference, balancer: Context, line: int) -> Difference:

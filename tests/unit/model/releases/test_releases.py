@@ -31,4 +31,4 @@ def test_change_compares_versions_by_number(version, is_in, is_missing):
 def test_no_other_module_compares_with_a_literal_version():
     files = [*ROOT.glob("pytest_rmqha/**/*.py"), *ROOT.glob("suites/**/*.py")]
 
-    assert [file.name for file in files if VERSION_LITERAL.search(file.read_text())] == ["releases.py"]
+    assert [file for file in files if VERSION_LITERAL.search(file.read_text())] == [Path(releases.__file__)]

@@ -107,7 +107,10 @@ def test_servers_and_a_copy_are_not_merged_and_compare_as_different():
     [("--rmq-servers=a=b", "rmqha accept a=b -v"), ("--rmq-lang=zh", "rmqha verify --lang=zh -v")],
 )
 def test_run_is_repeated_by_its_own_command(first, command):
-    run, settings = SimpleNamespace(), SimpleNamespace(rerun_command=lambda own, program: " ".join([program, *own]))
+    run, settings = (
+        SimpleNamespace(),
+        SimpleNamespace(rerun_command=lambda own, program, **_: " ".join([program, *own])),
+    )
     config = SimpleNamespace(
         invocation_params=SimpleNamespace(args=["-p", verification.__name__, first, "-v"]),
         stash={RUN: run, SETTINGS: settings},

@@ -7,6 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.cli import verification
+from pytest_rmqha.cli.command_line import parse_command_line, wrap_arguments
+from pytest_rmqha.cli.output.spelling import ACCEPT, VERIFY
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.plugin.stash import RUN, SETTINGS
 from pytest_rmqha.report.ci.markdown import format_markdown
@@ -103,16 +105,16 @@ def test_servers_and_a_copy_are_not_merged_and_compare_as_different():
 
 
 @pytest.mark.parametrize(
-    ("first", "command"),
-    [("--rmq-servers=a=b", "rmqha accept a=b -v"), ("--rmq-lang=zh", "rmqha verify --lang=zh -v")],
+    ("program", "first", "command"),
+    [(ACCEPT, "--rmq-servers=a=b", "rmqha accept a=b -v"), (VERIFY, "--rmq-lang=zh", "rmqha verify --lang=zh -v")],
 )
-def test_run_is_repeated_by_its_own_command(first, command):
+def test_run_is_repeated_by_its_own_command(program, first, command):
     run, settings = (
         SimpleNamespace(),
         SimpleNamespace(rerun_command=lambda own, program, **_: " ".join([program, *own])),
     )
     config = SimpleNamespace(
-        invocation_params=SimpleNamespace(args=["-p", verification.__name__, first, "-v"]),
+        invocation_params=SimpleNamespace(args=wrap_arguments(parse_command_line(program, [first, "-v"]), [])),
         stash={RUN: run, SETTINGS: settings},
         pluginmanager=SimpleNamespace(get_plugin=lambda _: None),
     )

@@ -25,7 +25,7 @@ RUN_FOLDER = "/run/rmqha"
 """Where the client and the scenarios keep their files in a container. On a host, the temporary folder replaces it."""
 FOLDER_KEEPER = """\
 folder=$(mktemp -d "${TMPDIR:-/tmp}/rmqha-client-XXXXXX") && echo "$folder" || exit
-trap '' HUP PIPE TERM; cat >/dev/null; pkill -f "rmqha_client[.]patience $folder"; rm -rf "$folder"
+trap '' HUP PIPE TERM; cat >/dev/null; pkill -f "rmqha_client[.]amqp[.]patience $folder"; rm -rf "$folder"
 """
 """Creates the temporary folder, prints its path, and removes it when the script's standard input ends.
 

@@ -18,7 +18,8 @@ from pytest_rmqha.settings.settings import CONSENT
 
 ROOT = Path(__file__).resolve().parents[1]
 FILE = ROOT / "docs" / "options.md"
-SCHEMA = ROOT / "pytest_rmqha" / "agreement" / "schema.json"
+SCHEMA = ROOT / "pytest_rmqha" / "config" / "agreement" / "schema.json"
+"""The manual names this path, and users have configured their editors with it."""
 
 INTRODUCTION = """# Options
 

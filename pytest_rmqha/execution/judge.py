@@ -136,8 +136,7 @@ class Judge:
         """
         if not self.has_safety_checks:
             # After a clock has stepped, no time can be trusted. The ordinary clients have a marker of their own.
-            clocks = [verdict for verdict in safety if verdict.checker == CLOCKS]
-            return _decide(clocks or ordinary) if error is None else Judgement()
+            safety = [verdict for verdict in safety if verdict.checker == CLOCKS]
 
         unreported = find_unreported([*safety, *ordinary], reported)
         return _decide(unreported) if error is None else self._weigh_against_error(unreported, error)

@@ -43,10 +43,9 @@ OBSERVED_SAFETY: pytest.StashKey[list[Verdict]] = pytest.StashKey()
 
 
 def _make_judge(item: pytest.Item) -> Judge:
-    has_safety_checks = item.stash[MARKS].safety_checks
     return Judge(
-        has_safety_checks=has_safety_checks,
-        compares_failures=has_safety_checks and compares_failures(item.config),
+        has_safety_checks=item.stash[MARKS].safety_checks,
+        compares_failures=compares_failures(item.config),
         classify=classify,
     )
 

@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS
+from pytest_rmqha.execution.overload import CLOCKS
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.manifests import validate
 
@@ -222,6 +223,27 @@ def test_known_failure_that_ends_a_test_does_not_excuse_its_unread_messages(rmqh
 
     assert result.code == code, result.text
     assert "seen by the lease" in unwrap(result)
+
+
+HANG = (
+    "from pytest_rmqha.plugin.runtest.observations import ORDINARY_VERDICTS\n"
+    "request.node.stash[ORDINARY_VERDICTS] = [Verdict(Outcome.BROKEN, 'hang', 'a channel has hung')]\n"
+)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("planted", "code"), [(HANG, UNSAFE), (plant_safety_check(CLOCKS, "UNDECIDED"), NO_VERDICT)], ids=["hang", "clock"]
+)
+def test_known_failure_without_safety_checks_excuses_neither_a_hang_nor_a_clock(rmqha, tmp_path, planted, code):
+    suite = tmp_path / "suites/test_one.py"
+    suite.write_text(suite.read_text().replace("def test_one()", "def test_one(request)"))
+    entry = "{scenario: R9, check: first, owner: ops, reason: later, expires: 2099-01-01}"
+    (tmp_path / "agreement.yaml").write_text(f"known_failures: [{entry}]")
+
+    result = rmqha(["verify", "--topology=3node", *LISTED], PLANTED=planted + fail("first"))
+
+    assert result.code == code, result.text
 
 
 STARVED = "judge(Verdict(Outcome.UNDECIDED, 'first', 'busy', unit='s', excused_value=20, blames_machine=True))\n"

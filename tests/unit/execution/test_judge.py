@@ -68,13 +68,23 @@ def test_check_that_the_scenario_has_failed_itself_is_not_repeated():
 
 @pytest.mark.parametrize(
     ("safety", "ordinary", "checks"),
-    [([LOST], [], []), ([LOST, STEPPED], [], [CLOCKS]), ([LOST], [HUNG], [HUNG.checker])],
+    [
+        ([LOST], [], []),
+        ([LOST, STEPPED], [], [CLOCKS]),
+        ([LOST], [HUNG], [HUNG.checker]),
+        ([STEPPED], [HUNG], [CLOCKS, HUNG.checker]),
+    ],
 )
 def test_only_clocks_and_ordinary_clients_count_without_the_marker(safety, ordinary, checks):
     judgement = UNMARKED.conclude(safety, ordinary=ordinary)
 
     assert (name_checks(judgement), judgement.error is not None) == (checks, bool(checks))
-    assert UNMARKED.conclude(safety, NoVerdict("its own"), ordinary=ordinary) == Judgement()
+
+
+@pytest.mark.parametrize("kind", [NoVerdict, AssertionError, pytest.skip.Exception])
+def test_error_of_a_test_without_the_marker_hides_no_hang(kind):
+    assert name_checks(UNMARKED.conclude([LOST], kind("its own"), ordinary=[HUNG])) == [HUNG.checker]
+    assert UNMARKED.conclude([LOST], kind("its own")) == Judgement([])
 
 
 @pytest.mark.parametrize(

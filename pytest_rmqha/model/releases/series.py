@@ -201,7 +201,7 @@ class Series:
                 "RabbitMQ version",
                 self.version,
                 f"one of the release series {', '.join(SERIES)}",
-                "choose one of these, or add the series with its sources to model/releases.py",
+                "choose one of these, or add the series with its sources to model/releases/__init__.py",
             )
         if not self.store:
             object.__setattr__(self, "store", self._default_store)

@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model import releases
+from pytest_rmqha.model.releases.series import Series
 
 ROOT = Path(__file__).parents[4]
 CHANGES = [value for value in vars(releases).values() if isinstance(value, releases.SeriesChange)]
@@ -32,3 +34,10 @@ def test_no_other_module_compares_with_a_literal_version():
     files = [*ROOT.glob("pytest_rmqha/**/*.py"), *ROOT.glob("suites/**/*.py")]
 
     assert [file for file in files if VERSION_LITERAL.search(file.read_text())] == [Path(releases.__file__)]
+
+
+def test_refusal_of_an_unknown_series_names_the_file_with_the_table():
+    table = Path(releases.__file__).relative_to(ROOT / "pytest_rmqha")
+
+    with pytest.raises(UserInputError, match=re.escape(f"to {table}")):
+        Series("2.1")

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import yaml
 
+from pytest_rmqha.base.masking.words import redact
 from pytest_rmqha.base.text.advice import Advice
 from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
@@ -105,7 +106,8 @@ class YamlReader:
             elif isinstance(node, yaml.SequenceNode):
                 pending += reversed(node.value)
             elif "\N{REPLACEMENT CHARACTER}" in node.value:
-                raise self.reject_node(node, "text", "UTF-8", "save the file as UTF-8")
+                got = "a byte of another encoding"  # the value may be a password
+                raise self.make_error(get_line(node), "text", got, "UTF-8", "save the file as UTF-8")
 
     def parse_documents(self, text: str) -> list[yaml.Node]:
         """Return the root of each document that is not empty."""
@@ -137,7 +139,7 @@ class YamlReader:
             if _TAB_INDENTATION.match(text):
                 return self.make_error(number, "indentation", "a tab", "spaces", "replace the tab with spaces")
 
-        excerpt = f"'{lines[line - 1].strip()}'" if line <= len(lines) else "the end of the file"
+        excerpt = f"'{redact(lines[line - 1].strip())}'" if line <= len(lines) else "the end of the file"
         problem = error.problem or error.context
         return self.make_error(line, "YAML", excerpt, "valid YAML", f"correct the syntax ({problem})")
 

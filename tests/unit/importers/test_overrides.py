@@ -132,3 +132,13 @@ def test_a_draft_does_not_depend_on_the_wording_of_a_remedy(tmp_path, monkeypatc
     main(["init", str(tmp_path)])
 
     assert (tmp_path / FILE_NAME).exists() == overridable
+
+
+@pytest.mark.parametrize("password", ["s3cr3tword99: x", "@s3cr3tword99", "s3cr3tw\xe9rd99"])
+def test_file_that_cannot_be_parsed_does_not_show_a_password(tmp_path: Path, password: str) -> None:
+    (tmp_path / FILE_NAME).write_text(f"version: 3.13\npassword: {password}\n", "latin-1")
+
+    with pytest.raises(UserInputError, match=r"rmqha\.yaml:2: ") as refusal:
+        read_overrides(tmp_path)
+
+    assert "s3cr3t" not in str(refusal.value)

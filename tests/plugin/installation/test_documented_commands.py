@@ -99,6 +99,8 @@ def prepare_folder(page: str, folder: Path) -> None:
 
     if page == "docs/ci.md":
         write_tutorials_run(folder / "reports" / "RUN")
+    if page == "docs/writing-a-scenario.md":
+        shutil.copytree(ROOT / "suites", folder / "suites")
     if page == "docs/servers.md":
         write_folder(read_fake_servers(), folder / "my-stack")
     if page == "docs/rollouts.md":

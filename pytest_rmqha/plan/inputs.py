@@ -218,7 +218,7 @@ def runs_profile_on_copy(settings: Settings) -> bool:
 
 
 def can_compare_failures(settings: Settings, agreement: AgreementTerms) -> bool:
-    """Return whether known failures are told from new ones. Only a profile on a copy can do that."""
+    """Return whether the run distinguishes known failures from new ones. Only a profile on a copy can do that."""
     if not runs_profile_on_copy(settings):
         return False
     return settings.fail_on_new or bool(agreement.known_failures or agreement.made_for)

@@ -1,4 +1,4 @@
-"""Membership: a broker returns with an empty disk, and its peers have not been told to forget it."""
+"""Membership: a broker returns with an empty disk, while its peers still list it as a member."""
 
 from collections.abc import Sequence
 from dataclasses import replace

@@ -19,6 +19,7 @@ from pytest_rmqha.importers.common.listing import list_folder
 from pytest_rmqha.importers.overrides import FILE_NAME
 from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect
 from pytest_rmqha.model.findings.finding import Finding, FindingKind
+from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.notes import CONDITION, Note, format_list
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.model.releases.series import Series
@@ -31,8 +32,10 @@ from pytest_rmqha.rules.changes.assumptions import AssumedStack, apply_confirmat
 from pytest_rmqha.rules.changes.cut_routes import find_cut_routes
 from pytest_rmqha.rules.changes.effective_queues import EffectiveQueues
 from pytest_rmqha.rules.changes.lines import ChangedLines
+from pytest_rmqha.rules.changes.losses import list_losses
 from pytest_rmqha.rules.changes.other_files import select_changed, select_other_files
 from pytest_rmqha.rules.changes.queues import compare_queues
+from pytest_rmqha.rules.changes.revision import Revision
 from pytest_rmqha.rules.engine.stack_findings import list_bound_routes, list_findings
 from pytest_rmqha.settings.inputs import replace_own_files
 from pytest_rmqha.settings.settings import Settings
@@ -135,13 +138,23 @@ class DeployedStack:
         return compare_queues(*self._queues) if self._queues else ()
 
     @cached_property
-    def _queues(self) -> tuple[EffectiveQueues, EffectiveQueues] | None:
-        """The queues before and after the change, if the deployed files are at hand."""
+    def losses(self) -> tuple[Loss, ...]:
+        """What the change takes from today's clients."""
+        return tuple(list_losses(*self.revisions)) if self.revisions else ()
+
+    @cached_property
+    def revisions(self) -> tuple[Revision, Revision] | None:
+        """The stack before and after the change, if the deployed files are at hand."""
         if self.files is None:
             return None
-        before = EffectiveQueues(self.files, self._find_series(self.files))
-        after = EffectiveQueues(self.tested, self.settings.series)
-        return before, after
+        return Revision(self.files, self._find_series(self.files)), Revision(self.tested, self.settings.series)
+
+    @property
+    def _queues(self) -> tuple[EffectiveQueues, EffectiveQueues] | None:
+        if self.revisions is None:
+            return None
+        before, after = self.revisions
+        return before.queues, after.queues
 
     def list_new_assumptions(self) -> tuple[Difference, ...]:
         """Return what the copy assumes only for the changed files, with the agreement's confirmations."""

@@ -1,0 +1,28 @@
+"""Collects what a change takes from the clients of the deployed files."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.model.findings.loss import Loss
+from pytest_rmqha.rules.changes.revision import Revision
+
+Comparison = Callable[[Revision, Revision], Iterable[Loss]]
+"""Takes the deployed files and the changed ones."""
+
+COMPARISONS: tuple[Comparison, ...] = ()
+
+
+def list_losses(deployed: Revision, tested: Revision) -> list[Loss]:
+    """Return the first loss of each subject, with secrets masked."""
+    losses: dict[str, Loss] = {}
+    for compare in COMPARISONS:
+        for loss in compare(deployed, tested):
+            losses.setdefault(loss.subject, _mask(loss))
+    return list(losses.values())
+
+
+def _mask(loss: Loss) -> Loss:
+    return replace(loss, subject=clean(loss.subject), text=clean(loss.text), example=clean(loss.example))

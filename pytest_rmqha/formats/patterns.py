@@ -1,12 +1,9 @@
-"""File patterns as in glob(3), including braces, and the regular expressions of policies."""
+"""File patterns as in glob(3), including braces."""
 
 from __future__ import annotations
 
 import re
-import warnings
-from collections.abc import Set as AbstractSet
 from fnmatch import fnmatchcase
-from functools import cache
 from pathlib import PurePosixPath
 
 MAX_PATTERNS = 1000
@@ -14,8 +11,6 @@ WILDCARD = re.compile(r"[*?\[{]")
 """Matches a character that makes a path a pattern, such as the star in ``conf.d/*.conf``."""
 _INNERMOST_BRACES = re.compile(r"\{([^{}]*)\}")
 """Matches ``{b,c}`` in ``{a,{b,c}}``."""
-_LIST_OF_NAMES = re.compile(r"\^\(((?:[\w|:/@-]|\\[. ])*+)\)\$")
-r"""Matches ``^(orders|mail\.out)$``, as ``rmqha fix`` writes it."""
 
 
 def expand_braces(pattern: str) -> list[str]:
@@ -45,21 +40,3 @@ def matches(path: str, pattern: str) -> bool:
     path_parts = PurePosixPath(path).parts
     pattern_parts = PurePosixPath(pattern).parts
     return len(path_parts) == len(pattern_parts) and all(map(fnmatchcase, path_parts, pattern_parts))
-
-
-@cache  # each is tried on every queue, so a cache that cannot hold them all would never be hit
-def compile_policy_pattern(pattern: str) -> re.Pattern[str] | None:
-    """Compile a policy pattern. Return None if Python rejects it or reads it unlike PCRE, as with ``[[:alpha:]]``."""
-    try:
-        with warnings.catch_warnings(action="error"):
-            return re.compile(pattern)
-    except (re.error, Warning, RecursionError, OverflowError):
-        return None
-
-
-def select_matching(pattern: str, names: AbstractSet[str]) -> AbstractSet[str]:
-    """Return the names that a policy pattern matches. One that cannot be compiled is assumed to match all."""
-    if listed := _LIST_OF_NAMES.fullmatch(pattern):  # the number of such policies grows with that of the queues
-        return names & set(listed[1].replace("\\", "").split("|"))
-    compiled = compile_policy_pattern(pattern)
-    return set(filter(compiled.search, names)) if compiled else names

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
+from pytest_rmqha.base.user_patterns import is_checked, select_names
 from pytest_rmqha.formats.definitions.definitions import (
     Definitions,
     Entry,
@@ -14,7 +15,6 @@ from pytest_rmqha.formats.definitions.definitions import (
     get_priority,
     get_queue_type,
 )
-from pytest_rmqha.formats.patterns import compile_policy_pattern, select_matching
 from pytest_rmqha.model.queues.plan import Inventory, build_routers
 from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue
 from pytest_rmqha.model.queues.routing import Router
@@ -94,11 +94,13 @@ def group_queue_names(definitions: Definitions) -> dict[str, set[str]]:
 
 
 def match_policies(policies: list[Entry], names_by_vhost: dict[str, set[str]]) -> defaultdict[EntryName, list[Entry]]:
-    """Return the policies that match each queue, in their order."""
+    """Return the policies that match each queue, in their order. An unchecked pattern is assumed to match."""
     by_queue = defaultdict(list)
     for policy in policies:
         vhost = str(policy.get("vhost"))
-        for name in select_matching(str(policy.get("pattern", "")), names_by_vhost.get(vhost, set())):
+        names = names_by_vhost.get(vhost, set())
+        matching = select_names(str(policy.get("pattern", "")), names)
+        for name in names if matching is None else matching:
             by_queue[vhost, name].append(policy)
     return by_queue
 
@@ -162,7 +164,7 @@ def _suits_type(policy: Entry, queue_type: str) -> bool:
 
 
 def _is_settled(candidates: Sequence[Entry]) -> bool:
-    if any(compile_policy_pattern(str(policy.get("pattern", ""))) is None for policy in candidates):
+    if not all(is_checked(str(policy.get("pattern", ""))) for policy in candidates):
         return False
     return all(policy.get("definition") == candidates[0].get("definition") for policy in candidates)
 

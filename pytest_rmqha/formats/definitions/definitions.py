@@ -17,10 +17,10 @@ from functools import cached_property, lru_cache
 from itertools import accumulate
 from typing import Any, NamedTuple
 
+from pytest_rmqha.base.user_patterns import match_name
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.json_text import JsonSpan, locate_values, normalise_like_jsx
 from pytest_rmqha.formats.limits import MAX_DEPTH
-from pytest_rmqha.formats.patterns import compile_policy_pattern
 
 CLASSIC_QUEUE_TARGETS = ("all", "queues", "classic_queues")
 """The values of a policy's ``apply-to`` that include classic queues."""
@@ -175,11 +175,10 @@ def _has_definition(policy: Entry) -> bool:
 
 
 def matches_queue(policy: Entry, queue: Entry) -> bool:
-    """Return whether the policy matches the queue. A pattern that cannot be compiled is assumed to match."""
+    """Return whether the policy matches the queue. A pattern that cannot be checked is assumed to match."""
     if policy.get("vhost") != queue.get("vhost"):
         return False
-    pattern = compile_policy_pattern(str(policy.get("pattern", "")))
-    return pattern is None or pattern.search(str(queue.get("name"))) is not None
+    return match_name(str(policy.get("pattern", "")), str(queue.get("name"))) is not False
 
 
 def is_mirroring_policy(policy: Entry) -> bool:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Sequence
 from typing import Any
 
+from pytest_rmqha.base.user_patterns import match_name
 from pytest_rmqha.model.queues.example_names import make_literal
 from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE, Entry
 
@@ -107,14 +107,9 @@ def _define_dead_letter_binding(vhost: str, exchange: str, key: str) -> Entry:
 
 def example_name(pattern: str) -> str:
     """Return a queue name that a policy's pattern matches, or an empty string if none could be derived."""
-    try:
-        compiled = re.compile(pattern)
-    except re.error:
-        return ""
-
     literal = make_literal(pattern)
     # Prefer a name that is recognisably the harness's. RabbitMQ reserves those that start with amq.
     for name in (NAME, literal + NAME, NAME + literal, literal):
-        if not name.startswith("amq.") and compiled.search(name):
+        if not name.startswith("amq.") and match_name(pattern, name):
             return name
     return ""

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import math
-import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from pytest_rmqha.base.user_patterns import compile_pattern
 from pytest_rmqha.model.replicas import Replicas
 
 EFFECTIVE_POLICY = "effective_policy_definition"
@@ -94,7 +94,8 @@ class LossyQueues:
     vhost: str = ""
 
     def matches(self, vhost: str, name: str) -> bool:
-        return self.vhost in ("", vhost) and re.search(self.pattern, name) is not None
+        """Return whether the queue is one of them. Raise PatternTimeout if that cannot be told."""
+        return self.vhost in ("", vhost) and compile_pattern(self.pattern).search(name)
 
 
 @dataclass(frozen=True)

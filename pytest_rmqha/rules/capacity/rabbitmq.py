@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from pytest_rmqha.base.user_patterns import match_name
 from pytest_rmqha.formats.config_file import ConfigFile, Export
 from pytest_rmqha.formats.definitions.definitions import Entry, find_entry_line, read_definitions
-from pytest_rmqha.formats.patterns import compile_policy_pattern
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, BrokerSettings
 from pytest_rmqha.rules.capacity.limits import UNLIMITED, Chain, Limit, LimitLine, Pool, count_clients
 
@@ -137,8 +137,7 @@ def _find_default_limit(settings: BrokerSettings, vhost: str) -> Limit:
     groups = dict.fromkeys(setting.key.rpartition(".")[0] for setting in settings.with_prefix(DEFAULT_LIMITS))
     limits = []
     for group in groups:
-        pattern = compile_policy_pattern(settings.get_value(f"{group}.pattern") or "")
-        if pattern is not None and pattern.search(vhost):
+        if match_name(settings.get_value(f"{group}.pattern") or "", vhost):
             limits.append(_read_setting(settings.values.get(f"{group}.max_connections")))
     return max(limits, key=count_clients, default=UNLIMITED)
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import lru_cache
 
+from pytest_rmqha.base.user_patterns import is_checked, select_names
 from pytest_rmqha.deployment.origin import find_imported_definitions
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.declared_queues import group_queue_names, match_policies
 from pytest_rmqha.formats.definitions.definitions import Definitions, Entry, find_entry_line, read_definitions
-from pytest_rmqha.formats.patterns import compile_policy_pattern, select_matching
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.examples import Example, policy_json
@@ -67,13 +67,14 @@ def _list_unused(definitions: Definitions) -> list[Place]:
 
 def _check_policy_pattern(file: ConfigFile, policy: Entry, names_by_vhost: dict[str, set[str]]) -> Iterator[Place]:
     pattern = str(policy.get("pattern", ""))
-    if policy.get("apply-to") == "exchanges" or compile_policy_pattern(pattern) is None:
+    if policy.get("apply-to") == "exchanges" or not is_checked(pattern):
         return
     vhost = str(policy.get("vhost", ""))
-    if select_matching(pattern, names_by_vhost.get(vhost, set())):
+    matching = select_names(pattern, names_by_vhost.get(vhost, set()))
+    if matching is None or matching:
         return
 
-    matching_vhosts = [other for other, names in names_by_vhost.items() if select_matching(pattern, names)]
+    matching_vhosts = [other for other, names in names_by_vhost.items() if select_names(pattern, names)]
     name = policy.get("name", "")
     text = f"policy {name}: {pattern} matches no queue defined in vhost {vhost}"
     suspect_key = "pattern"

@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.base.user_patterns import match_name
 from pytest_rmqha.deployment.files.tree import TOPOLOGY_FILE
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
@@ -305,10 +306,7 @@ def _matches_401(kind: str, pattern: str) -> bool | None:
     if kind == "status":
         return any(int(first) <= UNAUTHORIZED <= int(last or first) for first, last in _STATUS_RANGE.findall(pattern))
     if kind == "rstatus":
-        try:
-            return re.search(pattern, str(UNAUTHORIZED)) is not None
-        except re.error:
-            return None
+        return match_name(pattern, str(UNAUTHORIZED))
     if kind in ("string", "rstring"):
         return False
     return None

@@ -9,12 +9,12 @@ import pytest
 
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.backends.containers.docker import machine
+from pytest_rmqha.base.user_patterns import compile_pattern, select_names
 from pytest_rmqha.cli import main
 from pytest_rmqha.cli.commands.fix import runs
 from pytest_rmqha.cli.commands.verify import parse_settings
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution import lifecycle
-from pytest_rmqha.formats.patterns import compile_policy_pattern, select_matching
 from pytest_rmqha.model.queues import limit
 from pytest_rmqha.results.verdict.exit_code import WRONG_USE
 from tests.support.upgrades import define_policy, define_queue, write_cluster
@@ -101,4 +101,4 @@ def test_too_many_queues_are_refused_before_any_image_is_fetched(tmp_path, monke
 def test_list_of_names_selects_what_its_regular_expression_matches(pattern):
     names = {"a", "b", "d", "1", "a.b", "axb", "a|b", "c-d", "e f"}
 
-    assert select_matching(pattern, names) == set(filter(compile_policy_pattern(pattern).search, names))
+    assert select_names(pattern, names) == set(filter(compile_pattern(pattern).search, names))

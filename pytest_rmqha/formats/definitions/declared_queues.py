@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 
@@ -195,19 +195,40 @@ def _select_scalars(settings: Entry) -> Entry:
 
 @lru_cache(maxsize=8)
 def resolve_routers(definitions: Definitions) -> Mapping[str, Router]:
-    """Return the routing table of each vhost, without the malformed entries."""
+    """Return the routing table of each vhost for its durable queues."""
+    return route_to_queues(definitions, [declared.queue for declared in resolve_queues(definitions)])
+
+
+def route_to_queues(definitions: Definitions, queues: Sequence[Queue]) -> Mapping[str, Router]:
+    """Return the routing table of each vhost for these queues, without the malformed entries."""
     bindings = _select_complete(definitions.list_entries("bindings"), _BINDING_KEYS)
     exchanges = _select_complete(definitions.list_entries("exchanges"), ("vhost", "name", "type"))
     for vhost in {binding["vhost"] for binding in bindings}:
         exchanges += [{"vhost": vhost, "name": name, "type": kind} for name, kind in _PREDECLARED_EXCHANGES.items()]
-    queues = [declared.queue for declared in resolve_queues(definitions)]
+
+    policies = match_exchange_policies(definitions, map(get_name, exchanges))
+    for index, exchange in enumerate(exchanges):
+        policy: Entry = max(policies[get_name(exchange)], key=get_priority, default={})
+        arguments = {**_select_scalars(get_object(policy, "definition")), **get_object(exchange, "arguments")}
+        exchanges[index] = {**exchange, "arguments": arguments}
     return build_routers(Inventory(queues, exchanges, bindings))
+
+
+def match_exchange_policies(
+    definitions: Definitions, exchanges: Iterable[EntryName]
+) -> defaultdict[EntryName, list[Entry]]:
+    """Return the policies that match each of these exchanges."""
+    names_by_vhost: dict[str, set[str]] = {}
+    for vhost, name in exchanges:
+        names_by_vhost.setdefault(vhost, set()).add(name)
+    policies = [policy for policy in definitions.policies if policy.get("apply-to", "all") in ("all", "exchanges")]
+    return match_policies(policies, names_by_vhost)
 
 
 def _select_complete(entries: Sequence[Entry], keys: Sequence[str]) -> list[Entry]:
     complete: list[Entry] = []
     for entry in entries:
         if all(isinstance(entry.get(key), str) for key in keys):
-            fields = {key: entry[key] for key in keys}
+            fields = {key: entry[key] for key in (*keys, "internal") if key in entry}
             complete.append({**fields, "arguments": _select_scalars(get_object(entry, "arguments"))})
     return complete

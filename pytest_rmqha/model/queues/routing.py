@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.model.queues.topics import TopicTree
 
 Entry = Mapping[str, Any]
 BUILT_IN = ("direct", "topic", "fanout", "headers")
@@ -56,9 +57,11 @@ class Router:
         self.exchanges = {exchange["name"]: exchange for exchange in exchanges}
         self._by_source: dict[str, list[Entry]] = defaultdict(list)
         self._by_destination: dict[tuple[str, str], list[Entry]] = defaultdict(list)
-        # Bindings that match exactly one key are looked up by exchange and key. The others are tried one by one.
+        # Bindings are looked up by their key, their pattern or a header. Only the others are tried one by one.
         self._exact_bindings: dict[tuple[str, str], list[Entry]] = defaultdict(list)
-        self._inexact_bindings: dict[str, list[Entry]] = defaultdict(list)
+        self._topic_bindings: dict[str, TopicTree[Entry]] = defaultdict(TopicTree)
+        self._header_bindings: dict[tuple[str, tuple[str, Any]], list[Entry]] = defaultdict(list)
+        self._other_bindings: dict[str, list[Entry]] = defaultdict(list)
         self._reach_cache: dict[Route, Reach] = {}
         for binding in bindings:
             self._index_binding(binding)
@@ -71,8 +74,28 @@ class Router:
         self._by_destination[binding["destination_type"], binding["destination"]].append(binding)
         if self._is_exact(binding):
             self._exact_bindings[source, binding["routing_key"]].append(binding)
+        elif self.get_routing_type(source) == "topic":
+            self._topic_bindings[source].add(binding["routing_key"], binding)
+        elif self.get_routing_type(source) == "headers" and (headers := list_required_headers(binding)):
+            buckets = [self._header_bindings[source, header] for header in headers]
+            for bucket in buckets if matches_any_header(binding) else [min(buckets, key=len)]:
+                bucket.append(binding)
         else:
-            self._inexact_bindings[source].append(binding)
+            self._other_bindings[source].append(binding)
+
+    def list_bindings(self, exchange: str) -> Sequence[Entry]:
+        return self._by_source[exchange]
+
+    def get_alternate(self, exchange: str) -> str | None:
+        """Return the exchange that gets the messages which this one cannot route."""
+        return _get_arguments(self.exchanges[exchange]).get("alternate-exchange")
+
+    def get_routing_type(self, exchange: str) -> str:
+        """Return the type by whose rules the exchange routes. One that delays messages names it in an argument."""
+        entry = self.exchanges[exchange]
+        if entry["type"] == "x-delayed-message":
+            return str(_get_arguments(entry).get("x-delayed-type"))
+        return str(entry["type"])
 
     def is_bound(self, queue: Queue) -> bool:
         return bool(self._by_destination["queue", queue.name])
@@ -208,11 +231,9 @@ class Router:
                 continue
             passed.add(exchange)
 
-            bindings = self._list_matching_bindings(exchange, route)
-            if not bindings:
-                alternate = _get_arguments(self.exchanges[exchange]).get("alternate-exchange")
-                if alternate:
-                    pending.append(alternate)
+            bindings = self.list_matching_bindings(exchange, route)
+            if not bindings and (alternate := self.get_alternate(exchange)):
+                pending.append(alternate)
             for binding in bindings:
                 if binding["destination_type"] == "queue":
                     queue_names.add(binding["destination"])
@@ -222,9 +243,15 @@ class Router:
         queues = frozenset(self.queues[name] for name in queue_names if name in self.queues)
         return Reach(queues, frozenset(passed))
 
-    def _list_matching_bindings(self, exchange: str, route: Route) -> list[Entry]:
-        inexact = [binding for binding in self._inexact_bindings[exchange] if self._matches(binding, route)]
-        return self._exact_bindings[exchange, route.key] + inexact
+    def list_matching_bindings(self, exchange: str, route: Route) -> list[Entry]:
+        """Return the bindings of one exchange that take the message on."""
+        candidates = list(self._other_bindings[exchange])
+        for header in route.headers:
+            candidates += self._header_bindings.get((exchange, header), [])
+        if self.get_routing_type(exchange) == "headers":
+            return [binding for binding in candidates if _matches_headers(binding, route)]
+        exact = self._exact_bindings.get((exchange, route.key), [])
+        return exact + self._topic_bindings[exchange].find(route.key) + candidates
 
     def _choose_route(self, queue: Queue, binding: Entry) -> Route | None:
         """Return a route on which a client can reach the queue through this binding, if there is one."""
@@ -265,37 +292,21 @@ class Router:
     def _make_example(self, binding: Entry) -> Route:
         """Return a route that the binding matches."""
         key = binding["routing_key"]
-        kind = self._get_exchange_type(binding)
+        kind = self.get_routing_type(binding["source"])
         if kind == "topic":
             key = ".".join(ANY_WORD if word in WILDCARDS else word for word in key.split("."))
-        required = _get_required_headers(binding) if kind == "headers" else {}
-        headers = tuple((name, value) for name, value in required.items() if isinstance(value, str | int))
-        return Route(binding["source"], key, headers)
+        headers = list_required_headers(binding) if kind == "headers" else []
+        return Route(binding["source"], key, tuple(headers))
 
     def _accepts_publishes(self, name: str) -> bool:
         return self.exchanges[name]["type"] in BUILT_IN and not self.exchanges[name].get("internal")
 
-    def _get_exchange_type(self, binding: Entry) -> str:
-        return str(self.exchanges[binding["source"]]["type"])
-
     def _is_exact(self, binding: Entry) -> bool:
         """Return whether the binding matches exactly one routing key."""
-        kind = self._get_exchange_type(binding)
+        kind = self.get_routing_type(binding["source"])
         if kind == "topic":
             return WILDCARDS.isdisjoint(binding["routing_key"].split("."))
         return kind == "direct"
-
-    def _matches(self, binding: Entry, route: Route) -> bool:
-        """Return whether an inexact binding matches. Those of fanout and plugin exchanges always do."""
-        kind = self._get_exchange_type(binding)
-        if kind == "topic":
-            words = route.key.split(".") if route.key else []
-            return _matches_topic(binding["routing_key"].split("."), words)
-        if kind == "headers":
-            matches = [header in route.headers for header in _get_required_headers(binding).items()]
-            mode = str(_get_arguments(binding).get("x-match"))
-            return any(matches) if mode.startswith("any") else all(matches)
-        return True
 
 
 def _get_dead_letter_route(queue: Queue, route: Route) -> Route | None:
@@ -317,15 +328,15 @@ def _get_required_headers(binding: Entry) -> dict[str, Any]:
     return {key: value for key, value in arguments.items() if with_x or not key.startswith("x-")}
 
 
-def _matches_topic(pattern: Sequence[str], words: Sequence[str]) -> bool:
-    """Return whether a topic pattern matches a key. ``*`` stands for one word, and ``#`` for any number of words."""
-    positions = {0}  # how many words the pattern so far can have consumed
-    for part in pattern:
-        if part == "#":
-            positions = set(range(min(positions), len(words) + 1))
-        else:
-            unfinished = [position for position in positions if position < len(words)]
-            positions = {position + 1 for position in unfinished if part in ("*", words[position])}
-        if not positions:
-            return False
-    return len(words) in positions
+def list_required_headers(binding: Entry) -> list[tuple[str, Any]]:
+    """Return those of the headers that a binding compares which a test message can carry."""
+    return [(name, value) for name, value in _get_required_headers(binding).items() if isinstance(value, str | int)]
+
+
+def matches_any_header(binding: Entry) -> bool:
+    return str(_get_arguments(binding).get("x-match")).startswith("any")
+
+
+def _matches_headers(binding: Entry, route: Route) -> bool:
+    matches = [header in route.headers for header in _get_required_headers(binding).items()]
+    return any(matches) if matches_any_header(binding) else all(matches)

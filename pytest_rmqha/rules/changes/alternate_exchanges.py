@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.formats.definitions.declared_queues import get_object, match_policies, resolve_routers
-from pytest_rmqha.formats.definitions.definitions import Definitions, Entry, get_priority
+from pytest_rmqha.formats.definitions.declared_queues import match_exchange_policies, resolve_routers
+from pytest_rmqha.formats.definitions.definitions import Definitions, Entry
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.routing import UNBOUND_KEY, Route
-
-KEY = "alternate-exchange"
 
 
 @dataclass(frozen=True)
@@ -25,14 +23,10 @@ class Alternate:
 
 
 def find_alternates(definitions: Definitions) -> Iterator[Alternate]:
-    routers = resolve_routers(definitions)
-    policies = [policy for policy in definitions.policies if policy.get("apply-to", "all") in ("all", "exchanges")]
-    policies_by_exchange = match_policies(policies, {vhost: set(router.exchanges) for vhost, router in routers.items()})
-    for vhost, router in routers.items():
-        for name, exchange in router.exchanges.items():
-            matching = policies_by_exchange[vhost, name]
-            policy: Entry = max(matching, key=get_priority, default={})
-            target = get_object(exchange, "arguments").get(KEY) or get_object(policy, "definition").get(KEY)
-            if target and isinstance(target, str) and target != name:
+    for vhost, router in resolve_routers(definitions).items():
+        targets = {name: target for name in router.exchanges if (target := router.get_alternate(name))}
+        policies = match_exchange_policies(definitions, [(vhost, name) for name in targets])
+        for name, target in targets.items():
+            if target != name:
                 receivers = router.reach(Route(target, UNBOUND_KEY)).queues
-                yield Alternate(exchange=name, target=target, receivers=receivers, policies=matching)
+                yield Alternate(exchange=name, target=target, receivers=receivers, policies=policies[vhost, name])

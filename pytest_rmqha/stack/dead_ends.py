@@ -15,6 +15,7 @@ from contextlib import suppress
 
 from pytest_rmqha.base.waiting import format_value
 from pytest_rmqha.errors import HarnessError, ToolFailed
+from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster
@@ -24,6 +25,7 @@ IGNORE = "ignore"
 WITHOUT_PAUSE = (IGNORE, "autoheal")
 CONNECTED_PEERS_QUERY = "nodes()."
 SPLIT_PEERS_QUERY = "rabbit_node_monitor:partitions() -- mnesia:system_info(running_db_nodes)."
+JOINED_PEERS_QUERY = "case rabbit:is_running() of true -> mnesia:system_info(running_db_nodes); _ -> booting end."
 
 # Prints JSON in base64: the queue's effective policy, the nodes of its unsynchronised mirrors, and the applications.
 MIRRORS_QUERY = (
@@ -79,6 +81,25 @@ def explain_lasting_split(cluster: Cluster) -> str:
     for node in cluster.nodes:
         if peers := _read_node_names(node, SPLIT_PEERS_QUERY):
             return f"{node} is partitioned from {format_value(peers)} and {strategy}, so only a restart ends the split"
+    return ""
+
+
+def explain_failed_rejoin(cluster: Cluster) -> str:
+    """Return why brokers that have just been started will not all join. Mnesia joins its peers only while it boots."""
+    exited = [node.service for node in cluster.nodes if node.state() == ServiceState.STOPPED]
+    if exited:
+        return f"{format_value(exited)} exited after the restart"
+    if any(node.runs_start_script() for node in cluster.nodes):
+        return ""
+
+    joined_peers = {node.service: _read_node_names(node, JOINED_PEERS_QUERY) for node in cluster.nodes}
+    strategy = explain_ignored_partitions(cluster.nodes)
+    if not strategy:
+        return ""
+    names = {node.name for node in cluster.nodes}
+    for service, peers in joined_peers.items():
+        if missing := names - peers:
+            return f"all brokers have booted, {service} has not joined {format_value(missing)}, and {strategy}"
     return ""
 
 

@@ -27,6 +27,7 @@ from pytest_rmqha.stack.balancers import list_processes
 from pytest_rmqha.stack.cluster import format_ra_name
 from pytest_rmqha.stack.dead_ends import (
     WITHOUT_PAUSE,
+    explain_failed_rejoin,
     explain_no_pause,
     explain_unavailable_queues,
     explain_unsynchronised_mirrors,

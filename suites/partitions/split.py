@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 
 from pytest_rmqha.testing import (
     Cluster,
@@ -37,8 +37,11 @@ from pytest_rmqha.testing.stack import (
     EarlyEnd,
     StackNotUp,
     all_nodes_joined,
+    explain_failed_rejoin,
     read_partition_strategy,
 )
+
+from ..shared.waits import note_early_end
 
 MESSAGES_PER_SIDE = 100
 CONFIRMED_WITHIN = seconds(10)
@@ -114,7 +117,10 @@ class SplitRepair:
             # The majority may report the partition until it is restarted too.
             return all_nodes_joined(self.stage.cluster) if self.reason else cut.is_gone()
 
-        return replace(cut, heal=heal, is_gone=is_gone, explain_no_recovery=str)
+        def explain_no_recovery() -> str:
+            return explain_failed_rejoin(self.stage.cluster) if self.reason else ""
+
+        return replace(cut, heal=heal, is_gone=is_gone, explain_no_recovery=explain_no_recovery)
 
     def _repair_if_split(self, cut: Fault) -> None:
         cluster = self.stage.cluster
@@ -132,7 +138,10 @@ class SplitRepair:
         cluster.at_once(Node.stop, minority)
         cluster.at_once(Node.start, minority)
         what = "the restarted brokers to rejoin"
-        self._becomes_whole(lambda: all_nodes_joined(cluster), what, within=REJOINED_WITHIN, every=0.5)
+        no_rejoin: EarlyEnd[bool] = EarlyEnd(lambda _is_whole: explain_failed_rejoin(cluster))
+        has_joined = partial(all_nodes_joined, cluster)
+        self._becomes_whole(has_joined, what, within=REJOINED_WITHIN, every=0.5, early_end=no_rejoin)
+        note_early_end(self.stage, no_rejoin, what)
 
     def _becomes_whole(self, looks_whole: Callable[[], bool], what: str, **options: object) -> bool:
         """Wait for autoheal to end too. Between two of its rounds, the management API can show a whole cluster."""

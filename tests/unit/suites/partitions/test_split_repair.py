@@ -117,3 +117,32 @@ def test_repaired_stack_is_rebuilt_only_if_it_is_not_healthy(monkeypatch, is_hea
 
     assert stage.is_discarded
     assert stage.is_rebuild_requested is not is_healthy
+
+
+@pytest.mark.parametrize(
+    ("strategy", "joined_peers", "state", "ends_early"),
+    [
+        ("ignore", "[rabbit@host1]", "running", True),
+        ("autoheal", "booting", "exited", True),
+        ("ignore", "booting", "running", False),
+        ("autoheal", "[rabbit@host1]", "running", False),
+        ("ignore", "[rabbit@host1,rabbit@host2,rabbit@host3]", "running", False),
+    ],
+)
+def test_wait_for_a_rejoin_ends_once_it_cannot_succeed(monkeypatch, strategy, joined_peers, state, ends_early):
+    split = importlib.import_module("suites.partitions.split")
+    clock = FakeClock(stride=2)
+    clock.install(monkeypatch)
+    world = World()
+    answer_queries(monkeypatch, strategy, lambda _node: joined_peers)
+    monkeypatch.setattr(Node, "running_peers", lambda node: frozenset([node.name]))
+    monkeypatch.setattr(Node, "start", lambda node: world.containers.states.update({node.service: state}))
+    cut = Fault("cut", inject=MagicMock(), heal=MagicMock(), in_effect=bool, is_gone=lambda: False, gone_within=0)
+    began = clock.at
+
+    repaired = split.SplitRepair(make_stage(world)).add_to(cut)
+    repaired.heal()
+
+    assert (clock.at - began < 20) is ends_early
+    if ends_early:
+        assert repaired.explain_no_recovery()

@@ -27,6 +27,7 @@ from pytest_rmqha.plan.selection.capabilities import explain_missing
 from pytest_rmqha.results.compare.files import CHANGED, deployed_changes
 from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
+from pytest_rmqha.rollout.duration import estimate_rollout
 from pytest_rmqha.rollout.steps import list_obstacles, plan_steps
 from pytest_rmqha.rules.changes.assumptions import AssumedStack, apply_confirmations, select_new_assumptions
 from pytest_rmqha.rules.changes.cut_routes import find_cut_routes
@@ -101,6 +102,16 @@ class DeployedStack:
             return not plan_steps(self.files, self.tested)
         except UserInputError:
             return False
+
+    @cached_property
+    def rollout_seconds(self) -> float | None:
+        """The estimate of the requested rollout, or None if it has no steps that could be planned."""
+        if not self.settings.rollout or self.files is None or self._rollout_obstacles:
+            return None
+        try:
+            return estimate_rollout(self.files, self.tested)
+        except UserInputError:
+            return None
 
     @cached_property
     def _rollout_obstacles(self) -> Sequence[str]:

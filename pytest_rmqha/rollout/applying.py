@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.base import clock
-from pytest_rmqha.base.waiting import seconds, watch_for
-from pytest_rmqha.errors import InvariantNotUpheld
+from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.base.waiting import matches_in_time, seconds, watch_for
+from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.maintenance import drained_and_stopped, proxy_stopped
@@ -18,15 +19,12 @@ from pytest_rmqha.model.topology import HAPROXY
 from pytest_rmqha.rollout.control import Release, get_change
 from pytest_rmqha.rollout.rolling_restart import await_quorum_without
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start
-from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
+from pytest_rmqha.rollout.timers import MAX_HOLD, MIN_HOLD, time_step
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.scenarios.user_queues.queue_load import QueueLoad
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Node
 
-# The seconds for which the mixed state after a step is held, so that its timers can fire.
-MIN_HOLD = 3.0
-MAX_HOLD = 120.0
 HEALTHY_WITHIN = {DEFINITIONS: seconds(30), PROXIES: seconds(10), BROKERS: seconds(60)}
 IMPORTED_FIRST = "Definitions are imported first, so a plugin that they need must be enabled by an earlier change"
 
@@ -81,9 +79,8 @@ def run_step(stage: Stage, load: QueueLoad, step: RolloutStep, release: Release)
     timers = 0.0  # nothing is held if the step cannot be applied
     try:
         _apply(stage, step, release)
-        timers = _time_reaction(stage, step)
         with stage.timeline.waiting(f"the timers after the step “{step}”"):
-            watch_for(min(timers, MAX_HOLD), "the timers of the mixed state")
+            timers = _hold(stage, step)
         stage.stack.steady.wait(within=HEALTHY_WITHIN[step.phase], error=InvariantNotUpheld, what="a healthy stack")
         load.workload.await_progress(within=seconds(30))
     except InvariantNotUpheld as error:
@@ -155,17 +152,36 @@ def _import_definitions(stage: Stage, release: Release) -> None:
             raise InvariantNotUpheld(f"the running cluster did not import {refused}. {IMPORTED_FIRST}")
 
 
-def _time_reaction(stage: Stage, step: RolloutStep) -> float:
-    """Return the seconds that the slowest timer needs to react to the mixed state after this step."""
-    deployed = get_change(stage).deployed.configuration
-    tested = get_change(stage).tested.configuration
-    timers = [MIN_HOLD, time_health_checks(deployed, tested)]
-    if step.phase == PROXIES:
-        timers.append(time_vrrp(deployed, tested))
-    if step.phase == BROKERS:
-        tick_times = {node.tick_time() for node in stage.cluster.nodes}
-        if len(tick_times) > 1:
-            # The broker with the shortest net_ticktime may take a peer that ticks less often for dead.
-            latest_detection = LATEST * min(tick_times)
-            timers.append(latest_detection)
-    return max(timers)
+def _hold(stage: Stage, step: RolloutStep) -> float:
+    """Watch the mixed state until the timers that govern the step have fired. Return the seconds that they need."""
+    applied_at = clock.now()
+    change = get_change(stage)
+    timers = time_step(step, change.deployed.configuration, change.tested.configuration)
+
+    next_check = timers.next_check
+    started = stage.timeline.last(EventKind.FAULT_HEALED)
+    if step.phase == BROKERS and started is not None:
+        next_check -= applied_at - started.at  # since its start, only the changed broker can have passed a check
+    needed = max(MIN_HOLD, next_check, timers.keepalived, _time_tick_mismatch(stage, step))
+    watch_for(min(needed, MAX_HOLD), "the timers of the mixed state")
+    if needed >= timers.server_state:
+        return needed
+
+    # A server whose new check has passed stays in service. One that fails may need further checks to leave it.
+    remaining = min(timers.server_state, MAX_HOLD) - (clock.now() - applied_at)
+    all_checks_pass = matches_in_time(
+        lambda: not any(balancer.list_failing() for balancer in stage.balancers),
+        bool,
+        what="the health checks to pass",
+        within=max(remaining, 0.0),
+        ignore=(HarnessError,),
+    )
+    return max(needed, round(clock.now() - applied_at)) if all_checks_pass else timers.server_state
+
+
+def _time_tick_mismatch(stage: Stage, step: RolloutStep) -> float:
+    """Return the seconds in which the broker with the shortest net_ticktime may take a slower peer for dead."""
+    if step.phase != BROKERS:
+        return 0.0
+    tick_times = {node.tick_time() for node in stage.cluster.nodes}
+    return LATEST * min(tick_times) if len(tick_times) > 1 else 0.0

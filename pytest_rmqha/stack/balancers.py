@@ -19,6 +19,8 @@ DISABLED_STATES = ("MAINT", "DRAIN")
 """These states come from ``disabled`` and ``weight 0`` in haproxy.cfg; the harness never sets them."""
 CHECK_PENDING = "INI"
 """HAProxy reports this check status until a server's first health check has finished."""
+CHECK_PASSED = ("L4OK", "L6OK", "L7OK", "L7OKC", "PROCOK")
+"""The check statuses of success (HAProxy management guide, 9.1)."""
 DISCARD_PORT = 9
 
 # Prints "PID (PROGRAM) STATE PARENT ..." for each process, and tolerates those that exit meanwhile.
@@ -158,6 +160,12 @@ class Balancer(HostedMember):
         if not pending:
             return frozenset()
         return frozenset(pending & self.in_service().keys())
+
+    def list_failing(self) -> frozenset[str]:
+        """Return the servers in service that have a health check, and have not passed the latest one."""
+        checks: Mapping[str, str] = self._read_page(self.page.checks, {})
+        failing = {server for server, check in checks.items() if check and check not in CHECK_PASSED}
+        return frozenset(failing & self.in_service().keys())
 
     def list_changing(self) -> frozenset[str]:
         """Return the servers that are on their way up or down, except for those of other services."""

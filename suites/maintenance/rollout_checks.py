@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.rollout.applying import MAX_HOLD, StepResult
+from pytest_rmqha.rollout.applying import StepResult
 from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.rollout.state import StateComparison, StateDifference
 from pytest_rmqha.rollout.step_checks import (
@@ -18,6 +18,7 @@ from pytest_rmqha.rollout.step_checks import (
     to_runbook,
 )
 from pytest_rmqha.rollout.steps import BROKERS, PROXIES
+from pytest_rmqha.rollout.timers import MAX_HOLD
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,

@@ -146,12 +146,14 @@ def _build_group(tests: list[CollectedTest], keys: tuple[GroupKey, ...]) -> Expe
 
 
 def estimate_from_options(marks: Marks, inputs: Inputs) -> Estimate | None:
-    """Return the duration of a campaign or an upgrade, or None for a test whose duration the options do not decide."""
+    """Return the duration of a campaign, an upgrade or a rollout. Return None if the options do not decide it."""
     minutes = inputs.settings.campaign or inputs.settings.shrink
     if marks.schedule_option and minutes:
         return Estimate(60 * minutes, REQUESTED)
     if marks.has(Trait.REHEARSAL) and inputs.upgrade_seconds:
         return Estimate(sum(inputs.upgrade_seconds.values()), FROM_STEPS)
+    if "rollout" in marks.requires and inputs.deployed.rollout_seconds:
+        return Estimate(inputs.deployed.rollout_seconds, FROM_STEPS)
     return None
 
 

@@ -12,8 +12,9 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.importers.compose.selection.files import read_project
 from pytest_rmqha.importers.compose.topology_file import from_compose
 from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.rollout.duration import estimate_rollout
 from pytest_rmqha.rollout.steps import list_obstacles, plan_start, plan_steps
-from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
+from pytest_rmqha.rollout.timers import time_health_checks, time_step, time_vrrp
 from tests.support.inputs.configurations import read_configuration
 
 REFERENCE = shipped.compose_folder() / "reference"
@@ -159,3 +160,56 @@ def test_the_longer_timers_of_the_two_configurations_count(edited):
 
 def test_haproxys_defaults_apply_and_a_stack_without_keepalived_has_no_vrrp_timer(project):
     assert (time_health_checks(project()), time_vrrp(project())) == (8, 0)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "old", "new", "next_check", "keepalived"),
+    [
+        ("haproxy.cfg", "timeout client 3m", "timeout client 4m", 0, 0),
+        ("haproxy.cfg", "maxconn 8000", "maxconn 9000", 0, 0),
+        ("haproxy.cfg", "frontend amqp", "# clients\nfrontend amqp", 0, 0),
+        ("lb2/keepalived.conf", "vrrp_instance", "# the VIP\nvrrp_instance", 0, 0),
+        ("topology.json", '"priority": 1', '"priority": 2', 0, 0),
+        ("topology.json", '"users": [', '"users": [{"name": "new", "password_hash": "", "tags": ""},', 0, 0),
+        ("haproxy.cfg", "monitor-uri /alive", "monitor-uri /up", 0, 8),
+        ("lb2/keepalived.conf", "nopreempt", "preempt_delay 60", 0, 68),
+        ("haproxy.cfg", "connect port 5672", "connect port 5673", 4, 8),
+        ("haproxy.cfg", "timeout check 2s", "timeout check 9s", 11, 8),
+        ("haproxy.cfg", "maxconn 8000", "maxconn 8000\n    unknown-keyword 1", 4, 8),
+        ("definitions.json", '"read": ".*"', '"read": "^$"', 4, 8),
+        ("check_haproxy.sh", "/alive", "/up", 4, 8),
+        ("rabbitmq.conf", "heartbeat = 20", "heartbeat = 30", 4, 0),
+    ],
+)
+def test_step_awaits_only_the_timers_that_govern_its_change(edited, pattern, old, new, next_check, keepalived):
+    deployed, tested = edited(), edited(pattern, old, new)
+
+    timers = time_step(plan_steps(deployed, tested)[0], deployed, tested)
+
+    assert (timers.next_check, timers.keepalived) == (next_check, keepalived)
+    assert time_step(plan_steps(tested, deployed)[0], tested, deployed) == timers
+
+
+def test_slow_check_of_an_unchanged_backend_is_not_awaited(project):
+    slow = HAPROXY + "listen management\n  bind :15672\n  server mq1 mq1:15672 check inter 30s\n"
+    deployed = project(*IN_A_FOLDER, haproxy=slow)
+    tested = project(*IN_A_FOLDER, haproxy=slow.replace("5672 check\n", "5672 check inter 3s\n"))
+
+    (step,) = plan_steps(deployed, tested)
+
+    assert time_step(step, deployed, tested).next_check == 6
+
+
+def test_estimate_follows_the_steps_and_their_timers(edited):
+    deployed = edited()
+    changes = [
+        ("definitions.json", '"priority": 1', '"priority": 2'),
+        ("haproxy.cfg", "maxconn 8000", "maxconn 9000"),
+        ("haproxy.cfg", "inter 1s", "inter 10s"),
+        ("rabbitmq.conf", "heartbeat = 20", "heartbeat = 30"),
+        ("advanced.config", "net_ticktime, 8", "net_ticktime, 9"),
+    ]
+
+    estimates = [estimate_rollout(deployed, edited(*change)) for change in changes]
+
+    assert estimates == sorted(set(estimates))

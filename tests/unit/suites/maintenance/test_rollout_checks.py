@@ -166,7 +166,7 @@ def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monk
         "pytest_rmqha.backends.containers.members.member_files.copy_files",
         lambda _stack, only: actions.append(f"copy {only[0]}"),
     )
-    monkeypatch.setattr("pytest_rmqha.rollout.applying._time_reaction", lambda *_: 0.0)
+    monkeypatch.setattr("pytest_rmqha.rollout.applying._hold", lambda *_: 0.0)
     monkeypatch.setattr(experiment, "read_state", Mock())
     stage = make_stage(world, rollout=Rollout(stack, old, old, {}, {}))
     world.containers.states["lb1"] = state

@@ -1,0 +1,132 @@
+"""Works out which timers of the proxies govern what a step changes. A line that is not known here reaches them all."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config, get_member, is_drop_in
+from pytest_rmqha.formats.definitions.definitions import read_definitions
+from pytest_rmqha.formats.haproxy.parser import PROXIES as PROXY_KINDS
+from pytest_rmqha.formats.haproxy.parser import Section, read_balancer_sections
+from pytest_rmqha.formats.keepalived.parser import read
+from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, RolloutStep
+
+CLIENT_KEYWORDS = (
+    ("balance",),
+    ("description",),
+    ("log",),
+    ("log-format",),
+    ("maxconn",),
+    ("retries",),
+    ("option", "clitcpka"),
+    ("option", "dontlognull"),
+    ("option", "redispatch"),
+    ("option", "srvtcpka"),
+    ("option", "tcpka"),
+    ("option", "tcplog"),
+    ("timeout", "client"),
+    ("timeout", "client-fin"),
+    ("timeout", "queue"),
+    ("timeout", "server"),
+    ("timeout", "server-fin"),
+    ("timeout", "tunnel"),
+)
+"""The lines of haproxy.cfg that concern only the connections of clients, and the log."""
+ROUTING_SECTIONS = ("exchanges", "queues", "bindings", "policies")
+"""A check that logs in depends on every section of the definitions but these."""
+
+_Lines = list[Sequence[str]]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Reach:
+    """What may react to a step after a delay."""
+
+    backends: frozenset[str] = frozenset()
+    """The backends whose health checks may get another result."""
+    has_tracked_checks: bool = False
+    """Whether keepalived's checks may."""
+    has_election: bool = False
+    """Whether the balancers may elect another holder of a VIP, although those checks pass."""
+
+
+def find_reach(step: RolloutStep, old: Configuration, new: Configuration) -> Reach:
+    """Return the reach of a step between the two releases. It is the same in both directions."""
+    all_backends = _list_backends([*old.balancers.values(), *new.balancers.values()])
+    if step.phase == BROKERS:
+        return Reach(backends=all_backends)
+    if step.phase == DEFINITIONS:
+        return Reach(backends=all_backends, has_tracked_checks=True) if _alters_logins(old, new) else Reach()
+
+    before = old.members[step.member]
+    after = new.members[step.member]
+    if not step.reloads or _changes_other_files(step, before, after):
+        return Reach(backends=all_backends, has_tracked_checks=True, has_election=True)
+
+    has_election = _list_keepalived_statements(before) != _list_keepalived_statements(after)
+    old_sections = _describe_sections(before)
+    new_sections = _describe_sections(after)
+    changed = {key for key in old_sections | new_sections if old_sections.get(key) != new_sections.get(key)}
+    if all(kind in PROXY_KINDS for kind, _name in changed):
+        backends = all_backends.intersection(name for _kind, name in changed)
+    else:
+        backends = all_backends
+    return Reach(backends=backends, has_tracked_checks=has_election or bool(changed), has_election=has_election)
+
+
+def _read_sections(balancer: Sequence[ConfigFile]) -> list[Section]:
+    return read_balancer_sections(balancer, get_member(balancer).environment)
+
+
+def _list_backends(balancers: Iterable[Sequence[ConfigFile]]) -> frozenset[str]:
+    names: set[str] = set()
+    for balancer in balancers:
+        names.update(section.name for section in _read_sections(balancer) if section.is_backend)
+    return frozenset(names)
+
+
+def _alters_logins(old: Configuration, new: Configuration) -> bool:
+    """Return whether the change does more than add to the users, the virtual hosts and their settings."""
+    return not _list_login_entries(old) <= _list_login_entries(new)
+
+
+def _list_login_entries(configuration: Configuration) -> set[str]:
+    entries: set[str] = set()
+    for file in configuration.definitions:
+        for section, objects in read_definitions(file).items():
+            if section not in ROUTING_SECTIONS:
+                entries.update(f"{section} {sorted(entry.items())}" for entry in objects)
+    return entries
+
+
+def _changes_other_files(step: RolloutStep, before: Sequence[ConfigFile], after: Sequence[ConfigFile]) -> bool:
+    """Return whether the step changes a script, a certificate or another file that is not parsed here."""
+    parsed: set[str] = set()
+    for balancer in (before, after):
+        parsed.update(file.target for file in read(balancer).files)
+        parsed.update(file.target for file in balancer if is_drop_in(file, "balancer"))
+        if haproxy_config := find_haproxy_config(balancer):
+            parsed.add(haproxy_config.target)
+    return not parsed.issuperset([*step.removed, *(file.target for file in step.files)])
+
+
+def _list_keepalived_statements(balancer: Sequence[ConfigFile]) -> _Lines:
+    loaded = read(balancer)
+    statements: _Lines = [(*statement.block, *statement.words) for statement in loaded.statements]
+    return statements + [(line.text,) for line in loaded.unparsed]
+
+
+def _describe_sections(balancer: Sequence[ConfigFile]) -> dict[tuple[str, str], _Lines]:
+    """Return the lines that a check may depend on, by kind and name of section. A proxy has those of its defaults."""
+    sections: dict[tuple[str, str], _Lines] = {}
+    for section in _read_sections(balancer):
+        if section.kind != "defaults":
+            lines = sections.setdefault((section.kind, section.name), [])
+            lines += [line.words for line in section.find_all() if line.words and not _concerns_clients(line.words)]
+    return sections
+
+
+def _concerns_clients(words: Sequence[str]) -> bool:
+    return any(tuple(words[: len(keyword)]) == keyword for keyword in CLIENT_KEYWORDS)

@@ -53,7 +53,7 @@ class Reach:
 
 
 def find_reach(step: RolloutStep, old: Configuration, new: Configuration) -> Reach:
-    """Return the reach of a step between the two releases. It is the same in both directions."""
+    """Return the reach of a step from the ``old`` release to the ``new`` one, which is also that of its rollback."""
     all_backends = _list_backends([*old.balancers.values(), *new.balancers.values()])
     if step.phase == BROKERS:
         return Reach(backends=all_backends)

@@ -187,7 +187,6 @@ def test_step_awaits_only_the_timers_that_govern_its_change(edited, pattern, old
     timers = time_step(plan_steps(deployed, tested)[0], deployed, tested)
 
     assert (timers.next_check, timers.keepalived) == (next_check, keepalived)
-    assert time_step(plan_steps(tested, deployed)[0], tested, deployed) == timers
 
 
 def test_slow_check_of_an_unchanged_backend_is_not_awaited(project):

@@ -70,7 +70,7 @@ def build_baseline(
         defects=tuple(dict.fromkeys(_count_hosts(occurrences, files))),
         size=count_stack(files, balancers),
         unlisted_routes=tuple(name for name in routes if name not in terms.bound_routes),
-        has_confirmations=bool(terms.confirmations),
+        has_confirmations=bool(terms.confirmations or terms.confirmed_losses),
         parts=tuple(sorted(list_parts(files, balancers))),
         members=tuple(_name_members(files)),
         longest_timer=_find_longest_timer(balancers),

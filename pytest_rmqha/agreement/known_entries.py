@@ -41,6 +41,7 @@ from pytest_rmqha.formats.yaml_models import (
 from pytest_rmqha.formats.yaml_reader import normalise_key
 from pytest_rmqha.model.findings.difference import CONFIRMED
 from pytest_rmqha.model.findings.known_failures import BOUND_ROUTES, MADE_FOR, Extent, FailureKey, KnownFailure
+from pytest_rmqha.model.findings.loss import LOSS
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 
 NUMBER = re.compile(r"[0-9]{1,15}(\.[0-9]+)?(e-[0-9]+)?")  # 50, 0.05 or 5.0e-05
@@ -260,8 +261,21 @@ class ConfirmationEntry(Section):
     owner: Owner = Field(description="who has checked them")
 
 
-KnownEntry = SizeEntry | CauseEntry | RoutesEntry | ConfirmationEntry | SingleEntry
-_KIND_BY_KEY = {MADE_FOR: SizeEntry, "cause": CauseEntry, BOUND_ROUTES: RoutesEntry, CONFIRMED: ConfirmationEntry}
+class LossEntry(Section):
+    """Something that a change is meant to take from the clients of the deployed files."""
+
+    loss: Text = Field(description="the loss, exactly as the answer names it")
+    expires: Day = Field(description=TERMS["expires"])
+
+
+KnownEntry = SizeEntry | CauseEntry | RoutesEntry | ConfirmationEntry | LossEntry | SingleEntry
+_KIND_BY_KEY = {
+    MADE_FOR: SizeEntry,
+    "cause": CauseEntry,
+    BOUND_ROUTES: RoutesEntry,
+    CONFIRMED: ConfirmationEntry,
+    LOSS: LossEntry,
+}
 _ALL_KEYS = {key for kind in get_args(KnownEntry) for key in kind.model_fields}
 
 
@@ -327,6 +341,7 @@ _TaggedEntry = Annotated[
     | Annotated[CauseEntry, Tag("CauseEntry")]
     | Annotated[RoutesEntry, Tag("RoutesEntry")]
     | Annotated[ConfirmationEntry, Tag("ConfirmationEntry")]
+    | Annotated[LossEntry, Tag("LossEntry")]
     | Annotated[SingleEntry, Tag("SingleEntry")],
     Discriminator(_choose_kind),
 ]

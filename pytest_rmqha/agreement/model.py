@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import date
 from typing import Annotated, Any
 
 from pydantic import AfterValidator, ConfigDict, Field
@@ -20,6 +21,7 @@ from pytest_rmqha.agreement.entries import (
 from pytest_rmqha.agreement.known_entries import (
     ConfirmationEntry,
     KnownEntries,
+    LossEntry,
     RoutesEntry,
     SizeEntry,
     list_known_failures,
@@ -81,6 +83,7 @@ class AgreementFile(Section):
         made_for = {}
         bound_routes = set()
         confirmations = {}
+        confirmed_losses: dict[str, date] = {}
         for entry in self.known_failures:
             if isinstance(entry, SizeEntry):
                 made_for = entry.made_for
@@ -88,6 +91,8 @@ class AgreementFile(Section):
                 bound_routes.update(entry.bound_routes)
             elif isinstance(entry, ConfirmationEntry):
                 confirmations.update(dict.fromkeys(entry.confirmed, entry.owner))
+            elif isinstance(entry, LossEntry):
+                confirmed_losses[entry.loss] = max(entry.expires, confirmed_losses.get(entry.loss, date.min))
 
         deviations = [entry.to_deviation() for entry in self.deviations if isinstance(entry, DeviationEntry)]
         defects = [entry.to_accepted_defect() for entry in self.deviations if isinstance(entry, DefectEntry)]
@@ -102,6 +107,7 @@ class AgreementFile(Section):
             made_for=made_for,
             bound_routes=frozenset(bound_routes),
             confirmations=confirmations,
+            confirmed_losses=confirmed_losses,
             accepted_defects=tuple(defects),
         )
 

@@ -75,6 +75,8 @@ class AgreementTerms:
     bound_routes: frozenset[str] = frozenset()
     confirmations: Mapping[str, str] = field(default_factory=dict)
     """Who has confirmed each assumption, by its name."""
+    confirmed_losses: Mapping[str, date] = field(default_factory=dict)
+    """The last day on which each loss is confirmed, by its subject."""
     accepted_defects: tuple[AcceptedDefect, ...] = ()
 
     def accept_defect(self, cause: str, subject: str, day: date) -> Acceptance:

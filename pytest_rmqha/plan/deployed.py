@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import date
 from functools import cached_property
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
+from pytest_rmqha.agreement.losses import confirm_losses, list_unused_confirmations
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.backends.common.files import load_configuration
@@ -45,6 +47,7 @@ ROLLOUT_NEEDS = ("majority", "all_disc")
 EVERYTHING = "everything"
 """Stands in for the name of the changed file if the deployed files cannot be read."""
 MAX_NAMED_FILES = 6
+UNKNOWN_LOSSES = "anything, because the deployed files cannot be read"
 _UNREADABLE = "The deployed files cannot be read, so they vouch for nothing"
 
 
@@ -64,6 +67,7 @@ class DeployedStack:
     settings: Settings
     tested: Configuration
     agreement: AgreementTerms
+    day: date
 
     @cached_property
     def _reading(self) -> Configuration | UserInputError | None:
@@ -150,8 +154,20 @@ class DeployedStack:
 
     @cached_property
     def losses(self) -> tuple[Loss, ...]:
-        """What the change takes from today's clients."""
-        return tuple(list_losses(*self.revisions)) if self.revisions else ()
+        """What the change takes from today's clients, with the agreement's confirmations."""
+        if self.settings.config_base is None:
+            return ()
+        losses = list_losses(*self.revisions) if self.revisions else [self._describe_unknown_losses()]
+        return confirm_losses(losses, self.agreement, self.day)
+
+    def _describe_unknown_losses(self) -> Loss:
+        text = f"The deployed files cannot be read, so nothing shows what clients lose: {self._reading}"
+        return Loss(subject=UNKNOWN_LOSSES, text=" ".join(clean(text).split()).removesuffix("."), is_certain=False)
+
+    @property
+    def unused_confirmations(self) -> tuple[str, ...]:
+        """The confirmed losses that the change does not have. Only the deployed files can show that."""
+        return list_unused_confirmations(self.losses, self.agreement) if self.files else ()
 
     @cached_property
     def revisions(self) -> tuple[Revision, Revision] | None:

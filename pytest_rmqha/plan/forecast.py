@@ -14,6 +14,7 @@ from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
 from pytest_rmqha.model.findings.finding import START, Finding, FindingKind, select_errors
 from pytest_rmqha.model.findings.known_failures import Baseline
+from pytest_rmqha.model.findings.loss import select_failing, select_unconfirmed
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.results.checks import to_check
@@ -168,6 +169,7 @@ class Forecast:
         settings = self.inputs.settings
         if not (settings.plan and settings.fail_on_new):
             return SAFE
-        if has_new(self.comparison):
+        losses = self.inputs.deployed.losses
+        if has_new(self.comparison) or select_failing(losses):
             return UNSAFE
-        return NO_VERDICT if self.baseline.unconfirmed else SAFE
+        return NO_VERDICT if self.baseline.unconfirmed or select_unconfirmed(losses) else SAFE

@@ -82,7 +82,7 @@ class Inputs:
 
     @cached_property
     def deployed(self) -> DeployedStack:
-        return DeployedStack(self.settings, self.files, self.agreement)
+        return DeployedStack(self.settings, self.files, self.agreement, self.day)
 
     @cached_property
     def gate_settings(self) -> Settings:

@@ -21,6 +21,7 @@ from pytest_rmqha.base.text.location import Location, format_locations
 from pytest_rmqha.importers.describe import Description
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.leads import Lead
+from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption, StoredAsMissingPart
@@ -744,6 +745,8 @@ class Manifest(StackIdentity):
     code_sha256: dict[str, str] | None = Field(None, description="Source file of the tests -> SHA-256")
     config_commit: Commit | None = None
     config_changes: list[FileChange] | None = Field(None, description="Differences from --rmq-config-base")
+    losses: list[Loss] = Field([], description="What the change takes from the clients of --rmq-config-base")
+    unused_confirmations: list[str] = Field([], description="The losses that the agreement confirms in vain")
     images_asked: dict[str, str] = Field({}, description="Role -> image tag, known before the stack starts")
     settled_on: StackIdentity | None = Field(None, description="With --rmq-resume, the stack of the earlier run")
 

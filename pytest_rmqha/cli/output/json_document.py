@@ -18,6 +18,7 @@ from pytest_rmqha.importers.describe import COLUMNS
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.finding import WARNING, Finding, FindingKind, select_errors
 from pytest_rmqha.model.findings.known_failures import Baseline
+from pytest_rmqha.model.findings.loss import Loss, format_confirmation
 from pytest_rmqha.model.findings.notes import CLIENT_LIMIT
 from pytest_rmqha.model.findings.stored_differences import store_assumption
 from pytest_rmqha.plan.forecast import Forecast
@@ -56,6 +57,7 @@ def format_document(
     if config is not None and result is not None:
         assessment = assess(result)
         document |= describe_result(assessment, config.stash[RUN].folder, get_command(config))
+        document |= _describe_losses(result.losses, result.unused_confirmations)
         if result.baseline:
             document |= _describe_comparison(assessment.known_failures, draft_run(assessment), result.baseline)
         has_failed_afterwards = exit_code != SAFE and assessment.exit_code == SAFE
@@ -97,8 +99,9 @@ def _describe_forecast(plan: Plan, forecast: Forecast) -> Document:
         "findings": [str(finding) for finding in inputs.static_findings],
         "defects": _describe_defects(forecast),
     }
+    document |= _describe_losses(inputs.deployed.losses, inputs.deployed.unused_confirmations)
     if inputs.compares_failures:
-        draft = format_draft(forecast.baseline, forecast.comparison)
+        draft = format_draft(forecast.baseline, forecast.comparison, inputs.deployed.losses)
         document |= _describe_comparison(forecast.comparison, draft, forecast.baseline)
     counts = count_findings(forecast.findings)
     return document | {
@@ -118,6 +121,13 @@ def _describe_comparison(items: Sequence[ComparedFailure], draft: str, baseline:
         "draft": draft,
         "queue_changes": [asdict(change) for change in baseline.queue_changes],
         "new_assumptions": [_describe_assumption(assumption) for assumption in baseline.new_assumptions],
+    }
+
+
+def _describe_losses(losses: Sequence[Loss], unused_confirmations: Sequence[str]) -> Document:
+    return {
+        "losses": [asdict(loss) | {"confirmation": format_confirmation(loss)} for loss in losses],
+        "unused_confirmations": unused_confirmations,
     }
 
 

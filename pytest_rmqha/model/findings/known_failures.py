@@ -165,7 +165,7 @@ class Baseline:
     new_assumptions: tuple[StoredAsAssumption, ...] = ()
     """What the copy assumes for the changed files, and not for the deployed ones, if those were named."""
     has_confirmations: bool = False
-    """Whether the list has an entry that confirms an assumption."""
+    """Whether the list has an entry that confirms an assumption or a loss."""
     parts: tuple[str, ...] = ()
     """All that a defect could have as its ``part``."""
     members: tuple[MemberNames, ...] = ()

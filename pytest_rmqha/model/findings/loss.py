@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import json
+from collections.abc import Iterable
 from dataclasses import dataclass
+
+LOSS = "loss"
+"""The key of the entry of ``known_failures`` that confirms one."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -41,4 +46,22 @@ class Loss:
     """The deployed line that grants it. There is none if a default does."""
     after: QuotedLine | None = None
     """The new line that takes it away. There is none if the deployed line was only removed."""
+    is_certain: bool = True
+    """False if the files cannot be compared. That leaves ``--fail-on-new`` undecided, and does not fail it."""
     is_confirmed: bool = False
+    expires: str = ""
+    """The last day of its confirmation, or of the one that the answer proposes, in ISO format."""
+
+
+def select_unconfirmed(losses: Iterable[Loss]) -> list[Loss]:
+    return [loss for loss in losses if not loss.is_confirmed]
+
+
+def select_failing(losses: Iterable[Loss]) -> list[Loss]:
+    """Return those that fail ``--fail-on-new``."""
+    return [loss for loss in select_unconfirmed(losses) if loss.is_certain]
+
+
+def format_confirmation(loss: Loss) -> str:
+    """Return the line of ``known_failures`` that confirms the loss. A JSON string is valid YAML."""
+    return f"  - {{{LOSS}: {json.dumps(loss.subject, ensure_ascii=False)}, expires: {loss.expires}}}"

@@ -18,6 +18,7 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.fix.patch.outside_files import advise_enclosing_folder
 from pytest_rmqha.model.findings.difference import group_differences
 from pytest_rmqha.model.findings.finding import Finding, FindingKind
+from pytest_rmqha.model.findings.loss import select_unconfirmed
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.queues.limit import MAX_QUEUES, describe_excess
@@ -25,12 +26,13 @@ from pytest_rmqha.plan.forecast import Forecast
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.plan import Plan
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.terminal.answer import format_answer, format_assumptions, format_queue_changes
+from pytest_rmqha.report.terminal.answer import format_answer, format_assumptions, format_losses, format_queue_changes
 from pytest_rmqha.report.terminal.summary import join_blocks
 from pytest_rmqha.report.wording.answer import answer_plan
 from pytest_rmqha.report.wording.assumptions import AssumptionList, describe_assumption, describe_assumptions
 from pytest_rmqha.report.wording.known_draft import draft_confirmations, format_draft
 from pytest_rmqha.report.wording.known_failures import format_items, state_result
+from pytest_rmqha.report.wording.losses import MAX_LOSSES, describe_losses
 from pytest_rmqha.report.wording.queue_changes import describe_queue_changes
 from pytest_rmqha.results.verdict.causes import Cause, group_by_cause
 from pytest_rmqha.rules.catalogue import ALL_RULES, RULES_BY_ID
@@ -128,27 +130,38 @@ def _format_inventions(inputs: Inputs) -> list[str]:
 
 def _format_comparison(forecast: Forecast) -> list[str]:
     """Return the comparison with the known failures, the draft and the result."""
+    deployed = forecast.inputs.deployed
+    is_judged = forecast.inputs.settings.fail_on_new
+    losses = describe_losses(ENGLISH, deployed.losses, deployed.unused_confirmations, is_judged=is_judged)
+    loss_lines = join_blocks([format_losses(listed, get_width()) for listed in losses])
     if not forecast.inputs.compares_failures:
-        return []
+        return ["", *loss_lines] if loss_lines else []
     items = forecast.comparison
     baseline = forecast.baseline
     lines = ["", *format_items(baseline, items, get_width())]
     lines += format_assumptions(describe_assumptions(ENGLISH, baseline.new_assumptions), get_width())
     lines += format_queue_changes(describe_queue_changes(ENGLISH, baseline.queue_changes), get_width())
+    if loss_lines:
+        lines += ["", *loss_lines, ""] if lines[-1] else [*loss_lines, ""]
     if draft := _format_draft(forecast):
         if lines[-1]:
             lines.append("")
         lines += [*draft, ""]
 
-    exit_code = forecast.exit_code if forecast.inputs.settings.fail_on_new else None
-    return lines + wrap(state_result(ENGLISH, items, exit_code, baseline.new_assumptions), get_width())
+    exit_code = forecast.exit_code if is_judged else None
+    result = state_result(ENGLISH, items, exit_code, baseline.new_assumptions, deployed.losses)
+    return lines + wrap(result, get_width())
 
 
 def _format_draft(forecast: Forecast) -> list[str]:
-    draft = format_draft(forecast.baseline, forecast.comparison).splitlines()
+    losses = forecast.inputs.deployed.losses
+    has_unprinted_losses = len(select_unconfirmed(losses)) > MAX_LOSSES
+    if not has_unprinted_losses and not format_draft(forecast.baseline, forecast.comparison):
+        return []
+    draft = format_draft(forecast.baseline, forecast.comparison, losses).splitlines()
     if len(draft) > MAX_DRAFT_LINES:
         return [*wrap(ENGLISH("known_long_draft", n=len(draft)), get_width()), "", f"  {APPEND_DRAFT}"]
-    return [*wrap(ENGLISH("known_draft"), get_width()), "", *draft] if draft else []
+    return [*wrap(ENGLISH("known_draft"), get_width()), "", *draft]
 
 
 def _format_need_of_disks(plan: Plan) -> list[str]:
@@ -163,8 +176,15 @@ def _format_need_of_disks(plan: Plan) -> list[str]:
 def format_short_answer(forecast: Forecast) -> list[str]:
     """Return a whole plan for the check of a pull request, with only what is new or repaired."""
     baseline = forecast.baseline
+    deployed = forecast.inputs.deployed
     answer = answer_plan(
-        ENGLISH, forecast.comparison, forecast.exit_code, baseline.queue_changes, baseline.new_assumptions
+        ENGLISH,
+        forecast.comparison,
+        forecast.exit_code,
+        baseline.queue_changes,
+        baseline.new_assumptions,
+        losses=deployed.losses,
+        unused_confirmations=deployed.unused_confirmations,
     )
     blocks = format_answer(answer, get_width())
     blocks.append(_format_draft(forecast))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
@@ -14,9 +14,11 @@ from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.text.short_paths import find_base
 from pytest_rmqha.model.findings.difference import Difference, group_differences
+from pytest_rmqha.model.findings.loss import Loss, format_confirmation
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.assumptions import describe_assumption
 from pytest_rmqha.report.wording.known_failures import list_new_assumptions
+from pytest_rmqha.report.wording.losses import describe_loss
 from pytest_rmqha.report.wording.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.report.wording.upgrade import format_finding
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
@@ -162,6 +164,8 @@ def build_annotations(assessment: Assessment, checkout: Checkout) -> list[Annota
         text = _format_text(groups[key])
         annotations.append(Annotation(level=key.level, title=title, text=text, file=key.file, line=key.line))
     annotations += dict.fromkeys(annotate_assumptions(list_new_assumptions(assessment.manifest), checkout.find))
+    is_judged = bool(assessment.manifest.setting("fail_on_new"))
+    annotations += annotate_losses(assessment.manifest.losses, checkout.find, is_judged=is_judged)
     annotations.sort(key=lambda annotation: list(AnnotationLevel).index(annotation.level))
 
     lines = list_untested_lines(ENGLISH, collect_untested(assessment.manifest), MOST_NAMES)
@@ -180,6 +184,25 @@ def annotate_assumptions(assumptions: Sequence[Difference], find_file: Callable[
             described = describe_assumption(ENGLISH, group, with_places=not file)
             text = f"{described.statement}\n{described.command}".rstrip()
             yield Annotation(level=level, title=title, text=text, file=file, line=(line or 1) if file else 0)
+
+
+def annotate_losses(
+    losses: Sequence[Loss], find_file: Callable[[str], str], *, is_judged: bool
+) -> Iterator[Annotation]:
+    """Yield an annotation for each loss, at its new line. A line of the deployed files is not in the checkout."""
+    for loss in losses:
+        described = describe_loss(ENGLISH, loss)
+        lines = [described.statement, *described.details]
+        level = AnnotationLevel.WARNING
+        if is_judged and not loss.is_confirmed:
+            level = AnnotationLevel.ERROR
+            lines += [ENGLISH("losses_advice"), format_confirmation(loss)]
+
+        title = "confirmed loss" if loss.is_confirmed else "loss"
+        annotation = Annotation(level=level, title=title, text="\n".join(lines))
+        if loss.after and (file := find_file(loss.after.path)):
+            annotation = replace(annotation, file=file, line=loss.after.line or 1)
+        yield annotation
 
 
 def _list_entries(assessment: Assessment, checkout: Checkout) -> Iterator[_Entry]:

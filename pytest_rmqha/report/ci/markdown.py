@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.model.findings.known_failures import Baseline
+from pytest_rmqha.model.findings.loss import select_failing
 from pytest_rmqha.report.ci.saved_plan import SavedPlan
 from pytest_rmqha.report.html.document import Document
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
@@ -17,6 +18,7 @@ from pytest_rmqha.report.wording.causes import CauseText
 from pytest_rmqha.report.wording.caveats import list_assumptions, list_note_lines, list_substitutions
 from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, is_partial
 from pytest_rmqha.report.wording.known_failures import StandingText, describe_groups, is_unconfirmed, select_details
+from pytest_rmqha.report.wording.losses import LossList, describe_losses, describe_run_losses
 from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
@@ -51,6 +53,8 @@ def format_markdown(doc: Document) -> str:
     paragraphs.append(f"## {doc.sign} RabbitMQ: {verdict}")
     paragraphs += [_escape(line) for line in format_final_lines(assessment)]
     paragraphs.append(doc.describe_counts())
+    if not manifest.baseline:
+        paragraphs += _format_losses(describe_run_losses(doc.words, manifest))
 
     if assessment.causes and not manifest.baseline:
         paragraphs += [f"### {doc.words('causes')}", *_format_causes(doc.words, doc.describe_causes())]
@@ -71,13 +75,23 @@ def format_markdown(doc: Document) -> str:
 def format_plan_markdown(words: Words, plan: SavedPlan) -> str:
     """Return the answer of a plan. One without known failures has every defect as new."""
     items = plan.list_compared()
-    answer = answer_plan(words, items, plan.exit_code, plan.queue_changes, plan.new_assumptions)
-    if plan.exit_code not in (SAFE, UNSAFE) and not is_unconfirmed(plan.exit_code, plan.new_assumptions):
+    answer = answer_plan(
+        words,
+        items,
+        plan.exit_code,
+        plan.queue_changes,
+        plan.new_assumptions,
+        losses=plan.losses,
+        unused_confirmations=plan.unused_confirmations,
+    )
+    if plan.exit_code not in (SAFE, UNSAFE) and not is_unconfirmed(plan.exit_code, plan.new_assumptions, plan.losses):
         messages = [*(error.message for error in plan.errors), *plan.obstacles]
         paragraphs = [f"## {answer.headline}", *map(_escape, messages), *_format_causes(words, answer.causes)]
     elif plan.known_failures is None:
-        answer = answer_plan(words, items, UNSAFE if items else SAFE)
-        paragraphs = [f"## {answer.headline}", *_format_causes(words, answer.causes), words("plan_only_files")]
+        exit_code = UNSAFE if items or select_failing(plan.losses) else SAFE
+        answer = answer_plan(words, items, exit_code, losses=plan.losses)
+        paragraphs = [f"## {answer.headline}", *_format_causes(words, answer.causes)]
+        paragraphs += [*_format_losses(describe_losses(words, plan.losses, is_judged=False)), words("plan_only_files")]
     else:
         paragraphs = [*_format_answer(words, answer), words("plan_only_files")]
         paragraphs += _format_draft(words, plan.draft, otherwise="jq -r .draft plan.json")
@@ -88,6 +102,7 @@ def format_plan_markdown(words: Words, plan: SavedPlan) -> str:
 def _format_answer(words: Words, answer: Answer) -> Iterator[str]:
     yield f"## {answer.headline}"
     yield from _format_causes(words, answer.causes)
+    yield from _format_losses(answer.losses)
     for listed in answer.assumptions:
         yield from _format_assumptions(listed)
     if answer.queue_changes:
@@ -95,6 +110,16 @@ def _format_answer(words: Words, answer: Answer) -> Iterator[str]:
         yield "\n".join(f"- {_format_code(text)}" for text in answer.queue_changes)
     yield from _format_groups(words, answer.to_remove)
     yield _escape(answer.result)
+
+
+def _format_losses(lists: Sequence[LossList]) -> Iterator[str]:
+    for listed in lists:
+        yield f"### {_escape(listed.heading)}"
+        yield "\n".join("- " + "<br>".join(map(_escape, [item.statement, *item.details])) for item in listed.items)
+        if listed.advice:
+            yield _escape(listed.advice)
+        if listed.confirmations:
+            yield _format_block(listed.confirmations, "yaml")
 
 
 def _format_assumptions(listed: AssumptionList) -> Iterator[str]:

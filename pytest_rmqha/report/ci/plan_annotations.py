@@ -10,7 +10,13 @@ from pytest_rmqha.model.findings.finding import ERROR, WARNING, FindingKind, des
 from pytest_rmqha.model.findings.known_failures import MADE_FOR
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.changes import CitedLine
-from pytest_rmqha.report.ci.annotations import Annotation, AnnotationLevel, Checkout, annotate_assumptions
+from pytest_rmqha.report.ci.annotations import (
+    Annotation,
+    AnnotationLevel,
+    Checkout,
+    annotate_assumptions,
+    annotate_losses,
+)
 from pytest_rmqha.report.ci.saved_plan import SavedFinding, SavedPlan
 from pytest_rmqha.report.locales.translator import ENGLISH
 
@@ -25,6 +31,7 @@ def build_plan_annotations(plan: SavedPlan, checkout: Checkout) -> list[Annotati
     findings = [finding for finding in (*plan.errors, *plan.defects) if not _is_known(finding)]
     annotations = list(_annotate_findings(findings, checkout))
     annotations += annotate_assumptions(plan.new_assumptions, checkout.make_relative)
+    annotations += annotate_losses(plan.losses, checkout.make_relative, is_judged=plan.exit_code != 0)
     if missing := [sanitise(item.message) for item in plan.known_failures or () if MADE_FOR in item.causes]:
         annotations.append(Annotation(AnnotationLevel.ERROR, ENGLISH("known_smaller"), "\n".join(missing)))
     has_error = any(annotation.level is AnnotationLevel.ERROR for annotation in annotations)

@@ -9,6 +9,7 @@ from pydantic import BaseModel, ValidationError
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.findings.known_failures import FailureKey
+from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing, find_cause
@@ -54,6 +55,8 @@ class SavedPlan(BaseModel):
     draft: str = ""
     queue_changes: tuple[QueueChange, ...] = ()
     new_assumptions: tuple[StoredAsAssumption, ...] = ()
+    losses: tuple[Loss, ...] = ()
+    unused_confirmations: tuple[str, ...] = ()
     verdict: None = None
     """Only a run has one. Its JSON must not be taken for a plan without defects."""
 

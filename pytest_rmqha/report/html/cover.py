@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.base.text.text_width import count_columns
+from pytest_rmqha.model.findings.loss import select_unconfirmed
 from pytest_rmqha.model.findings.notes import ASSUMPTION, CONDITION, KNOWN_RISK, LOSS_BY_DESIGN, Note
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.document import Document
@@ -115,6 +116,8 @@ def build_cover(doc: Document) -> Cover:
     warnings = warn_of_mirrors(doc.words, doc.assessment)
     if doc.assessment.is_change_unconfirmed:
         warnings = [*warnings, doc.words("cover_unconfirmed")]
+    if select_unconfirmed(doc.manifest.losses):
+        warnings = [*warnings, doc.words("cover_losses")]
     next_step = advise(doc.words, doc.assessment)
     client_rows = list_longer_waits(doc.words, doc.manifest)
     budget = LINES - sum(_count_lines(sentence) for sentence in (*sentences, *warnings, next_step))

@@ -20,6 +20,7 @@ from pytest_rmqha.report.wording.assumptions import describe_assumptions
 from pytest_rmqha.report.wording.at_risk import explain_at_risk, list_risk_rows
 from pytest_rmqha.report.wording.campaign import sum_coverage
 from pytest_rmqha.report.wording.caveats import list_assumptions, list_substitutions
+from pytest_rmqha.report.wording.losses import describe_run_losses
 from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.untested import translate_untested
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS
@@ -54,6 +55,7 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
         known_failures=known_failures,
         answer_run=answer_run,
         new_assumptions=describe_assumptions(doc.words, known_failures.list_new_assumptions(manifest)),
+        losses=describe_run_losses(doc.words, manifest),
         step_heads=STEP_HEADS,
         link=lambda name: quote_path((way_to_folder / name).as_posix()),
     )

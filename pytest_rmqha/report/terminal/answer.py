@@ -5,22 +5,34 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha.base.masking.words import sanitise
-from pytest_rmqha.base.text.text_layout import wrap
+from pytest_rmqha.base.text.text_layout import wrap, wrap_all
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.causes import format_cause
 from pytest_rmqha.report.wording.answer import Answer
 from pytest_rmqha.report.wording.assumptions import AssumptionList
 from pytest_rmqha.report.wording.known_failures import format_groups
+from pytest_rmqha.report.wording.losses import LossList
 
 
 def format_answer(answer: Answer, width: int) -> list[list[str]]:
     """Return the headline, each cause, what else changes, and the entries to remove, as blocks of lines."""
     blocks = [wrap(answer.headline, width)]
     blocks += [format_cause(number, cause, width) for number, cause in enumerate(answer.causes, 1)]
+    blocks += [format_losses(listed, width) for listed in answer.losses]
     blocks += [format_assumptions([listed], width) for listed in answer.assumptions]
     blocks.append(format_queue_changes(answer.queue_changes, width))
     blocks.append(format_groups(answer.to_remove, width))
     return blocks
+
+
+def format_losses(listed: LossList, width: int) -> list[str]:
+    lines = wrap(f"{listed.heading}:", width)
+    for item in listed.items:
+        lines += wrap(item.statement, width, first="  ", rest="  ")
+        lines += wrap_all(item.details, width, first="    ", rest="      ")
+    if listed.advice:
+        lines += wrap(listed.advice, width)
+    return [*lines, "", *listed.confirmations] if listed.confirmations else lines
 
 
 def format_assumptions(lists: Sequence[AssumptionList], width: int) -> list[str]:

@@ -24,7 +24,7 @@ from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.waits import Precision
 from pytest_rmqha.report.html.document import describe_counts
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.terminal.answer import format_answer, format_assumptions, format_queue_changes
+from pytest_rmqha.report.terminal.answer import format_answer, format_assumptions, format_losses, format_queue_changes
 from pytest_rmqha.report.terminal.causes import format_cause
 from pytest_rmqha.report.terminal.final_line import (
     describe_worst_cause,
@@ -43,6 +43,7 @@ from pytest_rmqha.report.wording.caveats import list_note_lines
 from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, is_partial
 from pytest_rmqha.report.wording.known_failures import format_items
 from pytest_rmqha.report.wording.load import list_load_rows
+from pytest_rmqha.report.wording.losses import describe_run_losses
 from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.overview import NO_FIGURE, advise, list_fault_rows
 from pytest_rmqha.report.wording.queue_changes import describe_queue_changes
@@ -117,6 +118,7 @@ def format_summary(
     blocks.append(wrap_all(notes, width) + _format_commands(manifest))
     blocks += format_upgrade(assessment, width, verbose=verbose)
     blocks.append(_format_servers(manifest, width))
+    blocks += [format_losses(listed, width) for listed in describe_run_losses(ENGLISH, manifest)]
     blocks.append(_format_known_failures(assessment, document, width))
     blocks.append(_format_overview(assessment))
     blocks.append(_format_ending(assessment, document, width, has_advice=True))

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import MADE_FOR
+from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.queues.changes import QueueChange
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.report.wording.assumptions import AssumptionList, describe_assumptions
@@ -24,6 +25,7 @@ from pytest_rmqha.report.wording.known_failures import (
     state_answer,
     state_result,
 )
+from pytest_rmqha.report.wording.losses import LossList, describe_losses, describe_run_losses
 from pytest_rmqha.report.wording.queue_changes import describe_queue_changes
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing
 from pytest_rmqha.results.verdict.assessment import Assessment
@@ -39,6 +41,8 @@ class Answer:
     headline: str
     causes: list[CauseText]
     """What keeps the check from passing, worst first."""
+    losses: list[LossList]
+    """What the change takes from today's clients."""
     assumptions: list[AssumptionList]
     """What only the changed files assume."""
     queue_changes: list[str]
@@ -55,15 +59,19 @@ def answer_plan(
     exit_code: int,
     queue_changes: Sequence[QueueChange] = (),
     assumptions: Sequence[Difference] = (),
+    *,
+    losses: Sequence[Loss] = (),
+    unused_confirmations: Sequence[str] = (),
 ) -> Answer:
     worse = group_items(items).get(Standing.NEW, {})
     return Answer(
-        headline=words(f"plan_{name_answer(exit_code, assumptions)}"),
+        headline=words(f"plan_{name_answer(exit_code, items, assumptions, losses)}"),
         causes=[_describe_items(words, cause, its_items) for cause, its_items in worse.items()],
+        losses=describe_losses(words, losses, unused_confirmations),
         assumptions=describe_assumptions(words, assumptions),
         queue_changes=describe_queue_changes(words, queue_changes),
         to_remove=_list_to_remove(words, items),
-        result=state_result(words, items, exit_code, assumptions),
+        result=state_result(words, items, exit_code, assumptions, losses),
     )
 
 
@@ -96,10 +104,11 @@ def answer_run(words: Words, assessment: Assessment) -> Answer:
     return Answer(
         headline=state_answer(words, assessment),
         causes=texts,
+        losses=describe_run_losses(words, manifest),
         assumptions=describe_assumptions(words, list_new_assumptions(manifest)),
         queue_changes=describe_queue_changes(words, manifest.baseline.queue_changes if manifest.baseline else ()),
         to_remove=_list_to_remove(words, items),
-        result=state_result(words, items, exit_code, list_new_assumptions(manifest), listed=listed),
+        result=state_result(words, items, exit_code, list_new_assumptions(manifest), manifest.losses, listed=listed),
     )
 
 

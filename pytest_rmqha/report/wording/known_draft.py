@@ -23,6 +23,7 @@ from pytest_rmqha.model.findings.known_failures import (
     Extent,
     FailureKey,
 )
+from pytest_rmqha.model.findings.loss import Loss, format_confirmation, select_unconfirmed
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.assumptions import name_hosts
 from pytest_rmqha.report.wording.known_failures import find_title
@@ -42,7 +43,7 @@ class _IndentingDumper(yaml.SafeDumper):
         super().increase_indent(flow, indentless=False)
 
 
-def format_draft(baseline: Baseline, items: Sequence[ComparedFailure]) -> str:
+def format_draft(baseline: Baseline, items: Sequence[ComparedFailure], losses: Sequence[Loss] = ()) -> str:
     """Return the missing entries as YAML, or "". They continue the agreement's list, or begin one if it has none."""
     if any(defect.prevents_start for defect in baseline.defects):  # such files do not show what the stack has
         return ""
@@ -57,6 +58,7 @@ def format_draft(baseline: Baseline, items: Sequence[ComparedFailure]) -> str:
             comment += f" (replaces the earlier {MADE_FOR})"
         entries.insert(0, _format_entry(comment, {MADE_FOR: baseline.size}))
     entries += draft_confirmations(baseline.unconfirmed)
+    entries += [f"{format_confirmation(loss)}\n" for loss in select_unconfirmed(losses)]
     has_list = baseline.entries or baseline.made_for or baseline.has_confirmations
     if entries and not has_list:
         entries.insert(0, f"{KNOWN_FAILURES}:\n")
@@ -138,7 +140,7 @@ def _format_entry(comment: str, fields: Mapping[str, object]) -> str:
 
 def draft_run(assessment: Assessment) -> str:
     manifest = assessment.manifest
-    draft = format_draft(manifest.baseline, assessment.known_failures) if manifest.baseline else ""
+    draft = format_draft(manifest.baseline, assessment.known_failures, manifest.losses) if manifest.baseline else ""
     return f"# {ENGLISH('known_partial_draft')}\n{draft}" if draft and is_partial(manifest) else draft
 
 

@@ -9,7 +9,9 @@ from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.base.text.text_layout import wrap
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import MADE_FOR, NO_EXTENT, Baseline, Extent, KnownFailure
+from pytest_rmqha.model.findings.loss import Loss, select_failing, select_unconfirmed
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
+from pytest_rmqha.results.known.comparison import has_new
 from pytest_rmqha.results.known.entries import FAILING, NO_START, ComparedFailure, Standing
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.verdict.assessment import Assessment
@@ -160,6 +162,7 @@ def state_result(
     items: Sequence[ComparedFailure],
     exit_code: int | None,
     assumptions: Sequence[Difference] = (),
+    losses: Sequence[Loss] = (),
     *,
     listed: Mapping[Standing, int] | None = None,
 ) -> str:
@@ -176,17 +179,21 @@ def state_result(
         if heading in numbers or heading in ALWAYS_COUNTED:
             counts.append(words(f"count_standing_{heading}", n=numbers.get(heading, 0)))
     sentence = words("known_counts", counts=", ".join(counts))
+    if losses:
+        unconfirmed = len(select_unconfirmed(losses))
+        sentence += " " + words("loss_counts", unconfirmed=unconfirmed, confirmed=len(losses) - unconfirmed)
     if exit_code is None:
         return sentence
     meaning = {SAFE: "known_passes", UNSAFE: "known_fails"}.get(exit_code, "known_open")
-    if is_unconfirmed(exit_code, assumptions):
+    if is_unconfirmed(exit_code, assumptions, losses):
         meaning = "known_unconfirmed"
     return f"{sentence} {words(meaning)}"
 
 
-def is_unconfirmed(exit_code: int, assumptions: Sequence[Difference]) -> bool:
-    """Return whether ``--fail-on-new`` is undecided, and an assumption of the change is a reason."""
-    return exit_code == NO_VERDICT and any(assumption.is_blocking for assumption in assumptions)
+def is_unconfirmed(exit_code: int, assumptions: Sequence[Difference], losses: Sequence[Loss]) -> bool:
+    """Return whether ``--fail-on-new`` is undecided, and a missing confirmation is a reason."""
+    has_blocking = any(assumption.is_blocking for assumption in assumptions)
+    return exit_code == NO_VERDICT and (has_blocking or bool(select_unconfirmed(losses)))
 
 
 def list_new_assumptions(manifest: Manifest) -> tuple[Difference, ...]:
@@ -195,15 +202,21 @@ def list_new_assumptions(manifest: Manifest) -> tuple[Difference, ...]:
 
 def state_answer(words: Words, assessment: Assessment) -> str:
     """Return the answer to a pull request, whether or not the run was asked to exit with it."""
-    if assessment.manifest.refused:
+    manifest = assessment.manifest
+    if manifest.refused:
         return words("answer_refused")
-    return words(name_answer(assessment.exit_code_on_new, list_new_assumptions(assessment.manifest)))
+    exit_code = assessment.exit_code_on_new
+    return words(name_answer(exit_code, assessment.known_failures, list_new_assumptions(manifest), manifest.losses))
 
 
-def name_answer(exit_code: int, assumptions: Sequence[Difference] = ()) -> str:
+def name_answer(
+    exit_code: int, items: Sequence[ComparedFailure], assumptions: Sequence[Difference], losses: Sequence[Loss]
+) -> str:
     """Return the key of the answer's text."""
-    if is_unconfirmed(exit_code, assumptions):
+    if is_unconfirmed(exit_code, assumptions, losses):
         return "answer_unconfirmed"
+    if exit_code == UNSAFE and select_failing(losses) and not has_new(items):
+        return "answer_loss"
     return {SAFE: "answer_no_worse", UNSAFE: "answer_worse"}.get(exit_code, "answer_open")
 
 

@@ -16,6 +16,7 @@ from typing import Any
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import Baseline
+from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.results.model import (
     FORMAT,
@@ -32,7 +33,7 @@ from pytest_rmqha.results.runs.attempts import combine_attempts, omit_replaced
 from pytest_rmqha.results.runs.merge_gaps import MergedRuns, StackKey, get_record_stack, list_merged_runs
 
 ASKED_BY = "rmqha report merge"
-PER_RUN_FIELDS = ("unfinished", "shard", "baseline", "displaced", "scenarios", "left_out")
+PER_RUN_FIELDS = ("unfinished", "shard", "baseline", "losses", "displaced", "scenarios", "left_out")
 """A merge does not take these fields from its runs as they are."""
 SHARED_FIELDS = ("code_sha256", "images_asked", *identity.STACK_FIELDS, "settled_on")
 """A merge keeps the entries of these fields on which the runs agree."""
@@ -71,6 +72,7 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
         "outages": merge_outages(manifests),
         "displaced": displaced,
         "altered": list_altered(manifests),
+        "losses": _merge_losses(manifests),
     }
     baselines = [manifest.baseline for manifest in manifests if manifest.baseline]
     if len(baselines) == len(manifests):
@@ -93,6 +95,16 @@ def _merge_baselines(baselines: Sequence[Baseline]) -> Baseline:
         known = {(defect.rule, defect.subject, defect.is_proven) for defect in defects}
         defects += [new for new in baseline.defects if (new.rule, new.subject, new.is_proven) not in known]
     return replace(latest, new_assumptions=tuple(assumptions.values()), defects=tuple(defects))
+
+
+def _merge_losses(manifests: Sequence[Manifest]) -> list[Loss]:
+    """Return the losses that any run has found. A confirmation may have expired between two runs."""
+    losses: dict[str, Loss] = {}
+    for manifest in manifests:
+        for loss in manifest.losses:
+            if loss.subject not in losses or losses[loss.subject].is_confirmed:
+                losses[loss.subject] = loss
+    return list(losses.values())
 
 
 def _list_attempts(manifests: Sequence[Manifest]) -> list[ScenarioRecord]:

@@ -38,6 +38,8 @@ CONTROLLER_FIELDS = frozenset(
         "shard",
         "code_sha256",
         "config_changes",
+        "losses",
+        "unused_confirmations",
         "agreement",
         "baseline",
     }

@@ -11,6 +11,7 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.importers.describe import Description
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import Baseline
+from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.results import model
 from pytest_rmqha.results.model import Deselected, Manifest, Measured, Reason, ScenarioRecord, requires_profile
 
@@ -41,6 +42,8 @@ class Facts(TypedDict, total=False):
     code_sha256: dict[str, str]
     config_commit: dict[str, object]
     config_changes: list[model.FileChange]
+    losses: list[Loss]
+    unused_confirmations: list[str]
     images_asked: dict[str, str]
     settled_on: model.StackIdentity
     preflight: list[str]

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property
 
+from pytest_rmqha.model.findings.loss import select_failing, select_unconfirmed
 from pytest_rmqha.model.findings.notes import CONDITION, Note, merge_notes
 from pytest_rmqha.results.known.comparison import compare_run, find_standings, has_new
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
@@ -92,7 +93,7 @@ class Assessment:
         """Whether pytest must fail although all its tests have passed."""
         reasons = {item.why for item in self.open}
         if self.manifest.setting("fail_on_new"):
-            if has_new(self.known_failures) or self.is_change_unconfirmed:
+            if has_new(self.known_failures) or self.is_change_unconfirmed or select_unconfirmed(self.manifest.losses):
                 return True
             reasons.discard(OpenReason.UNCONFIRMED)  # the deployed files have vouched for these
         return not reasons <= SELECTED_BY_USER
@@ -205,14 +206,14 @@ def _choose_exit_code_on_new(
     manifest: Manifest, open_reasons: set[OpenReason], known_failures: Sequence[ComparedFailure]
 ) -> int:
     """Return the exit code if only a new defect or failure counts. Whatever else leaves the run open still does."""
-    if has_new(known_failures):
+    if has_new(known_failures) or select_failing(manifest.losses):
         return UNSAFE
 
     # The comparison decides these two: an entry may explain the one, and the deployed files may vouch for the other.
     reasons = open_reasons - {OpenReason.UNDECIDED, OpenReason.UNCONFIRMED}
     if any(item.standing is Standing.UNDECIDED for item in known_failures):
         reasons.add(OpenReason.UNDECIDED)
-    if manifest.baseline and manifest.baseline.unconfirmed:
+    if (manifest.baseline and manifest.baseline.unconfirmed) or select_unconfirmed(manifest.losses):
         reasons.add(OpenReason.UNCONFIRMED)
     return _choose_exit_code_without_failure(manifest, reasons)
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.rules.changes.revision import Revision
 
@@ -25,4 +26,5 @@ def list_losses(deployed: Revision, tested: Revision) -> list[Loss]:
 
 
 def _mask(loss: Loss) -> Loss:
-    return replace(loss, subject=clean(loss.subject), text=clean(loss.text), example=clean(loss.example))
+    subject = " ".join(escape(clean(loss.subject)).split())  # as the reader of an agreement spaces it
+    return replace(loss, subject=subject, text=clean(loss.text), example=clean(loss.example))

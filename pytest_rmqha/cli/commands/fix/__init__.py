@@ -105,7 +105,7 @@ def _fix(request: Request, scratch: Path) -> Ending:
     if request.settings.plan:
         plan = search.plan()
         lines = summary.format_plan(plan, workspace.originals, get_width())
-        drafts = draft_agreement(request, plan.decisions[-1].files_after if plan.decisions else workspace.files)
+        drafts = draft_agreement(request, workspace.files, plan.decisions)
         if decisions := drafts.format(get_width()):
             lines += ["", *decisions]
         print("\n".join([*lines, *describe_excess(request.files.queue_count)]))

@@ -56,7 +56,7 @@ def deliver(request: Request, workspace: Workspace, outcome: SearchResult, runne
     lines = summary.format_outcome(outcome, gate, workspace.originals, width)
     lines += _format_next_steps(request, workspace, outcome, is_written=is_written)
     lines.append("")
-    drafts = draft_agreement(request, outcome.decisions[-1].files_after if outcome.decisions else workspace.files)
+    drafts = draft_agreement(request, workspace.files, outcome.decisions)
     lines += drafts.format(width)
     conclusion = [*notes, _describe_result(request, outcome, result, is_written=is_written)]
     for text in conclusion:

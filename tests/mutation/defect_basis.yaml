@@ -226,6 +226,18 @@ haproxy.removed-keyword:
   source: HAProxy 1.6 to 2.7, the configuration parser
   note: A defect only if the image's tag states a version that refuses it.
 
+haproxy.check-lacks-proxy-header:
+  source: HAProxy 2.6 to 3.5, tcpcheck_eval_connect in src/tcpcheck.c and init_srv_check in src/check.c
+  note: Tried with HAProxy 2.6.12 and RabbitMQ 4.2.5. A check that awaits no reply passes.
+
+haproxy.check-mismatches-tls:
+  source: HAProxy 2.6 to 3.5, tcpcheck_eval_connect in src/tcpcheck.c and init_srv_check in src/check.c
+  note: Tried with HAProxy 2.6.12 and RabbitMQ 4.2.5. Only if the folder has the brokers' settings.
+
+haproxy.check-sends-proxy-header:
+  source: HAProxy 2.6 to 3.5, tcpcheck_eval_connect in src/tcpcheck.c
+  note: Tried with HAProxy 2.6.12 and RabbitMQ 4.2.5. Only for the management port.
+
 haproxy.sends-proxy-protocol:
   mutants: [R22a]
 

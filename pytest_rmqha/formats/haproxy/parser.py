@@ -67,6 +67,7 @@ _VARIABLE = re.compile(
 _ADDRESS_INDEX = {"bind": 1, "server": 2, "server-template": 3, "listen": 2, "frontend": 2}
 """The index of the word that is an address, by the first word of the line."""
 _OPTIONS_WITH_ADDRESS = ("addr", "source")
+_PROXY_OPTIONS = ("send-proxy", "send-proxy-v2", "send-proxy-v2-ssl", "send-proxy-v2-ssl-cn")
 _LEGACY_KEYWORDS: Mapping[str, tuple[str, ...]] = {
     "contimeout": ("timeout", "connect"),
     "clitimeout": ("timeout", "client"),
@@ -296,6 +297,11 @@ class BackendServer:
         """Return whether a dead host is marked DOWN. An agent that cannot be reached changes nothing."""
         has_own_check = self.find_last("check", "no-check") == "check"
         return has_own_check or "track" in self.options
+
+    @property
+    def sends_proxy(self) -> bool:
+        """Return whether the clients' traffic begins with the PROXY header."""
+        return any(self.find_last(option, f"no-{option}") == option for option in _PROXY_OPTIONS)
 
     @property
     def is_disabled(self) -> bool:

@@ -45,7 +45,6 @@ _ACCESS_RULE = re.compile(
     r"|redirect\b"
 )
 """Matches ``tcp-request connection reject if !office`` and ``http-request auth``."""
-_PROXY_OPTIONS = ("send-proxy", "send-proxy-v2", "send-proxy-v2-ssl", "send-proxy-v2-ssl-cn")
 
 
 def read_routes(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[PortRoute]:
@@ -176,12 +175,11 @@ def _describe_server(server: BackendServer, route: PortRoute) -> RouteServer:
     elif port_text[0] in "+-" and port_text[1:].isdecimal():  # an offset from the client's port
         port = route.port + int(port_text)
 
-    sends_proxy = any(server.find_last(option, f"no-{option}") == option for option in _PROXY_OPTIONS)
     return RouteServer(
         host=host,
         port=port,
         file=route.file,
         line=server.line,
         is_checked=server.is_checked,
-        sends_proxy=sends_proxy,
+        sends_proxy=server.sends_proxy,
     )

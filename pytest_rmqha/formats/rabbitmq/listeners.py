@@ -89,6 +89,15 @@ def management_ports(members: Iterable[Sequence[ConfigFile]]) -> tuple[int, ...]
     return tuple(sorted(ports))
 
 
+def tls_ports(members: Iterable[Sequence[ConfigFile]]) -> frozenset[int]:
+    """Return the AMQP and management ports that have TLS, given the files of each member."""
+    listeners = []
+    for files in members:
+        settings = read_settings(files)
+        listeners += _find_amqp_listeners(settings) + _find_management_listeners(settings)
+    return frozenset(listener.port for listener in listeners if listener.tls)
+
+
 def plugin_ports(members: Iterable[Sequence[ConfigFile]]) -> frozenset[int]:
     """Return the ports on which brokers may serve protocols other than AMQP and the management API."""
     configured_ports = []

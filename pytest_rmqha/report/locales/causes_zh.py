@@ -33,6 +33,10 @@ _ENDS_DIVISION = (
     "如果需要这种分担，请保留抢占，并在 known_failures 中列出此原因。"
 )
 
+_CHECK_AMQP_WITH_HEADER = (
+    "让健康检查使用节点的 AMQP 端口，并为其 connect 行添加 send-proxy；若没有该行，则为服务器添加 check-send-proxy。"
+)
+
 CAUSES_ZH: dict[str, tuple[str, str]] = {
     "files.unrendered-template": ("模板尚未渲染", "提供渲染后的文件。"),
     "files.byte-order-mark": ("文件以字节顺序标记开头", "将文件保存为不带 BOM 的 UTF-8。"),
@@ -96,7 +100,11 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "rabbitmq.heartbeat-misfit": ("心跳间隔过短，或相对于 HAProxy 的空闲超时过长", "将 heartbeat 设为 5 至 20 秒。"),
     "rabbitmq.expects-proxy-protocol": (
         "节点要求 PROXY 协议，但 HAProxy 并未发送",
-        "为 HAProxy 的 AMQP 后端服务器添加 send-proxy，或删除此行。",
+        (
+            "为 HAProxy 的 AMQP 后端服务器以及每个连接 AMQP 端口的 'tcp-check connect' 添加 send-proxy。"
+            "通过 port 或 addr 选项检查该端口的服务器还需要 check-send-proxy。"
+            "或者删除此行，并删除针对该端口的所有 send-proxy。"
+        ),
     ),
     "rabbitmq.force-boot": ("强制启动可能丢弃较新的数据", "仅在其他节点永久丢失时手动强制启动。"),
     "rabbitmq.peer-discovery": (
@@ -172,7 +180,27 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "haproxy.wrong-amqp-port": ("HAProxy 将 AMQP 转发到错误的端口", "使用节点的 AMQP 端口。"),
     "haproxy.sends-proxy-protocol": (
         "HAProxy 向不接受 PROXY 协议的节点发送该协议",
-        "删除 send-proxy，或在节点上设置 proxy_protocol = true（此后节点会拒绝直接连接的客户端）。",
+        (
+            "从服务器及检查的 connect 行中删除 send-proxy 和 check-send-proxy。或在节点上设置 proxy_protocol = true。"
+            "此后节点会拒绝直接连接的客户端，对 AMQP 端口的检查也需要该协议头："
+            "在其 connect 行添加 send-proxy，若没有该行，则为服务器添加 check-send-proxy。"
+        ),
+    ),
+    "haproxy.check-lacks-proxy-header": (
+        "HAProxy 的健康检查缺少 PROXY 协议头，导致所有节点被标记为 DOWN",
+        "为检查中连接 AMQP 端口的 connect 行添加 send-proxy。若检查没有 connect 行，则为服务器添加 check-send-proxy。",
+    ),
+    "haproxy.check-sends-proxy-header": (
+        "HAProxy 的健康检查向不接受 PROXY 协议头的端口发送该协议头",
+        "从此 connect 行中删除 send-proxy 和 default。若检查没有 connect 行，则删除服务器的 check-send-proxy。",
+    ),
+    "haproxy.check-mismatches-tls": (
+        "HAProxy 的健康检查与节点端口在是否使用 TLS 上不一致",
+        (
+            "当且仅当端口使用 TLS 时，为检查的 connect 行添加 ssl。"
+            "若检查没有 connect 行，则为服务器添加 check-ssl 或 no-check-ssl。"
+            "使用 TLS 时，服务器还需要 ca-file 或 'verify none'。"
+        ),
     ),
     "haproxy.no-shutdown-sessions": (
         "客户端仍连接着已标记为不可用（DOWN）的节点",
@@ -594,8 +622,19 @@ FIX_VARIANTS_ZH: dict[tuple[str, Circumstance], str] = {
     ("haproxy.check-fails-during-election", remedies.ERLANG_TERMS): (
         "在每个节点上，添加与 rabbit 的列表并列的 {aten, [{poll_interval, 1000}]}。"
     ),
+    ("haproxy.closed-check-port", remedies.PROXY_PROTOCOL): _CHECK_AMQP_WITH_HEADER,
+    ("haproxy.checks-another-port", remedies.PROXY_PROTOCOL): _CHECK_AMQP_WITH_HEADER,
+    ("haproxy.connect-only-check", remedies.OWN_CONNECTION): (
+        "让健康检查使用 AMQP 协议：在后端中添加 'option tcp-check'、指定 AMQP 端口的 'tcp-check connect port PORT'、"
+        "'tcp-check send-binary 414d515000000901' 和 'tcp-check expect binary 01'。"
+        "若节点要求 PROXY 协议，则为 connect 行添加 send-proxy。"
+        "若该端口使用 TLS，则为该行添加 ssl，并为服务器添加 ca-file 或 'verify none'。"
+    ),
     ("haproxy.sends-proxy-protocol", remedies.ERLANG_TERMS): (
-        "删除 send-proxy，或在节点的 rabbit 列表中设置 {proxy_protocol, true}（此后节点会拒绝直接连接的客户端）。"
+        "从服务器及检查的 connect 行中删除 send-proxy 和 check-send-proxy。"
+        "或在节点的 rabbit 列表中设置 {proxy_protocol, true}。"
+        "此后节点会拒绝直接连接的客户端，对 AMQP 端口的检查也需要该协议头："
+        "在其 connect 行添加 send-proxy，若没有该行，则为服务器添加 check-send-proxy。"
     ),
     ("deployment.removed-variable", remedies.ERLANG_TERMS): "将该设置移到节点的 Erlang 项式中，并删除该环境变量。",
     ("keepalived.master-cancels-nopreempt", remedies.DIVIDED_VIPS): f"{_USE_BACKUP}{_ENDS_DIVISION}",

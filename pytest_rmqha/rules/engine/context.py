@@ -19,6 +19,7 @@ from pytest_rmqha.formats.config_file import (
 )
 from pytest_rmqha.formats.haproxy.amqp_listeners import AmqpListener, list_amqp_listeners
 from pytest_rmqha.formats.haproxy.binds import WILDCARD_HOSTS, binds_port, find_listener, is_open, read_binds
+from pytest_rmqha.formats.haproxy.check_connections import CheckConnection, list_check_connections
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits
 from pytest_rmqha.formats.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.formats.haproxy.parser import (
@@ -36,6 +37,7 @@ from pytest_rmqha.formats.haproxy.parser import (
 from pytest_rmqha.formats.keepalived.parser import LoadedFiles, ReadLine, Statement, parse_statements, read
 from pytest_rmqha.formats.keepalived.vrrp import Vrrp, VrrpInstance, normalise_address
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSettings, read_settings
+from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.rules.engine.stack_context import StackContext
 
 _NUMBER = re.compile(r"\d+(\.\d*)?")
@@ -179,6 +181,28 @@ class Context:
         return find_unrelated_servers(
             self.files, self.member.environment, stack.broker_hosts, ports, stack.non_amqp_ports
         )
+
+    @cached_property
+    def broker_checks(self) -> list[CheckConnection]:
+        """The connections that the health checks of HAProxy's AMQP servers make to a broker, or that they track."""
+        backends = [section for section in self.all_amqp_sections if not section.is_disabled]
+        servers = [server for backend in backends for server in backend.servers]
+        tracked_names = {server.value_of("track").rpartition("/")[0] for server in servers}
+        backends += [section for section in self.sections if section.is_backend and section.name in tracked_names]
+
+        connections = []
+        for backend in dict.fromkeys(backends):
+            for connection in list_check_connections(backend, self.sections):
+                if self._reaches_broker(connection, backend):
+                    connections.append(connection)
+        return connections
+
+    def _reaches_broker(self, connection: CheckConnection, backend: Section) -> bool:
+        if connection.host in self.stack.broker_hosts:
+            return True
+        is_own_host = connection.server.address.startswith(f"{connection.host}:")
+        is_unrelated = self.unrelated_servers.issuperset(backend.qualify_names(connection.server))
+        return is_own_host and not is_unrelated and not connection.host.startswith(LOOPBACK)
 
     def find_server(self, line: str) -> BackendServer | None:
         """Return the AMQP server that a normalised line declares."""

@@ -6,6 +6,7 @@ A broker's definitions only create what is missing: an import skips each queue a
 
 from __future__ import annotations
 
+from pytest_rmqha.formats.haproxy.check_connections import is_checked_like_traffic
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSettings, is_settings_file
 from pytest_rmqha.model import releases
 from pytest_rmqha.rules.engine.rule import Circumstance, Match
@@ -80,6 +81,21 @@ def _has_divided_vips(match: Match) -> bool:
     return divides_vips(match.context.stack)
 
 
+def _expects_proxy_protocol(match: Match) -> bool:
+    return match.context.stack.expects_proxy
+
+
+def _needs_connect_line(match: Match) -> bool:
+    """Return whether an AMQP header that a check sends without a further ``connect`` may not be answered."""
+    for connection in match.context.broker_checks:
+        lacks_tls = connection.port in match.context.stack.tls_ports and not connection.uses_tls
+        if lacks_tls or connection.connect or not is_checked_like_traffic(connection.server):
+            return True
+    return False
+
+
+PROXY_PROTOCOL = Circumstance("the brokers expect the PROXY protocol", _expects_proxy_protocol)
+OWN_CONNECTION = Circumstance("the check has a port of its own, or passes TLS through", _needs_connect_line)
 ERLANG_TERMS = Circumstance("the brokers are configured in Erlang terms", _uses_terms)
 NO_SIZE_HINT = Circumstance("the release is older than 3.10", _lacks_size_hint)
 NO_NODE_TYPES = Circumstance("the release is 4.3 or later", _lacks_node_types)

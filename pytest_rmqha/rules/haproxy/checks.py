@@ -68,6 +68,9 @@ _CHECK_ON_OTHER_PORT = (
 _FALL_OPTION = re.compile(r"\s(inter|fastinter|fall)\s+(\S+)")  # fall 3
 _RISE_OPTION = re.compile(r"\s(inter|downinter|rise)\s+(\S+)")  # rise 2
 _CHECK_PORT = re.compile(r"\bport\s+(\d+)")  # port 15672
+_CHECK_AMQP_WITH_HEADER = (
+    "Check the brokers' AMQP port, with send-proxy on the check's connect line, or else check-send-proxy on the server."
+)
 
 
 @rule(
@@ -104,6 +107,7 @@ def uses_a_closed_port(line: str, context: Context) -> bool:
     depends_on="whether another program answers there",
     message="no broker listens on this port",
     fix="Check the brokers' AMQP port.",
+    fix_variants={remedies.PROXY_PROTOCOL: _CHECK_AMQP_WITH_HEADER},
     example=Example(
         before=haproxy_cfg("tcp-check connect port 5673"),
         after=haproxy_cfg("tcp-check connect port 5672"),
@@ -162,6 +166,14 @@ def is_unchecked(line: str, context: Context) -> bool:
         "Make the check speak AMQP: add 'option tcp-check', 'tcp-check send-binary 414d515000000901' and 'tcp-check "
         "expect binary 01' to the backend."
     ),
+    fix_variants={
+        remedies.OWN_CONNECTION: (
+            "Make the check speak AMQP: add 'option tcp-check', 'tcp-check connect port PORT' with the AMQP port, "
+            "'tcp-check send-binary 414d515000000901' and 'tcp-check expect binary 01' to the backend. Add send-proxy "
+            "to the connect line if the brokers expect the PROXY protocol. If the port has TLS, add ssl to it, and "
+            "ca-file or 'verify none' to the servers."
+        ),
+    },
     edit=edits.check_amqp_reply,
     example=Example(
         before=haproxy_cfg(),
@@ -199,6 +211,7 @@ def _expects_a_reply(section: Section) -> bool:
     severity=Severity.OUTAGE,
     message="checks a port other than the AMQP port",
     fix="Check the brokers' AMQP port.",
+    fix_variants={remedies.PROXY_PROTOCOL: _CHECK_AMQP_WITH_HEADER},
     edit=edits.check_amqp_reply,
     example=Example(
         before=haproxy_cfg(server=f"{SERVER_LINE} port 4369"),

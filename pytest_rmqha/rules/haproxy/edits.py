@@ -7,6 +7,7 @@ import itertools
 import math
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.config_file import ConfigFile
@@ -25,6 +26,11 @@ from pytest_rmqha.formats.editing.lines import (
     replace_words,
 )
 from pytest_rmqha.formats.haproxy.binds import WILDCARD_HOSTS, list_bind_addresses
+from pytest_rmqha.formats.haproxy.check_connections import (
+    is_checked_like_traffic,
+    sends_proxy_in_check,
+    uses_tls_in_check,
+)
 from pytest_rmqha.formats.haproxy.check_logins import MEMBER_TAG, MEMBER_USER, WRITING_USER, CheckLogin, find_login
 from pytest_rmqha.formats.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.formats.haproxy.parser import (
@@ -58,6 +64,7 @@ FIRST_MONITOR_PORT = 8405
 CHECK_TIMEOUT = "2s"
 WRITING_CHECK = r".*\b(PUT|POST)\b"  # http-check send meth PUT
 WRITING_CHECK_TIMING = {"inter": "1s", "fall": "4"}
+_PROXY_OPTION = re.compile(r"\s+(?:check-)?send-proxy\S*")  # send-proxy-v2
 
 
 def _get_config(context: Context) -> ConfigFile:
@@ -174,8 +181,21 @@ def stop_sending_proxy(match: Match, files: Configuration) -> Iterator[Change]:
             raise NotEditable(f"{unread} was not read, and may make the brokers expect it")
     if any(broker.get_value("proxy_protocol") == "true" for broker in match.context.stack.brokers):
         raise NotEditable("some of the brokers do expect it")
+    # A check that still sent the header would get only the broker's refusal.
+    numbers = {match.number}
+    for section in _list_amqp_backends(match.context):
+        numbers.update(line.number for line in section.find_all() if _PROXY_OPTION.search(" ".join(line.words)))
+    for number in sorted(numbers):
+        _require_only_brokers(replace(match, number=number))
+        yield replace_words(_get_config(match.context), number, f"(?:{_PROXY_OPTION.pattern})+", "")
+
+
+@edit("Send the PROXY header in the health check too, because the brokers expect it.")
+def send_proxy_in_check(match: Match, _: Configuration) -> Iterator[Change]:
     _require_only_brokers(match)
-    yield replace_words(_get_config(match.context), match.number, r"\s+send-proxy\S*", "")
+    _section, line = _find_line(match)
+    option = "send-proxy" if line.words[1] == "connect" else "check-send-proxy"
+    yield append_words(_get_config(match.context), match.number, option)
 
 
 @edit(
@@ -237,30 +257,31 @@ def check_amqp_reply(match: Match, _: Configuration) -> Iterator[Change]:
     for section in _list_amqp_backends(match.context):
         has_reply = section.find_last("tcp-check", "expect") or section.find_last("option", "httpchk")
         if not has_reply:
-            yield add_to_section(_get_config(match.context), section, _draft_amqp_check(section))
+            yield add_to_section(_get_config(match.context), section, _draft_amqp_check(section, match.context))
 
 
-def _draft_amqp_check(section: Section) -> list[str]:
+def _draft_amqp_check(section: Section, context: Context) -> list[str]:
     lines = [] if section.find_last("option", "tcp-check") else ["option tcp-check"]
-    if section.find_last("tcp-check") or any(server.value_of("port") for server in section.servers):
-        lines.append(_draft_amqp_connect(section))
+    if section.find_last("tcp-check") or not all(is_checked_like_traffic(server) for server in section.servers):
+        lines.append(_draft_amqp_connect(section, context))
     else:  # the check connects as clients do
-        _require_plain_port(section)
+        _require_plain_port(section, context)
     return [*lines, *AMQP_HANDSHAKE]
 
 
-def _draft_amqp_connect(section: Section) -> str:
-    connect = f"tcp-check connect port {_require_plain_port(section)}"
-    options = [option for server in section.servers for option in server.options]
-    if any(option.startswith(("send-proxy", "check-send-proxy")) for option in options):
+def _draft_amqp_connect(section: Section, context: Context) -> str:
+    connect = f"tcp-check connect port {_require_plain_port(section, context)}"
+    if any(server.sends_proxy or sends_proxy_in_check(server) for server in section.servers):
         connect += " send-proxy"
     return connect
 
 
-def _require_plain_port(section: Section) -> str:
+def _require_plain_port(section: Section, context: Context) -> str:
     """Return the port that all servers have. Raise NotEditable if there is none, or if it may need TLS."""
     ports = {server.address.rpartition(":")[2] for server in section.servers}
-    uses_tls = AMQP_TLS_PORT in ports or any("ssl" in server.options for server in section.servers)
+    tls_ports = {AMQP_TLS_PORT, *map(str, context.stack.tls_ports)}
+    has_tls_option = any("ssl" in server.options or uses_tls_in_check(server) for server in section.servers)
+    uses_tls = has_tls_option or not ports.isdisjoint(tls_ports)
     if len(ports) != 1 or uses_tls:
         raise NotEditable(f"the servers of {section.name} use TLS, or different ports")
     return ports.pop()
@@ -296,7 +317,7 @@ def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
         r"Content-Type: application/json\r\nContent-Length: 11\r\n\r\n{\"value\":1}"
     )
     for section in backends:
-        changes, lines = _draft_request_step(config, section, management.port, request, statuses="20[14]")
+        changes, lines = _draft_request_step(match.context, section, management.port, request, statuses="20[14]")
         yield from changes
         if not section.find_last("timeout", "check"):  # otherwise the whole check must end within inter
             lines.append(f"timeout check {CHECK_TIMEOUT}")
@@ -335,7 +356,7 @@ def check_membership(match: Match, files: Configuration) -> Iterator[Change]:
         yield from append_entries(export, "users", [{"name": MEMBER_USER, "password": password, "tags": MEMBER_TAG}])
 
     request = rf"GET {management.prefix}/api/whoami HTTP/1.0\r\n{_draft_login(MEMBER_USER)}\r\n\r\n"
-    changes, lines = _draft_request_step(config, section, management.port, request, statuses="200")
+    changes, lines = _draft_request_step(match.context, section, management.port, request, statuses="200")
     yield from changes
     intervals = [parse_duration(server.value_of("inter")) or DEFAULT_INTER for server in section.servers]
     if not section.find_last("timeout", "check") and min(intervals) <= DEFAULT_INTER:
@@ -360,7 +381,7 @@ def _draft_login(user: str) -> str:
 
 
 def _draft_request_step(
-    config: ConfigFile, section: Section, port: int, request: str, *, statuses: str
+    context: Context, section: Section, port: int, request: str, *, statuses: str
 ) -> tuple[list[Change], list[str]]:
     """Add an HTTP request to the end of a section's check.
 
@@ -379,9 +400,9 @@ def _draft_request_step(
     changes: list[Change] = []
     lines = [] if section.find_last("option", "tcp-check") else ["option tcp-check"]
     if not steps:
-        lines += [_draft_amqp_connect(section), *AMQP_HANDSHAKE]
+        lines += [_draft_amqp_connect(section, context), *AMQP_HANDSHAKE]
     elif not section.find_last("tcp-check", "connect"):  # a check with several connections must begin with one
-        changes.append(insert_before(config, steps[0].number, [_draft_amqp_connect(section)]))
+        changes.append(insert_before(_get_config(context), steps[0].number, [_draft_amqp_connect(section, context)]))
     lines += [
         f"tcp-check connect port {port}",
         f'tcp-check send "{request}"',

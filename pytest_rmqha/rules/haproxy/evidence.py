@@ -51,12 +51,17 @@ def concerns_clients(match: Match) -> bool:
 
 def contradicts_broker_settings(match: Match) -> bool:
     """Return whether the line concerns the clients, and the folder has the settings of every broker."""
+    return has_broker_settings(match) and is_in_use(match)
+
+
+def has_broker_settings(match: Match) -> bool:
+    """Return whether the stack serves AMQP, and the folder has the settings of every broker."""
     if any(get_member(files).unread_settings for files in match.context.stack.members):
         return False
     for broker in match.context.stack.brokers:
         if all(file.is_generated for file in broker.files):
             return False
-    return concerns_clients(match)
+    return serves_amqp(match)
 
 
 def may_use_closed_port(match: Match) -> bool:

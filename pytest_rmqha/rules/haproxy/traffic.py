@@ -49,6 +49,11 @@ MAX_CONNECT_TIMEOUT = 10.0
 """Seconds. About 4 are enough to cover a lost packet (HAProxy manual, timeout connect)."""
 
 _SHUTDOWN_SESSIONS = r".*\bon-marked-down\s+shutdown-sessions\b"  # default-server on-marked-down shutdown-sessions
+_REMOVE_SEND_PROXY = "Remove send-proxy and check-send-proxy from the servers and from the check's connect lines."
+_AFTER_EXPECTING_PROXY = (
+    "They then refuse clients that connect directly, and a check of the AMQP port needs the header too: send-proxy on "
+    "its connect line, or else check-send-proxy on the server."
+)
 
 
 def _ends_within(heartbeat: float, match: Match) -> bool:
@@ -186,14 +191,11 @@ def misses_the_amqp_port(line: str, context: Context) -> bool:
     claims={Certainty.DEFECT: evidence.contradicts_broker_settings, Certainty.RISK: evidence.concerns_clients},
     depends_on="the brokers' settings, which are not among the files",
     message="sends the PROXY protocol, but not every broker expects it",
-    fix=(
-        "Remove send-proxy, or set proxy_protocol = true on the brokers, which then refuse clients that connect "
-        "directly."
-    ),
+    fix=(f"{_REMOVE_SEND_PROXY} Or set proxy_protocol = true on the brokers. {_AFTER_EXPECTING_PROXY}"),
     fix_variants={
         remedies.ERLANG_TERMS: (
-            "Remove send-proxy, or set {proxy_protocol, true} in the list of rabbit on the brokers, which then refuse "
-            "clients that connect directly."
+            f"{_REMOVE_SEND_PROXY} Or set {{proxy_protocol, true}} in the list of rabbit on the brokers. "
+            f"{_AFTER_EXPECTING_PROXY}"
         ),
     },
     edit=edits.stop_sending_proxy,

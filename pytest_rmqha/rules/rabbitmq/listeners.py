@@ -134,7 +134,11 @@ def _has_public_listener(context: Context, include_tls: bool) -> bool:
     severity=Severity.OUTAGE,
     claims={Certainty.DEFECT: gets_no_proxy_header},
     message="the broker expects the PROXY protocol, but not every balancer sends it",
-    fix="Add send-proxy to HAProxy's AMQP servers, or remove this line.",
+    fix=(
+        "Add send-proxy to HAProxy's AMQP servers, and also to each 'tcp-check connect' for the AMQP port. A server "
+        "that checks that port by its own port or addr needs check-send-proxy too. Or remove this line, and every "
+        "send-proxy for that port."
+    ),
     edit=edits.stop_expecting_proxy,
     example=Example(
         before=rabbitmq_conf("proxy_protocol = true"),

@@ -59,6 +59,7 @@ def test_the_reference_has_no_suspect(tmp_path: Path) -> None:
             "connections served",
             (
                 Replaced(CFG, f"default-server {PACE}", f"default-server send-proxy {PACE}", times=2),
+                Replaced(CFG, "connect port 5672", "connect port 5672 send-proxy"),
                 Replaced(CONF, "heartbeat = 20", "proxy_protocol = true"),
             ),
         ),

@@ -145,6 +145,13 @@ def select_names(pattern: str, names: AbstractSet[str]) -> AbstractSet[str] | No
         return None
 
 
+def has_timed_out(pattern: str) -> bool:
+    try:
+        return compile_pattern(pattern).has_timed_out
+    except ValueError:
+        return False
+
+
 def is_checked(pattern: str) -> bool:
     """Return whether a pattern can be read, and has not timed out so far."""
     try:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.base.problems import Problems
+from pytest_rmqha.base.user_patterns import UserPattern, compile_pattern
 from pytest_rmqha.deployment.deployment import Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.compose.candidate import Candidate, list_candidates, list_inactive, split_image
@@ -88,7 +89,7 @@ class ApplicationFile:
     services: Mapping[str, Service]
     judged: tuple[str, ...]
     """The services whose behaviour is checked: those with the label ``rmqha.role: app``."""
-    patterns: Mapping[tuple[str, str], re.Pattern[str]]
+    patterns: Mapping[tuple[str, str], UserPattern]
     """The patterns that find message ids in the output, by service and by "sent" or "received"."""
     names: Mapping[str, tuple[str, ...]]
     """The host names of each service."""
@@ -125,7 +126,7 @@ class _ApplicationReader:
         # These are keyed by replica.
         self.services: dict[str, Service] = {}
         self.host_names: dict[str, tuple[str, ...]] = {}
-        self.patterns: dict[tuple[str, str], re.Pattern[str]] = {}
+        self.patterns: dict[tuple[str, str], UserPattern] = {}
 
     def read(self) -> ApplicationFile:
         self._plan_replicas()
@@ -301,14 +302,14 @@ def _read_labels(name: str, body: Mapping[str, Any], problems: Problems) -> dict
     return labels
 
 
-def _compile_pattern(name: str, label: str, text: str) -> re.Pattern[str]:
+def _compile_pattern(name: str, label: str, text: str) -> UserPattern:
     what = f"label {label} of service {name}"
     expected = "a regular expression whose one group, if any, is the message id"
     try:
-        pattern = re.compile(text)
-    except re.error as error:
+        pattern = compile_pattern(text)
+    except ValueError as error:
         raise UserInputError(what, text, expected, f"correct it ({error})") from None
-    matches_empty_text = pattern.search("") is not None
+    matches_empty_text = pattern.search("")
     if pattern.groups > 1 or matches_empty_text:
         raise UserInputError(what, text, expected, "write other groups as (?:...), and require at least one character")
     return pattern

@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from pytest_rmqha.base.user_patterns import UserPattern
+
 
 @dataclass(frozen=True)
 class AllowedLog:
     """A log line that a scenario causes on purpose. The pattern is matched against the line and its annotation."""
 
-    pattern: re.Pattern[str]
+    pattern: re.Pattern[str] | UserPattern
     reason: str
 
 

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from pytest_rmqha.base.user_patterns import compile_pattern
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.execution.client_access import require_queue_type
@@ -119,8 +120,8 @@ def rmq_allows_log(pattern: str, *, reason: str) -> AllowedLog:
     if not isinstance(reason, str) or not reason.strip():
         raise UserInputError("reason", repr(reason), "a sentence", "explain why the log line is expected")
     try:
-        compiled = re.compile(pattern)
-    except re.error as error:
+        compiled = compile_pattern(pattern)
+    except ValueError as error:
         raise UserInputError("pattern", repr(pattern), "a regular expression", f"correct it: {error}") from None
     if compiled.search(""):
         raise UserInputError(

@@ -12,7 +12,7 @@ from typing import Any
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.deployment.origin import Files
+from pytest_rmqha.deployment.origin import Files, find_imported_definitions
 from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, get_member
 from pytest_rmqha.formats.findings import make_finding
 from pytest_rmqha.model.findings.finding import ERROR, WARNING, Finding, FindingKind
@@ -26,7 +26,7 @@ from pytest_rmqha.rules.engine.rule import Certainty, Match, Rule
 from pytest_rmqha.rules.engine.stack_context import TopologyFacts
 from pytest_rmqha.rules.engine.subjects import DEFINITIONS, name_entries, name_subject
 from pytest_rmqha.rules.engine.suspects import RulePass, find_matches, locate_match
-from pytest_rmqha.rules.preflight.consistency import list_unchecked
+from pytest_rmqha.rules.preflight.consistency import list_unchecked, list_unchecked_patterns
 
 
 def check_stack(
@@ -98,6 +98,11 @@ def check_member_files(
     for match in find_matches(WARNING_RULES, searched, _assume_mnesia(series), facts=facts):
         if match.supports(Certainty.WARNING) and not match.is_duplicate:
             findings.append(make_warning(match))
+
+    definitions = [imported] if imported else []
+    for files in brokers.values():
+        definitions += find_imported_definitions(files)
+    findings += list_unchecked_patterns(brokers, list(dict.fromkeys(definitions)))
     return list(dict.fromkeys(findings))
 
 

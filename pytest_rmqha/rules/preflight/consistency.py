@@ -6,10 +6,13 @@ A defect in the files is a diagnosis rule instead. ``diagnosis.stack_check`` rep
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
+from pytest_rmqha.base.user_patterns import SIMPLIFY, has_timed_out, select_names
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config, get_member
+from pytest_rmqha.formats.definitions.declared_queues import group_queue_names
+from pytest_rmqha.formats.definitions.definitions import Definitions, find_entry_line, iter_policies, read_definitions
 from pytest_rmqha.formats.findings import report_unchecked
 from pytest_rmqha.formats.haproxy.parser import read_sections
 from pytest_rmqha.formats.rabbitmq.broker_environment import find_unevaluated
@@ -45,6 +48,28 @@ def list_unchecked(brokers: Mapping[str, Files], balancers: Mapping[str, Files],
             findings += _check_conditions(haproxy)
         findings += check_vrrp(files, vip)
     return findings
+
+
+def list_unchecked_patterns(brokers: Mapping[str, Files], definitions: Sequence[ConfigFile]) -> Iterator[Finding]:
+    """Report the regular expressions that have timed out. Call this after the rules, which try them."""
+    problem = f"takes too long to match, so what it applies to is not checked; {SIMPLIFY}"
+    queue_names = group_queue_names(Definitions(tuple(definitions), default_queue_type=None))
+    for file in definitions:
+        for section, entry, policy in iter_policies(file):
+            pattern = str(policy.get("pattern", ""))
+            matching = select_names(pattern, queue_names.get(str(policy.get("vhost")), set()))
+            if matching is None and has_timed_out(pattern):
+                line = find_entry_line(file, section, entry, "pattern")
+                yield report_unchecked(file, line, f"the pattern of policy {policy.get('name')} {problem}")
+        for entry in read_definitions(file).get("permissions", []):
+            for right in ("configure", "write", "read"):
+                if has_timed_out(str(entry.get(right, ""))):
+                    line = find_entry_line(file, "permissions", entry, right)
+                    yield report_unchecked(file, line, f"the {right} permission of user {entry.get('user')} {problem}")
+    for files in brokers.values():
+        for setting in read_settings(files).with_prefix("default_"):
+            if setting.key.endswith(".pattern") and has_timed_out(setting.value):
+                yield report_unchecked(setting.file, setting.line, f"{setting.key} {problem}")
 
 
 def check_settings(broker: Files) -> Iterator[Finding]:

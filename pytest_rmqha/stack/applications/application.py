@@ -184,7 +184,7 @@ class Application:
 
         senders = [service for service, label in ledger.patterns if label == SENT]
         silent = find_silent_senders(self._observer, self.profile, senders) if is_working else []
-        if silent:
+        if silent and not ledger.timeout:
             why = (
                 f"{', '.join(silent)} published, but logged nothing that matches rmqha.sent within {LOGGED_WITHIN}. "
                 "Check the expression, and that the output is not buffered"
@@ -205,6 +205,8 @@ class Application:
         sent = ledger.count_sent()
         queued = await_arrival(self._observer, self.profile, sent, is_working=is_working)
         missing = ledger.find_missing(sent)
+        if ledger.timeout:
+            return report_unmeasured(str(ledger.timeout))
         late, unseen = explain_missing(missing, queued, is_working=is_working)
         queue_names = format_list(sorted(name for _, name in self.profile.queues))
         self.history = ledger.to_history(len(sent), queue_names, (self.began, now()), late, unseen)

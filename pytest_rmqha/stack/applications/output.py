@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.user_patterns import PatternTimeout, UserPattern
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.checkers.messages.delivery import APPLICATION_LOSS, nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
@@ -72,8 +73,9 @@ class OutputLedger:
     keys, and holds the number of matches.
     """
 
-    def __init__(self, patterns: Mapping[tuple[str, str], re.Pattern[str]]) -> None:
+    def __init__(self, patterns: Mapping[tuple[str, str], UserPattern]) -> None:
         self.patterns = patterns
+        self.timeout: PatternTimeout | None = None  # from then on, ids were missed
         self.counts: Counter[tuple[str, str]] = Counter()
         self._lock = threading.Lock()
         self._lines: dict[str, deque[str]] = defaultdict(lambda: deque(maxlen=KEPT_LINES))
@@ -104,9 +106,12 @@ class OutputLedger:
                 pattern = self.patterns.get((service, label))
                 if pattern is None:
                     continue
-                for match in pattern.finditer(line):
-                    group = match.lastindex or 0  # the whole match if the expression has no group
-                    identifier = match[group] or ""
+                try:
+                    identifiers = pattern.find_all(line)
+                except PatternTimeout as timeout:
+                    self.timeout = timeout
+                    continue
+                for identifier in identifiers:
                     self._record(service, label, identifier[:MAX_ID_LENGTH], at)
 
     def _record(self, service: str, label: str, identifier: str, at: float) -> None:

@@ -13,7 +13,12 @@ from pytest_rmqha.base.user_patterns import (
     match_name,
     select_names,
 )
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.model.findings.finding import UNCHECKED
 from pytest_rmqha.model.queues.queue import LossyQueues
+from pytest_rmqha.rules.engine.stack_check import check_configuration
+from tests.support.upgrades import define_policy, define_queue, write_cluster
 
 BACKTRACKS = "^(a|aa)+$"
 HARD_NAME = "a" * 80 + "!"
@@ -75,6 +80,17 @@ def test_time_in_which_the_thread_did_not_run_is_not_charged():
         return "answer"
 
     assert UserPattern("a")._run(match) == "answer"
+
+
+def test_policy_whose_pattern_times_out_is_named_as_not_checked(tmp_path):
+    policy = {**define_policy({"max-length": 5}), "pattern": BACKTRACKS}
+    write_cluster(tmp_path, queues=[define_queue(HARD_NAME)], policies=[policy])
+
+    findings = check_configuration(Configuration.of_deployment(load_deployment(tmp_path)), "4.3")
+
+    (unchecked,) = [finding for finding in findings if finding.severity == UNCHECKED]
+    assert f"the pattern of policy {policy['name']} takes too long" in unchecked.text
+    assert "definitions.unused-policy" not in {finding.rule for finding in findings}
 
 
 def test_agreement_whose_pattern_times_out_exempts_nothing_and_names_it():

@@ -5,13 +5,13 @@ from __future__ import annotations
 import contextlib
 import functools
 import math
-import re
 from collections import Counter as Tally
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
+from pytest_rmqha.base.user_patterns import compile_pattern
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.model.findings.verdict import Outcome
@@ -31,7 +31,10 @@ from pytest_rmqha.stack.applications.output import OutputLedger
 from pytest_rmqha.stack.applications.profile import Duty, Share
 
 ORDERS = ("vhost", "orders")
-LABELS = {("producer", "sent"): re.compile(r"^sent (\S+)"), ("consumer", "received"): re.compile(r"^received (\S+)")}
+LABELS = {
+    ("producer", "sent"): compile_pattern(r"^sent (\S+)"),
+    ("consumer", "received"): compile_pattern(r"^received (\S+)"),
+}
 
 
 class Simulation:
@@ -254,6 +257,16 @@ def test_lost_messages_fail_with_their_ids(running):
     with pytest.raises(InvariantNotUpheld, match=rf"2 of \d+ messages .* were lost, first m{first}, m{first + 1};"):
         running.application.assert_nothing_lost()
     assert running.application.loss.outcome is Outcome.BROKEN
+
+
+def test_loss_is_undecided_once_an_expression_has_timed_out(running):
+    running.ledger.patterns = LABELS | {("consumer", "received"): compile_pattern("(?:(?:a{999}){999}){999}")}
+    running.recover()
+
+    (verdict,) = running.application.check_messages()
+
+    assert verdict.outcome is Outcome.UNDECIDED
+    assert "not checked" in verdict.reason
 
 
 def test_a_backlog_is_awaited(running):

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 import tracemalloc
 
 import pytest
 
 from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.base.user_patterns import compile_pattern
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.stack.applications.output import (
     KEPT_LINES,
@@ -21,8 +21,8 @@ from pytest_rmqha.stack.applications.output import (
 
 def record(sent="", ledger=None, **received):
     """Log each character as an id."""
-    labels = {("producer", "sent"): re.compile(r"^sent (\S+)")}
-    ledger = ledger or OutputLedger(labels | {(name, "received"): re.compile(r"^got (\S+)") for name in received})
+    labels = {("producer", "sent"): compile_pattern(r"^sent (\S+)")}
+    ledger = ledger or OutputLedger(labels | {(name, "received"): compile_pattern(r"^got (\S+)") for name in received})
     for service, ids in {"producer": sent, **received}.items():
         for message_id in ids:
             ledger.add(service, f"{'sent' if service == 'producer' else 'got'} {message_id}", 0)

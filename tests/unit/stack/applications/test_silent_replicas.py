@@ -1,10 +1,10 @@
 """Replicas with credentials of their own must go on logging what they send, like a single service."""
 
-import re
 from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.base.user_patterns import compile_pattern
 from pytest_rmqha.stack.applications.activity import OWN_USER, PUBLISH
 from pytest_rmqha.stack.applications.arrival import find_silent_senders
 from pytest_rmqha.stack.applications.observer import ApplicationContainers, ApplicationObserver
@@ -15,7 +15,7 @@ from tests.support.doubles.fakes import FakeClock, World
 REPLICAS = ["api-1", "api-2"]
 SHARED_USER = f"{OWN_USER}orders"
 """The brokers see only this user, and cannot tell which replica publishes."""
-SENT_LINE = re.compile(r"sent (\S+)")  # sent order-1
+SENT_LINE = compile_pattern(r"sent (\S+)")  # sent order-1
 
 
 @pytest.fixture

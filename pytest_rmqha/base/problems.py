@@ -19,6 +19,9 @@ class Problems:
         self._errors: list[UserInputError] = []
         self._messages: set[str] = set()
 
+    def __bool__(self) -> bool:
+        return bool(self._errors)
+
     def add(self, error: UserInputError, *, decisive: bool = False) -> None:
         """Record a problem, unless one with the same message is known."""
         message = str(error)

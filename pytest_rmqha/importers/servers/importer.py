@@ -25,6 +25,7 @@ from pytest_rmqha.importers.kubernetes.search import explain_other_cluster
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import DEBIAN, FILE_NAME, StatedRole
 from pytest_rmqha.importers.refusals.templates import reject_templates
+from pytest_rmqha.importers.refusals.unreadable_lines import find_unreadable_lines
 from pytest_rmqha.importers.refusals.unsupported import ADVISED_BROKERS, explain_missing_brokers
 from pytest_rmqha.importers.servers.additions import (
     add_management_plugin,
@@ -73,9 +74,11 @@ def import_servers(source: Source) -> Deployment:
     reject_templates(layout)
 
     draft = None
+    members = None
     with problems.collecting():
         reject_archives(layout, ignored, notes)
-        members = _find_members(Members(layout, source.overrides, problems, notes, is_copy=source.is_copy))
+        members = Members(layout, source.overrides, problems, notes, is_copy=source.is_copy)
+        members = _find_members(members)
         if members.brokers:
             network = assign_addresses(members)
             draft = _build_deployment(members, network)
@@ -85,6 +88,8 @@ def import_servers(source: Source) -> Deployment:
                 for error in find_open_targets(members, network, draft):
                     problems.add(error)
 
+    if problems and members:
+        _reject_unreadable_lines(members)
     _raise_problems(problems, draft)
     assert draft is not None  # otherwise there was a problem
     return draft
@@ -113,6 +118,13 @@ def _find_members(members: Members) -> Members:
 def _add_members(members: Members) -> None:
     add_proxies(members)  # first, because their servers are a source of brokers
     add_brokers(members)
+
+
+def _reject_unreadable_lines(members: Members) -> None:
+    unreadable = Problems()
+    for error in find_unreadable_lines(broker.files for broker in members.brokers):
+        unreadable.add(error)
+    unreadable.raise_if_any()
 
 
 def _raise_problems(problems: Problems, draft: Deployment | None) -> None:

@@ -47,6 +47,12 @@ def is_template(file: ConfigFile) -> bool:
     return any(_TEMPLATE.search(line) for _, line in file.bare_lines)
 
 
+def name_pasted_character(line: str) -> str:
+    """Return the name of the first typographic character that a program would misread, or an empty string."""
+    pasted = _PASTED.search(line)
+    return f"{unicodedata.name(pasted[0]).lower()} (U+{ord(pasted[0]):04X})" if pasted else ""
+
+
 def _list_own_files(context: Context) -> list[ConfigFile]:
     """Return the member's files. The definitions that are imported after clustering belong to no member."""
     imported = [] if context.member.is_broker else context.definition_files
@@ -119,8 +125,7 @@ def find_byte_order_marks(context: Context) -> Iterator[Place]:
 def find_pasted_characters(context: Context) -> Iterator[Place]:
     for file in _select_files(context, ".conf", ".cfg", ".sh"):
         for number, line in file.bare_lines:
-            if pasted := _PASTED.search(line):
-                character = f"{unicodedata.name(pasted[0]).lower()} (U+{ord(pasted[0]):04X})"
+            if character := name_pasted_character(line):
                 detail = f"{character} is read as part of a word; replace it with its ASCII equivalent"
                 yield Place(file=file, number=number, text=line, detail=detail)
 

@@ -552,7 +552,7 @@ cases:
     files:
       rmqha.yaml: *version
       lb/etc/haproxy/haproxy.cfg: "defaults\n  mode tcp\n"
-      lb/etc/haproxy/services.d/amqp.cfg: *haproxy
+      lb/etc/haproxy/sites/amqp.cfg: *haproxy
 
   two-environments:
     brokers: [mq1, mq2]

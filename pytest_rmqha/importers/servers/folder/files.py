@@ -139,11 +139,13 @@ class HostFiles:
         self._folder = layout.listing.folder
         self._used = used
 
-    def select(self, role: str, hostname: str, variables: Mapping[str, str]) -> MemberFiles:
-        """Return the files that a "broker" or a "balancer" reads."""
+    def select(
+        self, role: str, hostname: str, variables: Mapping[str, str], fragments: Sequence[Path] = ()
+    ) -> MemberFiles:
+        """Return the files that a "broker" or a "balancer" reads. HAProxy is taken to load the ``fragments`` too."""
         short_name = strip_domain(hostname)
         environment = {"HOSTNAME": hostname, **variables}
-        if drop_ins := self._find_further_haproxy_files(variables):
+        if drop_ins := _place_among_drop_ins([*self._find_further_haproxy_files(variables), *fragments]):
             self._tree.add_layer(drop_ins)
         files = self._collect(role, short_name, environment)
 
@@ -156,8 +158,8 @@ class HostFiles:
         self._use_collected_accounts()
         return MemberFiles(_apply_moves(files, moved_files), short_name, environment=environment)
 
-    def _find_further_haproxy_files(self, variables: Mapping[str, str]) -> dict[str, Path]:
-        """Return the files that the package's options make HAProxy load, by their places among its drop-ins."""
+    def _find_further_haproxy_files(self, variables: Mapping[str, str]) -> list[Path]:
+        """Return the files that the package's options make HAProxy load."""
         words = [word for name in _HAPROXY_OPTIONS for word in variables.get(name, "").split()]
         paths: list[Path] = []
         for option, target in itertools.pairwise(words):
@@ -169,9 +171,7 @@ class HostFiles:
                 with suppress(ValueError):  # the name of the folder is too broad as a pattern
                     in_folder = self._tree.matching(f"{target.rstrip('/')}/*.cfg")
                     paths += [in_folder[name] for name in sorted(in_folder)]
-        # HAProxy loads a folder in the order of the names, and these files follow those that are there already.
-        folder = _HAPROXY_DROP_INS.removeprefix("/")
-        return {f"{folder}/zz-{number:03}-{path.stem}.cfg": path for number, path in enumerate(paths)}
+        return paths
 
     def _collect(self, role: str, host: str, environment: Mapping[str, str]) -> list[ConfigFile]:
         """Return the role's main files, and all that they refer to."""
@@ -263,6 +263,12 @@ class HostFiles:
             if file := self.read_system_file(target):
                 files.append(file)
         return files
+
+
+def _place_among_drop_ins(paths: Sequence[Path]) -> dict[str, Path]:
+    """Return the files by names that make HAProxy load them in this order, after those that are there already."""
+    folder = _HAPROXY_DROP_INS.removeprefix("/")
+    return {f"{folder}/zz-{number:03}-{path.stem}.cfg": path for number, path in enumerate(paths)}
 
 
 def _apply_moves(files: Sequence[ConfigFile], moved_files: Mapping[str, _MovedFile]) -> list[ConfigFile]:

@@ -31,7 +31,7 @@ from pytest_rmqha.importers.servers.folder.main_files import (
     KEEPALIVED_CONF,
     MAIN_FILES,
     NEEDED_PATH,
-    PROGRAMS,
+    PROGRAM_FOLDERS,
     MainFile,
     recognise_main_file,
 )
@@ -77,7 +77,7 @@ class Layout:
 
     def list_loose_files(self) -> dict[str, Path]:
         """Return the files that someone put here on purpose, unlike the rest of a copy of ``/etc``."""
-        program_folders = tuple(f"{etc}{program}/" for etc in self.etc_copies for program in PROGRAMS)
+        program_folders = tuple(f"{etc}{folder}/" for etc in self.etc_copies for folder in PROGRAM_FOLDERS)
         return {
             name: path
             for name, path in self.listing.files.items()

@@ -24,6 +24,8 @@ MAIN_FILES = {name: path for name, path in _STANDARD_PATHS.items() if name != "d
 BROKER_KINDS = frozenset({*BROKER_TARGETS, DROP_IN})
 PROXY_KINDS = frozenset({HAPROXY_CFG, KEEPALIVED_CONF, NGINX_CONF})
 PROGRAMS = ("rabbitmq", "haproxy", "keepalived", "nginx")
+PROGRAM_FOLDERS = (*PROGRAMS, *(f"kolla/{program}" for program in PROGRAMS))
+"""The programs' folders below ``/etc``. OpenStack Kolla keeps those of its containers in a folder of its own."""
 _KIND_BY_PROXY = {"haproxy": HAPROXY_CFG, "keepalived": KEEPALIVED_CONF}
 
 GENERIC_FOLDER = re.compile(
@@ -147,6 +149,8 @@ def _has_typical_content(path: Path, kind: str) -> bool:
 def _find_root(folders: Sequence[str]) -> str:
     """Return the folders above a main file, without those that are part of its path on the host."""
     root = list(folders)
+    if root[-3:-1] == ["etc", "kolla"]:
+        del root[-2]
     for standard_names in (PROGRAMS, ("etc",), ("local",), ("usr",)):  # lb1/usr/local/etc/haproxy, from its end
         if root and root[-1].lower() in standard_names:
             root.pop()

@@ -138,13 +138,13 @@ class Members:
         """Return the member's address in rmqha.yaml, or ""."""
         return choose_address(host.address for name, host in self.overrides.hosts.items() if member.is_called(name))
 
-    def create(self, name: str, role: str) -> DraftMember:
+    def create(self, name: str, role: str, fragments: Sequence[Path] = ()) -> DraftMember:
         """Return a new "broker" or "balancer" with its files, and with its address if its name reveals that."""
         tree = self.open_tree(name)
         stated_hostname = _read_hostname_file(tree) if name in self.host_folders else ""
         hostname = _make_valid_hostname(stated_hostname or name)
         variables = tree.read_haproxy_variables() if role == "balancer" else {}
-        files = tree.select(role, hostname, variables)
+        files = tree.select(role, hostname, variables, fragments)
         member = DraftMember(name=name, tree=tree, files=files, hostname=hostname, variables=variables)
         member.address = self._derive_address(member)
         return member

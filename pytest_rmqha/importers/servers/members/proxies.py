@@ -12,6 +12,7 @@ from pytest_rmqha.base.text.advice import (
 )
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import find_file
+from pytest_rmqha.formats.haproxy.parser import find_amqp_sections
 from pytest_rmqha.importers.common.listing import Listing, read_head
 from pytest_rmqha.importers.common.network import list_source_addresses
 from pytest_rmqha.importers.overrides import StatedRole, draft_roles
@@ -71,6 +72,8 @@ def _list_possible_hosts(members: Members) -> list[str]:
 def _read_proxy(members: Members, name: str) -> DraftMember | None:
     """Return the host's HAProxy if that has servers, or else its nginx if that forwards TCP."""
     proxy = members.create(name, "balancer")
+    if members.is_copy and not members.check_ignored(proxy):
+        proxy = _assume_fragments(members, proxy)
     if any(section.servers for section in proxy.sections):  # the package's own file serves nothing
         return proxy
 
@@ -91,6 +94,39 @@ def _read_proxy(members: Members, name: str) -> DraftMember | None:
     return DraftMember(name=name, tree=proxy.tree, files=nginx_files, hostname=proxy.hostname, address=proxy.address)
 
 
+def _assume_fragments(members: Members, proxy: DraftMember) -> DraftMember:
+    """Return the proxy with the files in a folder such as OpenStack Kolla's ``services.d``, if only they carry AMQP."""
+    main_file = find_file(proxy.files, HAPROXY_CFG)
+    if main_file is None or _serves_amqp(proxy):
+        return proxy
+
+    loaded = {file.origin for file in proxy.files}
+    fragments = {}
+    for name, path in sorted(members.layout.listing.files.items()):
+        is_in_drop_in_folder = path.parent.suffix == ".d" and path.parent.parent == main_file.origin.parent
+        if is_in_drop_in_folder and path not in loaded and _is_fragment(name, path):
+            fragments[name] = path
+    folders_with_servers = {path.parent for path in fragments.values() if _has_servers(path)}
+    if len(folders_with_servers) != 1:  # several may be alternatives
+        return proxy
+
+    used_before = set(members.used)
+    extended = members.create(proxy.name, "balancer", list(fragments.values()))
+    if not _serves_amqp(extended) and any(section.servers for section in proxy.sections):
+        members.used.intersection_update(used_before)
+        return proxy
+    patterns = dict.fromkeys(f"{Path(name).parent}/*.cfg" for name in fragments)
+    members.notes.assume(
+        f"HAProxy also loads {format_list(list(patterns))}, in the order of the names, because {main_file.shown_path} "
+        "leads to no broker. If it does not, move those files out of the folder."
+    )
+    return extended
+
+
+def _serves_amqp(proxy: DraftMember) -> bool:
+    return any(section.servers for section in find_amqp_sections(proxy.sections))
+
+
 def _mark_unused(members: Members, proxy: DraftMember) -> None:
     members.used.difference_update(file.origin for file in proxy.files)
 
@@ -98,12 +134,17 @@ def _mark_unused(members: Members, proxy: DraftMember) -> None:
 def _is_fragment_with_servers(name: str, path: Path, haproxy_folder: Path) -> bool:
     """Return whether a file such as ``services.d/amqp.cfg``, in or just below HAProxy's folder, declares servers."""
     is_nearby = haproxy_folder in (path.parent, path.parent.parent)
-    is_fragment = path.suffix == ".cfg" and path.name != HAPROXY_CFG
-    if not is_nearby or not is_fragment:
+    return is_nearby and _is_fragment(name, path) and _has_servers(path)
+
+
+def _is_fragment(name: str, path: Path) -> bool:
+    if path.suffix != ".cfg" or path.name == HAPROXY_CFG:
         return False
     parent_name = str(Path(name).parent).removesuffix(".d")  # is_backup would reject every folder named *.d
-    if is_backup(path.stem) or is_backup(parent_name):
-        return False
+    return not is_backup(path.stem) and not is_backup(parent_name)
+
+
+def _has_servers(path: Path) -> bool:
     return _HAPROXY_SERVER.search(read_head(path)) is not None
 
 

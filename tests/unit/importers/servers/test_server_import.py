@@ -390,11 +390,50 @@ def test_unread_haproxy_files_with_servers_are_named(tmp_path: Path, vip: dict[s
     folder = "lb/etc/haproxy"
     files = {"rabbitmq.conf": DISCOVERY, f"{folder}/haproxy.cfg": "defaults\n mode tcp\n", **vip}
 
-    with pytest.raises(UserInputError, match=rf"^[^\n]*{folder}/services\.d/mq\.cfg.*\n.*{folder}/conf\.d"):
-        write_and_load(tmp_path, {**files, f"{folder}/services.d/mq.cfg": make_haproxy()})
+    with pytest.raises(UserInputError, match=rf"^[^\n]*{folder}/sites/mq\.cfg.*\n.*{folder}/conf\.d"):
+        write_and_load(tmp_path, {**files, f"{folder}/sites/mq.cfg": make_haproxy()})
 
-    (tmp_path / folder / "services.d").rename(tmp_path / folder / "conf.d")
+    (tmp_path / folder / "sites").rename(tmp_path / folder / "conf.d")
     assert len(load_deployment(tmp_path).topology.balancers) == 1
+
+
+DATABASE = f"listen db\n bind :3306\n server db {NET}.90:3306\n"
+
+
+@pytest.mark.parametrize("folder", ["lb/etc/haproxy", "lb/etc/kolla/haproxy", "haproxy"])
+@pytest.mark.parametrize("main", ["defaults\n mode tcp\n", DATABASE])
+def test_only_folder_with_listeners_is_assumed_to_be_loaded(tmp_path: Path, folder: str, main: str) -> None:
+    fragments = {"mq.cfg": make_haproxy(), "web.cfg": "frontend web\n bind :80\n", "mq-backup.cfg": make_haproxy()}
+    files = {f"{folder}/services.d/{name}": text for name, text in fragments.items()}
+
+    deployment = write_and_load(tmp_path, {"rabbitmq.conf": DISCOVERY, f"{folder}/haproxy.cfg": main, **files})
+
+    (balancer,) = Configuration.of_deployment(deployment).balancers.values()
+    assert [file.origin.name for file in balancer] == ["haproxy.cfg", "mq.cfg", "web.cfg"]
+    assert f"HAProxy also loads {folder}/services.d/*.cfg" in str(deployment.differences)
+
+
+@pytest.mark.parametrize(("main", "fragment"), [(make_haproxy(), DATABASE), (make_haproxy(), make_haproxy())])
+def test_further_folder_is_not_loaded_if_the_main_file_has_the_brokers(tmp_path, main, fragment):
+    files = {"rabbitmq.conf": DISCOVERY, "haproxy/haproxy.cfg": main, "haproxy/services.d/a.cfg": fragment}
+
+    (balancer,) = Configuration.of_deployment(write_and_load(tmp_path, files)).balancers.values()
+
+    assert [file.name for file in balancer] == ["haproxy.cfg"]
+
+
+@pytest.mark.parametrize(
+    ("separator", "found"),
+    [("\u00a0 =\u00a0 ", "no-break space"), ("\u200b = ", "zero width"), (": ", "not a setting")],
+)
+def test_refusal_names_the_broken_line_of_the_node_list(tmp_path: Path, separator: str, found: str) -> None:
+    settings = separator.join(DISCOVERY.rsplit(" = ", 1))
+    last_line = len(settings.splitlines())
+
+    with pytest.raises(UserInputError, match=rf"rabbitmq\.conf:{last_line}: .*{found}") as caught:
+        write_and_load(tmp_path, {"rabbitmq.conf": settings, "haproxy.cfg": make_haproxy(), "hosts": HOSTS})
+
+    assert "haproxy.cfg" not in str(caught.value)
 
 
 def test_old_haproxy_files_do_not_make_a_proxy(tmp_path: Path) -> None:

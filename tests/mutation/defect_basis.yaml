@@ -264,6 +264,14 @@ haproxy.unchecked-server:
   source: HAProxy 2.6 manual, check
   note: The run stops at its start. An unchecked server always counts as available.
 
+haproxy.invalid-duration:
+  source: haproxy -c of HAProxy 2.6
+  note: It refuses 5S, 1.5s and -1. It refuses 5sec too, which is a risk, because old releases stop reading at the unit.
+
+haproxy.misspelt-keyword:
+  source: haproxy -c of HAProxy 2.6
+  note: It refuses Listen, lisen, option TCP-check, mode TCP, and a no-break space after a keyword.
+
 haproxy.undefined-backend:
   source: HAProxy 2.6, cfgparse.c
   note: It is refused as "unable to find required default_backend".

@@ -19,6 +19,7 @@ from typing import NamedTuple
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.comments import strip_haproxy_comment
 from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config
+from pytest_rmqha.formats.haproxy.spelling import correct_durations, correct_keyword
 
 _WORD = re.compile(
     r"""(?:
@@ -101,16 +102,21 @@ MAX_TEMPLATE_SERVERS = 10_000
 
 
 def split_words(line: str) -> list[str]:
-    """Split a line into words, removing quotes, escapes and the comment, and translating legacy keywords."""
+    """Split a line into words, removing quotes, escapes and the comment. Translate legacy keywords and slips."""
     return [word.replace(_PLAIN_DOLLAR, "$") for word in _tokenise(line)]
+
+
+def split_as_written(line: str) -> list[str]:
+    """Split a line into words, removing quotes, escapes and the comment."""
+    return [_SPECIAL_PART.sub(_unquote, word) for word in _WORD.findall(strip_haproxy_comment(line))]
 
 
 def _tokenise(line: str) -> tuple[str, ...]:
     """Split a line as ``split_words`` does, but keep the ``_PLAIN_DOLLAR`` placeholders."""
-    words = [_SPECIAL_PART.sub(_unquote, word) for word in _WORD.findall(strip_haproxy_comment(line))]
+    words = correct_keyword(split_as_written(line), is_indented=line[:1].isspace())
     if words and words[0] in _LEGACY_KEYWORDS:
-        return (*_LEGACY_KEYWORDS[words[0]], *words[1:])
-    return tuple(words)
+        words = [*_LEGACY_KEYWORDS[words[0]], *words[1:]]
+    return tuple(correct_durations(words))
 
 
 def get_word(words: Sequence[str], index: int) -> str:

@@ -1,9 +1,10 @@
-"""Finds the references and conditional blocks in haproxy.cfg that lack their counterpart."""
+"""Finds what HAProxy cannot parse in haproxy.cfg: missing counterparts, misspelt keywords and invalid durations."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from pytest_rmqha.formats.haproxy.parser import (
     Section,
@@ -11,10 +12,26 @@ from pytest_rmqha.formats.haproxy.parser import (
     get_word,
     iter_condition_depths,
     list_backend_rules,
+    parse_duration,
+    split_as_written,
 )
+from pytest_rmqha.formats.haproxy.spelling import correct_keyword, list_duration_indexes
 
 _LITERAL_NAME = re.compile(r"[\w.:-]+")
 """Matches ``brokers``, but not ``mq_%[dst_port]``, ``${BACKEND}`` or the numeric id ``#3``."""
+_SPACE_AT_KEYWORD = re.compile(r"[ \t]*+[\w.-]*+[\u00a0\u3000]")
+"""Matches the start of a line that has a no-break or an ideographic space before or after its first word."""
+_PLAIN_VALUE = re.compile(r"[-.]?\d[\w.,;]*")
+"""Matches ``5S`` and ``1.5s``, but no variable or placeholder."""
+_AFTER_UNIT = re.compile(r"\d+(?:us|[smhd]).+")
+"""Matches ``5sec`` and ``1m30s``."""
+
+
+class InvalidDuration(NamedTuple):
+    number: int
+    written: str
+    has_valid_start: bool
+    """Whether a number and a unit come first. An old HAProxy ignores the rest."""
 
 
 def list_certain_lines(sections: Sequence[Section]) -> list[SectionLine]:
@@ -35,6 +52,29 @@ def find_undefined_backends(sections: Sequence[Section]) -> Iterator[tuple[int, 
             name = words[1]
             if number in certain_numbers and _LITERAL_NAME.fullmatch(name) and name not in defined:
                 yield number, name
+
+
+def find_misspelt_keywords(sections: Sequence[Section]) -> Iterator[tuple[int, str]]:
+    """Yield the line and a description of each keyword that the parser has read as it is meant."""
+    for line in list_certain_lines(sections):
+        written = split_as_written(line.text)
+        meant = correct_keyword(written, is_indented=line.text[:1].isspace())
+        if _SPACE_AT_KEYWORD.match(line.text):
+            yield line.number, "the keyword has a space beside it that is not an ASCII space"
+        elif meant != written:
+            count = 1 if meant[1:] == written[1:] else 2
+            yield line.number, f"this keyword must be written '{' '.join(meant[:count])}'"
+
+
+def find_invalid_durations(sections: Sequence[Section]) -> Iterator[InvalidDuration]:
+    """Yield the first such duration of each line."""
+    for line in list_certain_lines(sections):
+        words = split_as_written(line.text)
+        for index in list_duration_indexes(words):
+            word = words[index]
+            if _PLAIN_VALUE.fullmatch(word) and parse_duration(word) is None:
+                yield InvalidDuration(line.number, word, has_valid_start=bool(_AFTER_UNIT.fullmatch(word)))
+                break
 
 
 def find_unmatched_conditions(sections: Sequence[Section]) -> Iterator[tuple[int, str]]:

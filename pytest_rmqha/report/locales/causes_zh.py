@@ -157,6 +157,14 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "改用通过管理 API 执行写入的健康检查（见本项目的 docs/draining-an-isolated-node.md）。",
     ),
     "haproxy.undefined-backend": ("HAProxy 引用了未定义的后端", "修正名称，或提供定义该后端的配置段。"),
+    "haproxy.misspelt-keyword": (
+        "HAProxy 的关键字拼写有误",
+        "按 HAProxy 手册书写关键字：使用小写字母，前后使用普通空格。",
+    ),
+    "haproxy.invalid-duration": (
+        "HAProxy 无法读取某个时长",
+        "将时长写成一个整数加一个小写单位：us、ms、s、m、h 或 d。",
+    ),
     "haproxy.broken-structure": ("haproxy.cfg 的结构有误", "为每个 .if 配一个 .endif，并删除合并冲突标记等多余的行。"),
     "haproxy.removed-keyword": (
         "HAProxy 不再接受某个关键字",

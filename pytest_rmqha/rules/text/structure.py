@@ -1,4 +1,4 @@
-"""Rules for files whose structure is broken. Keywords and values are left to the programs' own checkers.
+"""Rules for files whose structure is broken. Most keywords and values are left to the programs' own checkers.
 
 No finding is fatal, because those checkers decide whether a run starts. None quotes a line, which may hold a secret.
 """
@@ -7,11 +7,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from pytest_rmqha.formats.config_file import ConfigFile, LineProblem, find_file
 from pytest_rmqha.formats.erlang.erlang_expressions import parse_expressions
 from pytest_rmqha.formats.erlang.erlang_terms import ErlangSyntaxError, UnsupportedTermError, parse_terms
 from pytest_rmqha.formats.haproxy.structure import (
+    find_invalid_durations,
+    find_misspelt_keywords,
     find_undefined_backends,
     find_unmatched_conditions,
     list_certain_lines,
@@ -195,6 +198,54 @@ def find_broken_haproxy_structure(context: Context) -> Iterator[Place]:
             reasons.append((line.number, "this line does not begin with a keyword"))
     problems = [LineProblem(context.haproxy, number, f"{why}, so HAProxy does not start") for number, why in reasons]
     yield from _report(problems, context)
+
+
+@finder_rule(
+    id="haproxy.misspelt-keyword",
+    title="A keyword of HAProxy is misspelt",
+    rank=FIRST,
+    source="HAProxy manual, 2.1",
+    severity=Severity.NO_START,
+    claims={Certainty.DEFECT: always, Certainty.WARNING: always},
+    hides_settings=True,
+    message="HAProxy does not start with an unknown keyword, and its keywords are in lower case",
+    fix="Write the keyword as in HAProxy's manual: in lower case, and between plain spaces.",
+    example=Example(before=haproxy_cfg("Option tcplog"), after=haproxy_cfg("option tcplog")),
+)
+def find_misspelt_haproxy_keywords(context: Context) -> Iterator[Place]:
+    if context.member.is_broker or context.haproxy is None:
+        return
+    reasons = find_misspelt_keywords(context.sections)
+    problems = [LineProblem(context.haproxy, number, f"HAProxy does not start: {why}") for number, why in reasons]
+    yield from _report(problems, context)
+
+
+@finder_rule(
+    id="haproxy.invalid-duration",
+    title="HAProxy cannot read a duration",
+    rank=FIRST,
+    source="HAProxy manual, Time format",
+    severity=Severity.NO_START,
+    claims={Certainty.DEFECT: always, Certainty.WARNING: always},
+    hides_settings=True,
+    message="HAProxy does not start with a duration that is not a whole number with one of its units",
+    fix="Write the duration as a whole number and one unit in lower case: us, ms, s, m, h or d.",
+    example=Example(before=haproxy_cfg("timeout check 5S"), after=haproxy_cfg("timeout check 5s")),
+)
+def find_invalid_haproxy_durations(context: Context) -> Iterator[Place]:
+    if context.member.is_broker or context.haproxy is None:
+        return
+    refused = []
+    refused_today = []
+    for number, written, has_valid_start in find_invalid_durations(context.sections):
+        problem = LineProblem(context.haproxy, number, f"{written} is not a duration, so HAProxy does not start")
+        if has_valid_start:
+            refused_today.append(problem)
+        else:
+            refused.append(problem)
+    yield from _report(refused, context)
+    for place in _report(refused_today, context):
+        yield replace(place, depends_on="its version: 2.6 refuses this, but an old one ignores what follows the unit")
 
 
 @finder_rule(

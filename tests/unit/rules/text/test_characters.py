@@ -26,6 +26,7 @@ def test_typographic_quotes_spaces_and_dashes_are_reported(name: str, line: str,
     findings = [
         (finding.line, finding.text.partition(" is read")[0])
         for finding in check_members({}, {"lb1": [file(name, line)]}, {}, "3.10")
+        if finding.rule != "haproxy.misspelt-keyword"
     ]
     assert findings == ([(line.count("\n") + 1, character)] if character else [])
 

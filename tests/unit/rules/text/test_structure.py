@@ -4,10 +4,13 @@ import pytest
 import yaml
 
 from pytest_rmqha.cli.commands.fix import request as fix_request
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.catalogue import ALL_RULES
 from pytest_rmqha.rules.engine.stack_check import make_warning, match_configuration
 from pytest_rmqha.rules.text import structure
 from tests.support.inputs.balancer_pair import EAST, HAPROXY, HAPROXY_TEXT, write_pair
+from tests.support.inputs.server_folders import DISCOVERY, make_haproxy, write_and_load
 
 RULES = [rule for rule in ALL_RULES if rule.finder and rule.finder.__module__ == structure.__name__]
 FRONTEND = "frontend more\nbind :5680\n"
@@ -27,6 +30,12 @@ def find(folder):
         (HAPROXY, FRONTEND + "default_backend AMQP", "haproxy.undefined-backend", 24),
         (HAPROXY, FRONTEND + "use_backend alive if TRUE", "haproxy.undefined-backend", 24),
         (HAPROXY, "=======", "haproxy.broken-structure", 22),
+        (HAPROXY, "Listen web", "haproxy.misspelt-keyword", 22),
+        (HAPROXY, "lisen web", "haproxy.misspelt-keyword", 22),
+        (HAPROXY, "  option TCPlog", "haproxy.misspelt-keyword", 22),
+        (HAPROXY, "\u00a0 option tcplog", "haproxy.misspelt-keyword", 22),
+        (HAPROXY, "timeout client 3H", "haproxy.invalid-duration", 22),
+        (HAPROXY, "default-server inter 1.5s", "haproxy.invalid-duration", 22),
         (HAPROXY, ".if 1", "haproxy.broken-structure", 22),
         (HAPROXY, ".endif", "haproxy.broken-structure", 22),
         ("rabbitmq.conf", "default_pass hunter22", "rabbitmq.not-a-setting", 2),
@@ -50,6 +59,8 @@ def test_broken_structure_is_a_defect(file, text, rule, line, tmp_path):
         {EAST: "@other global_defs {\n}"},
         {EAST: "~SEQ(N, 1, 1) global_defs {\n}"},
         {HAPROXY: FRONTEND + 'use_backend mq_%[dst_port]\ndefault_backend "$POOL"\nbalanse source'},
+        {HAPROXY: 'timeout client "$IDLE"\nserver inter 5S:80 inter 500\n# Listen\n.if 0\nListen a\n.endif'},
+        {HAPROXY: FRONTEND + "use_backend amqp\ndefault-server check\nbacklog 5"},
         {HAPROXY: FRONTEND + "default_backend gone\ndefault_backend amqp"},
         {HAPROXY: FRONTEND + "disabled\ndefault_backend gone"},
         {HAPROXY: FRONTEND + ".if 0\ndefault_backend gone\n.else\n.endif"},
@@ -63,6 +74,25 @@ def test_valid_structure_is_not_reported(additions, tmp_path):
     changes = [(file, "", text + "\n") for file, text in additions.items()]
 
     assert find(write_pair(tmp_path, changes)) == []
+
+
+def test_text_after_a_unit_is_only_a_risk(tmp_path):
+    matches = find(write_pair(tmp_path, [(HAPROXY, "", "timeout client 3hours\n")]))
+
+    assert {(match.rule.id, match.kind) for match in matches} == {("haproxy.invalid-duration", "risk")}
+
+
+@pytest.mark.parametrize(("right", "slip"), [("listen", "Listen"), ("listen", "lsiten"), ("5s", "5S"), ("5s", "5sec")])
+def test_slip_neither_hides_nor_invents_other_findings(right, slip, tmp_path):
+    text = "listen web\n  bind :80\n  mode http\n" + make_haproxy().replace(" check", " check inter 5s")
+
+    def list_other_findings(name, haproxy):
+        deployment = write_and_load(tmp_path / name, {"rabbitmq.conf": DISCOVERY, "haproxy.cfg": haproxy})
+        others = [rule for rule in ALL_RULES if rule not in RULES and rule.program == "haproxy"]
+        matches = match_configuration(others, Configuration.of_deployment(deployment), Series("4.3"))
+        return [(match.rule.id, match.number, match.kind) for match in matches]
+
+    assert list_other_findings("slip", text.replace(right, slip)) == list_other_findings("right", text) != []
 
 
 def test_backend_that_another_file_may_define_is_only_a_risk(tmp_path):

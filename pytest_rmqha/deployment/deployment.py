@@ -115,6 +115,30 @@ class Container:
     """Empty if it is given none, and None if that is unknown."""
 
 
+@dataclass(frozen=True, kw_only=True)
+class PublishedPort:
+    """A port on which Compose or Kubernetes offers one of a member's ports. The copy publishes none."""
+
+    entry: str
+    """What clients dial, such as "the Service mq"."""
+    port: int | None
+    target: int | None
+    """The member's port. If both are None, every port is offered under its own number."""
+    service: str = ""
+    """The member, or "" for any broker."""
+    address: str = ""
+    """The one address of the host to which it is bound, if any."""
+    line: SourceLine
+
+    def serves_clients_of(self, other: PublishedPort) -> bool:
+        """Return whether it can be reached wherever the other can."""
+        return self.entry == other.entry and self.address in ("", other.address)
+
+    def maps_like(self, other: PublishedPort) -> bool:
+        is_same_port = (self.service, self.port, self.target) == (other.service, other.port, other.target)
+        return is_same_port and self.serves_clients_of(other)
+
+
 class BrokerSoftware(Enum):
     """How RabbitMQ is installed and replaced, which decides the images that can stand in for it."""
 
@@ -209,6 +233,7 @@ class Deployment:
     orchestration: Orchestration | None = None
     containers: Mapping[str, Container] = field(default_factory=dict)
     """The members of a Compose project, by service."""
+    published_ports: tuple[PublishedPort, ...] = field(default=(), repr=False)
     separated_members: frozenset[str] = frozenset()
     """The members that no Compose command can address alone: replicas, and those of projects on several servers."""
     unread_settings: Mapping[str, str] = field(default_factory=dict)

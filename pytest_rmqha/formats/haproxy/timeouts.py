@@ -66,6 +66,16 @@ def _list_applicable_timeouts(section: Section, proxies: Sequence[Section]) -> I
         yield from _read_timeouts(section, "client", "server")
 
 
+def list_path_timeouts(path: Sequence[Section]) -> Iterator[IdleTimeout]:
+    """Yield the timeouts that close an idle connection on a way of alternating frontends and backends."""
+    for frontend, backend in zip(path[::2], path[1::2], strict=True):
+        if _has_tunnel_timeout(backend):
+            yield from _read_timeouts(backend, "tunnel")
+        else:
+            yield from _read_timeouts(frontend, "client")
+            yield from _read_timeouts(backend, "server")
+
+
 def _has_tunnel_timeout(section: Section) -> bool:
     directive = section.find_last("timeout", "tunnel")
     return directive is not None and parse_duration(get_word(directive.words, 2)) != 0

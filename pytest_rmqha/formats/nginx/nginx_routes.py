@@ -24,22 +24,22 @@ _ACCESS_RULES = ("deny", "auth_basic", "auth_request", "return", "if", "internal
 
 
 @dataclass
-class _Directive:
+class Directive:
     file: ConfigFile
     line: int
     context: str = ""
     """The name of the enclosing block, such as ``stream``. It is empty at the top of a file."""
     words: list[str] = field(default_factory=list)
-    children: list[_Directive] = field(default_factory=list)
+    children: list[Directive] = field(default_factory=list)
 
-    def find_all(self, name: str) -> list[_Directive]:
+    def find_all(self, name: str) -> list[Directive]:
         """Return the directives of this block that have the name and an argument."""
         return [child for child in self.children if child.words[0] == name and len(child.words) > 1]
 
     def is_on(self, name: str) -> bool:
         return any(child.words[1] == "on" for child in self.find_all(name))
 
-    def walk(self) -> Iterator[_Directive]:
+    def walk(self) -> Iterator[Directive]:
         for child in self.children:
             yield child
             yield from child.walk()
@@ -50,9 +50,7 @@ def read_nginx_routes(files: Sequence[ConfigFile], *, with_loopback: bool = Fals
 
     The files of another program have none.
     """
-    directives: list[_Directive] = []
-    for file in files:
-        directives += _parse(file).walk()
+    directives = list_directives(files)
     upstreams = [block for block in directives if block.words[0] == "upstream"]
     stream_sends_proxy = any(block.is_on("proxy_protocol") for block in directives if block.words == ["stream"])
 
@@ -60,7 +58,7 @@ def read_nginx_routes(files: Sequence[ConfigFile], *, with_loopback: bool = Fals
         if server.words != ["server"]:
             continue
         if stream_sends_proxy and not server.find_all("proxy_protocol"):  # the server inherits the setting
-            server.children.append(_Directive(server.file, server.line, words=["proxy_protocol", "on"]))
+            server.children.append(Directive(server.file, server.line, words=["proxy_protocol", "on"]))
         for route in _list_ports(server):
             if route.host.startswith(LOOPBACK) and not with_loopback:
                 continue
@@ -68,9 +66,17 @@ def read_nginx_routes(files: Sequence[ConfigFile], *, with_loopback: bool = Fals
                 yield from _follow_block(route, block, upstreams)
 
 
-def _parse(file: ConfigFile) -> _Directive:
+def list_directives(files: Sequence[ConfigFile]) -> list[Directive]:
+    """Return every directive of the files, at any depth."""
+    directives: list[Directive] = []
+    for file in files:
+        directives += _parse(file).walk()
+    return directives
+
+
+def _parse(file: ConfigFile) -> Directive:
     """Return the file as one block."""
-    open_blocks = [_Directive(file, 0)]
+    open_blocks = [Directive(file, 0)]
     current = None
     for number, text in enumerate(file.lines, 1):
         for token in _TOKEN.findall(text):
@@ -79,19 +85,19 @@ def _parse(file: ConfigFile) -> _Directive:
             if token not in ("{", "}", ";"):
                 if current is None:
                     parent = open_blocks[-1]
-                    current = _Directive(file, number, context=parent.words[0] if parent.words else "")
+                    current = Directive(file, number, context=parent.words[0] if parent.words else "")
                     parent.children.append(current)
                 current.words.append(token.strip("\"'"))
                 continue
             if token == "{":  # noqa: S105 - no password
-                open_blocks.append(current or _Directive(file, number))
+                open_blocks.append(current or Directive(file, number))
             elif token == "}" and len(open_blocks) > 1:  # noqa: S105
                 open_blocks.pop()
             current = None
     return open_blocks[0]
 
 
-def _list_ports(server: _Directive) -> Iterator[PortRoute]:
+def _list_ports(server: Directive) -> Iterator[PortRoute]:
     names = [directive.words[1] for directive in server.find_all("server_name")]
     server_name = next(filter(_HOST_NAME.fullmatch, names), "")
     for listen in server.find_all("listen"):
@@ -115,11 +121,11 @@ def _list_ports(server: _Directive) -> Iterator[PortRoute]:
             )
 
 
-def _has_access_rule(block: _Directive) -> bool:
+def _has_access_rule(block: Directive) -> bool:
     return any(child.words[0] in _ACCESS_RULES for child in block.children)
 
 
-def _follow_block(route: PortRoute, block: _Directive, upstreams: Sequence[_Directive]) -> Iterator[PortRoute]:
+def _follow_block(route: PortRoute, block: Directive, upstreams: Sequence[Directive]) -> Iterator[PortRoute]:
     """Yield the route of a server or a location, if it passes its clients on."""
     if block.words[0] == "location":
         path = block.words[-1]
@@ -144,7 +150,7 @@ def _follow_block(route: PortRoute, block: _Directive, upstreams: Sequence[_Dire
         yield replace(route, servers=tuple(servers))
 
 
-def _find_upstreams(name: str, block: _Directive, upstreams: Sequence[_Directive]) -> list[_Directive]:
+def _find_upstreams(name: str, block: Directive, upstreams: Sequence[Directive]) -> list[Directive]:
     """Return the upstreams that a block may mean. ``stream`` and ``http`` each have their own names.
 
     An included file does not show the context of its upstreams, but shares it with its own servers.
@@ -157,7 +163,7 @@ def _find_upstreams(name: str, block: _Directive, upstreams: Sequence[_Directive
     return in_context or in_same_file or included
 
 
-def _describe_server(address: str, directive: _Directive, block: _Directive) -> RouteServer:
+def _describe_server(address: str, directive: Directive, block: Directive) -> RouteServer:
     host, _, port = address.partition(":")
     return RouteServer(
         host=host,

@@ -11,7 +11,7 @@ from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, BrokerS
 from pytest_rmqha.formats.rabbitmq.listeners import read_listeners
 from pytest_rmqha.model.client_protocols import KINDS_BY_USUAL_PORT, ClientProtocol, ListenerKind
 
-_LISTENER_KEY = re.compile(
+LISTENER_KEY = re.compile(
     r"(?:rabbitmq_)?(?P<plugin>mqtt|stomp|stream|web_mqtt|web_stomp)\."
     r"(?:listeners\.)?(?P<transport>tcp|ssl)"
     r"(?:\.port|\.listener|_config\.port|_listeners(?:\.\d+)?|(?<=listeners\.(?:tcp|ssl))\.\w+)"
@@ -25,7 +25,7 @@ def read_plugin_listeners(files: Sequence[ConfigFile]) -> dict[int, ListenerKind
     for endpoint in read_listeners(files).management:
         kinds[endpoint.port] = ListenerKind(ClientProtocol.MANAGEMENT, endpoint.tls)
     for key, setting in read_settings(files).values.items():
-        match = _LISTENER_KEY.fullmatch(key)
+        match = LISTENER_KEY.fullmatch(key)
         port = setting.value.rpartition(":")[2]
         if match and port.isdecimal():
             kinds[int(port)] = ListenerKind(ClientProtocol[match["plugin"].upper()], match["transport"] == "ssl")

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from pytest_rmqha.deployment.deployment import Deployment, Service
 from pytest_rmqha.formats.config_file import Export
 from pytest_rmqha.importers.compose.candidate import Candidate
-from pytest_rmqha.importers.compose.containers import describe_containers, name_unread_settings
+from pytest_rmqha.importers.compose.containers import describe_containers, list_published_ports, name_unread_settings
 from pytest_rmqha.importers.compose.context import ImportContext
 from pytest_rmqha.importers.compose.members.amendment import ORIGIN
 from pytest_rmqha.importers.compose.members.job_definitions import find_job_definitions
@@ -82,6 +82,7 @@ def build_deployment(context: ImportContext, services: ProjectServices, stack: I
         ignored=tuple(f"service {service.name}" for service in ignored),
         skipped_setup=tuple(skipped_setup),
         containers=describe_containers(context, members),
+        published_ports=tuple(list_published_ports(context, members)),
         separated_members=frozenset(member.name for member in members if ORIGIN in member.body),
         unread_settings={broker.name: name_unread_settings(broker) for broker in brokers.candidates},
         absent_names=absent_names,

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import yaml
 
-from pytest_rmqha.deployment.deployment import SCRIPTED_SETTINGS, Container
+from pytest_rmqha.deployment.deployment import SCRIPTED_SETTINGS, Container, PublishedPort
 from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_file_at, read_file
+from pytest_rmqha.formats.haproxy.binds import MAX_PORTS_PER_RANGE
 from pytest_rmqha.formats.rabbitmq.broker_environment import BROKER_HOME
 from pytest_rmqha.formats.yaml_reader import get_line, list_entries, parse_nodes
 from pytest_rmqha.importers.common.manual_setup import edits_settings
@@ -29,6 +30,12 @@ _SWARM_KEYS = frozenset({"placement", "mode", "update_config", "endpoint_mode"})
 _SETTINGS_FOLDER = "/etc/rabbitmq"
 _SETTINGS_FILE = re.compile(r"/etc/rabbitmq/(?:rabbitmq\.conf|advanced\.config|conf\.d)")  # not /etc/rabbitmq/ca.pem
 _COOKIE_VARIABLE = "RABBITMQ_ERLANG_COOKIE"
+_PORT_MAPPING = re.compile(
+    r"(?:(?P<address>.*):)?(?P<first>\d{1,5})(?:-(?P<last>\d{1,5}))?"  # on the host
+    r":(?P<target>\d{1,5})(?P<target_range>-\d+)?(?:/tcp)?"  # in the container
+)
+"""Matches ``5672:5672`` and ``127.0.0.1:5671-5672:5671-5672/tcp``, but not a port that Docker chooses."""
+_ANY_ADDRESS = ("0.0.0.0", "::", "[::]")  # noqa: S104 - only compared, never bound
 
 
 class _ServiceNode(NamedTuple):
@@ -64,6 +71,47 @@ def describe_containers(context: ImportContext, members: list[Candidate]) -> dic
             cookie=_read_cookie(member),
         )
     return containers
+
+
+def list_published_ports(context: ImportContext, members: list[Candidate]) -> Iterator[PublishedPort]:
+    """Yield the fixed TCP ports on which the members can be reached through their host."""
+    service_nodes = list(_list_service_nodes(context))
+    main_file = read_file(context.compose_files[0].absolute(), target="", folder=context.absolute_folder)
+    for member in members:
+        origin = get_origin(member)
+        definitions = [node for node in service_nodes if _defines(node, origin)]
+        entry = origin.server or "the Docker host"
+        if member.body.get("network_mode") == "host":
+            line = _locate_key(definitions, "network_mode") or SourceLine(main_file, 0, "")
+            yield PublishedPort(entry=entry, port=None, target=None, service=member.name, line=line)
+
+        line = _locate_key(definitions, "ports") or SourceLine(main_file, 0, "")
+        for text in map(_format_mapping, member.body.get("ports", ())):
+            for address, port, target in _parse_mapping(text):
+                cited = line._replace(text=f"ports: {text}")
+                yield PublishedPort(
+                    entry=entry, port=port, target=target, service=member.name, address=address, line=cited
+                )
+
+
+def _format_mapping(entry: object) -> str:
+    """Return an entry of ``ports`` in the short syntax."""
+    if not isinstance(entry, Mapping):
+        return str(entry)
+    parts = [str(entry[key]) for key in ("host_ip", "published", "target") if entry.get(key)]
+    return f"{':'.join(parts)}/{entry.get('protocol') or 'tcp'}"
+
+
+def _parse_mapping(text: str) -> Iterator[tuple[str, int, int]]:
+    """Yield the host's address, its port and the container's port."""
+    match = _PORT_MAPPING.fullmatch(text)
+    if match is None:
+        return
+    address = "" if match["address"] in _ANY_ADDRESS else match["address"] or ""
+    first = int(match["first"])
+    ports = range(first, int(match["last"] or first) + 1)
+    for offset, port in enumerate(ports[:MAX_PORTS_PER_RANGE]):
+        yield address, port, int(match["target"]) + (offset if match["target_range"] else 0)
 
 
 def name_unread_settings(broker: Candidate) -> str:

@@ -47,6 +47,7 @@ from pytest_rmqha.importers.kubernetes.resources.references import References
 from pytest_rmqha.importers.kubernetes.resources.releases import find_releases
 from pytest_rmqha.importers.kubernetes.resources.resources import RENDERED_FOLDER, Manifests, Resource
 from pytest_rmqha.importers.kubernetes.selection import choose_cluster, find_clusters
+from pytest_rmqha.importers.kubernetes.services import list_service_ports
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import FILE_NAME, Overrides, StatedRole
 from pytest_rmqha.model.findings.difference import BROKER_IMAGE, Effect
@@ -133,6 +134,7 @@ def _build_deployment(source: Source, workload: BrokerWorkload, references: Refe
         skipped_setup=() if source.overrides.definitions else skipped_setup,
         main_file=workload.resource.path,
         orchestration=inspect_pods(workload, first_pod, node_names, references.manifests),
+        published_ports=list_service_ports(workload, references.manifests),
         unread_settings={} if is_official(image.image) else dict.fromkeys(pods, f"the image {image.image}"),
     )
 

@@ -46,6 +46,8 @@ class Loss:
     """The deployed line that grants it. There is none if a default does."""
     after: QuotedLine | None = None
     """The new line that takes it away. There is none if the deployed line was only removed."""
+    needs_confirmation: bool = True
+    """False if it is only listed, as a statistics port that moves is."""
     is_certain: bool = True
     """False if the files cannot be compared. That leaves ``--fail-on-new`` undecided, and does not fail it."""
     is_confirmed: bool = False
@@ -54,7 +56,7 @@ class Loss:
 
 
 def select_unconfirmed(losses: Iterable[Loss]) -> list[Loss]:
-    return [loss for loss in losses if not loss.is_confirmed]
+    return [loss for loss in losses if loss.needs_confirmation and not loss.is_confirmed]
 
 
 def select_failing(losses: Iterable[Loss]) -> list[Loss]:

@@ -193,8 +193,8 @@ def annotate_losses(
     for loss in losses:
         described = describe_loss(ENGLISH, loss)
         lines = [described.statement, *described.details]
-        level = AnnotationLevel.WARNING
-        if is_judged and not loss.is_confirmed:
+        level = AnnotationLevel.WARNING if loss.needs_confirmation else AnnotationLevel.NOTICE
+        if is_judged and loss.needs_confirmation and not loss.is_confirmed:
             level = AnnotationLevel.ERROR
             lines += [ENGLISH("losses_advice"), format_confirmation(loss)]
 

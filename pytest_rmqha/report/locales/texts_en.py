@@ -295,6 +295,7 @@ TEXTS: Mapping[str, str] = {
     "losses_section": "Today's clients",
     "losses": "What the change takes from today's clients",
     "losses_confirmed": "What the change takes from today's clients, as the agreement confirms",
+    "losses_minor": "What else goes, and needs no confirmation",
     "losses_unused": "Confirmed losses that this change does not have; delete their lines from the agreement",
     "losses_more": "Further losses, which --json lists: {n}",
     "losses_advice": (

@@ -280,6 +280,7 @@ TEXTS: Mapping[str, str] = {
     "losses_section": "现有客户端",
     "losses": "该变更给现有客户端造成的损失",
     "losses_confirmed": "该变更给现有客户端造成的损失（协议文件已确认）",
+    "losses_minor": "其他被移除但无需确认的内容",
     "losses_unused": "已确认但本次变更并未造成的损失；请从协议文件中删除这些行",
     "losses_more": "其他损失（见 --json）：{n} 项",
     "losses_advice": (

@@ -179,9 +179,10 @@ def state_result(
         if heading in numbers or heading in ALWAYS_COUNTED:
             counts.append(words(f"count_standing_{heading}", n=numbers.get(heading, 0)))
     sentence = words("known_counts", counts=", ".join(counts))
-    if losses:
-        unconfirmed = len(select_unconfirmed(losses))
-        sentence += " " + words("loss_counts", unconfirmed=unconfirmed, confirmed=len(losses) - unconfirmed)
+    unconfirmed = len(select_unconfirmed(losses))
+    confirmed = sum(loss.is_confirmed for loss in losses)
+    if unconfirmed or confirmed:
+        sentence += " " + words("loss_counts", unconfirmed=unconfirmed, confirmed=confirmed)
     if exit_code is None:
         return sentence
     meaning = {SAFE: "known_passes", UNSAFE: "known_fails"}.get(exit_code, "known_open")

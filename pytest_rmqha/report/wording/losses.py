@@ -36,6 +36,7 @@ def describe_losses(
     """Return the lists that are not empty. Losses that are not judged by ``--fail-on-new`` need no confirmation."""
     unconfirmed = select_unconfirmed(losses)
     confirmed = [loss for loss in losses if loss.is_confirmed]
+    minor = [loss for loss in losses if not loss.needs_confirmation and not loss.is_confirmed]
     lists = [
         LossList(
             heading=words("losses"),
@@ -44,6 +45,7 @@ def describe_losses(
             confirmations=[format_confirmation(loss) for loss in unconfirmed[:MAX_LOSSES]] if is_judged else (),
         ),
         LossList(heading=words("losses_confirmed"), items=_describe_items(words, confirmed)),
+        LossList(heading=words("losses_minor"), items=_describe_items(words, minor)),
         LossList(heading=words("losses_unused"), items=[LossText(sanitise(text)) for text in unused_confirmations]),
     ]
     return [listed for listed in lists if listed.items]

@@ -8,12 +8,32 @@ from dataclasses import replace
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.model.findings.loss import Loss
+from pytest_rmqha.rules.changes.connections.broker_limits import find_cut_broker_limits
+from pytest_rmqha.rules.changes.connections.logins import find_lost_logins
+from pytest_rmqha.rules.changes.connections.other_ports import find_closed_other_ports
+from pytest_rmqha.rules.changes.connections.ports import (
+    find_closed_listeners,
+    find_closed_proxy_ports,
+    find_lost_addresses,
+    find_unpublished_ports,
+)
+from pytest_rmqha.rules.changes.connections.proxy_limits import find_cut_node_limits, find_cut_proxy_limits
 from pytest_rmqha.rules.changes.revision import Revision
 
 Comparison = Callable[[Revision, Revision], Iterable[Loss]]
 """Takes the deployed files and the changed ones."""
 
-COMPARISONS: tuple[Comparison, ...] = ()
+COMPARISONS: tuple[Comparison, ...] = (
+    find_lost_addresses,
+    find_closed_proxy_ports,
+    find_unpublished_ports,
+    find_closed_listeners,
+    find_lost_logins,
+    find_cut_proxy_limits,
+    find_cut_node_limits,
+    find_cut_broker_limits,
+    find_closed_other_ports,
+)
 
 
 def list_losses(deployed: Revision, tested: Revision) -> list[Loss]:

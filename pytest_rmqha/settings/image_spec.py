@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from importlib.metadata import version
 
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.model.haproxy_series import SERIES_BY_HAPROXY, list_nearest
+from pytest_rmqha.model.haproxy_series import EXPERIMENTAL_HAPROXY, NEWEST_PACKAGED, SERIES_BY_HAPROXY, list_nearest
 from pytest_rmqha.model.releases import EXPIRING_SUITES, PACKAGED, SERIES, Packages
-from pytest_rmqha.model.releases.series import find_newest_series
+from pytest_rmqha.model.releases.series import find_newest_series, is_newer_than_known
 from pytest_rmqha.settings.client_files import read_client_files
 from pytest_rmqha.settings.parsers import suggest_series
 
@@ -20,6 +20,7 @@ TOXIPROXY_MODULE = f"github.com/Shopify/toxiproxy/v2/cmd/server@v{TOXIPROXY}"
 TOXIPROXY_IMAGE = f"ghcr.io/shopify/toxiproxy:{TOXIPROXY}"
 ROLES = ("broker", "balancer", "toxiproxy", "client")
 HARNESS_SUITE = "bookworm"  # for the images that are the same for every release series
+EXPERIMENTAL_BALANCER = "rmqha/balancer:experimental-"
 
 
 @dataclass(frozen=True)
@@ -56,7 +57,8 @@ class ImageSpec:
 
 def nearest_packages(series: str) -> Packages:
     """Return the packages of the release series, or of the nearest older series that has any."""
-    nearest_series = find_newest_series(PACKAGED, series) if series in SERIES else None
+    is_supported = series in SERIES or is_newer_than_known(series)
+    nearest_series = find_newest_series(PACKAGED, series) if is_supported else None
     if nearest_series is None:
         remedy = suggest_series(series, SERIES, "choose one of them")
         raise UserInputError("RabbitMQ release series", series, ", ".join(SERIES), remedy)
@@ -78,6 +80,8 @@ def find_packaged_series(tag: str) -> str | None:
 
 def find_haproxy_series(tag: str) -> str:
     """Return the series of HAProxy in a shipped balancer image, or "" for any other image."""
+    if tag.startswith(EXPERIMENTAL_BALANCER):
+        return EXPERIMENTAL_HAPROXY
     for packages in PACKAGED.values():
         if tag.startswith(f"rmqha/balancer:{packages.suite}-"):
             return packages.haproxy
@@ -115,15 +119,25 @@ def image_specs(
     unknown = sorted(set(overrides) - set(ROLES))
     if unknown:
         raise UserInputError("image for a role", ", ".join(unknown), ", ".join(ROLES), "name one of these roles")
-    series_by_role = dict.fromkeys(ROLES, series)
-    if haproxy and "balancer" not in overrides:
-        series_by_role["balancer"] = SERIES_BY_HAPROXY[list_nearest(haproxy)[0]]
-    return tuple(_specify_image(role, series_by_role[role], overrides.get(role), official=official) for role in roles)
+    specs = []
+    for role in roles:
+        if role == "balancer" and haproxy and role not in overrides:
+            specs.append(specify_balancer(list_nearest(haproxy)[0]))
+        else:
+            specs.append(_specify_image(role, series, overrides.get(role), official=official))
+    return tuple(specs)
 
 
 def specify_balancer(haproxy_series: str) -> ImageSpec:
-    """Return the shipped balancer image with this packaged series of HAProxy."""
-    return _specify_image("balancer", SERIES_BY_HAPROXY[haproxy_series], None, official=False)
+    """Return the shipped balancer image with this series of HAProxy."""
+    if haproxy_series != EXPERIMENTAL_HAPROXY:
+        return _specify_image("balancer", SERIES_BY_HAPROXY[haproxy_series], None, official=False)
+
+    packaged = specify_balancer(NEWEST_PACKAGED)
+    last_step = (shipped.compose_folder() / "images" / "experimental-haproxy.dockerfile").read_bytes()
+    context = {**packaged.context, "Dockerfile": packaged.context["Dockerfile"] + last_step}
+    tag = EXPERIMENTAL_BALANCER + _digest(context, packaged.role, packaged.suite)
+    return replace(packaged, tag=tag, context=context, version=f"{haproxy_series}.")
 
 
 def _specify_image(role: str, series: str, override: str | None, *, official: bool) -> ImageSpec:

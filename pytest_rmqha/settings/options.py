@@ -103,7 +103,7 @@ OPTIONS: tuple[Option, ...] = (
         read=_parser("series_or_newer", *SERIES),
         metavar="SERIES",
         help=(
-            f"RabbitMQ release series, {SERIES[0]} to {SERIES[-1]}, or a newer one with your own image; "
+            f"RabbitMQ release series, {SERIES[0]} to {SERIES[-1]}, or a newer one; "
             "detected if your files or your image state it"
         ),
     ),

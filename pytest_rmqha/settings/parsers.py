@@ -155,13 +155,16 @@ def series_or_newer(*series: str) -> Reader:
 
     def read(text: str, _base: Path) -> str:
         version = normalise_version(text)
-        is_newer = parse_version(version) > parse_version(series[-1])
-        if remove_patch(version) in series or is_newer:
+        if _is_listed_or_newer(version, series):
             return version
         remedy = suggest_series(text, series, f"use one of these, e.g. {series[-1]}")
         raise BadValue("one of " + ", ".join(series), remedy)
 
     return read
+
+
+def _is_listed_or_newer(version: str, series: Sequence[str]) -> bool:
+    return remove_patch(version) in series or parse_version(version) > parse_version(series[-1])
 
 
 def _correct_separators(text: str, series: Sequence[str]) -> str | None:
@@ -184,7 +187,7 @@ def series_or_image(*series: str) -> Reader:
 
     def read(text: str, base: Path) -> str | None:
         version = normalise_version(text)
-        if remove_patch(version) in series:
+        if _is_listed_or_newer(version, series):
             return version
         if MEANT_AS_VERSION.fullmatch(text) or _correct_separators(text, series):
             remedy = suggest_series(text, series, "name one of them, or an image such as rabbitmq:4.2-management")

@@ -17,11 +17,9 @@ from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model import releases
-from pytest_rmqha.model.releases import SERIES
+from pytest_rmqha.model.releases import SERIES, upgrades
 from pytest_rmqha.model.releases.series import (
     Series,
-    find_series,
-    find_unknown_series,
     format_series,
     is_patch_release,
     remove_patch,
@@ -48,7 +46,6 @@ FIELDS_WITHOUT_OPTION = frozenset(
         "sources",
         "upgrade_line",
         "upgrade_steps",
-        "unknown_series",
         "uses_official_image",
         "asked_patch",
         "release",
@@ -150,8 +147,6 @@ class Settings:
     also_affect: str | None = None
     no_reboot: bool = False
     ssh_config: Path | None = None
-    unknown_series: str = ""
-    """The brokers' real series if it is not a known one. ``version`` is then the one whose behaviour is assumed."""
     uses_official_image: bool = False
     """Whether the official broker image takes the place of Debian's build."""
     upgrade_via: str | None = None
@@ -177,9 +172,9 @@ class Settings:
         return f"<Settings for {self.topology_name} on {self.version}, profile {self.profile}, seed {self.seed}>"
 
     @property
-    def broker_series(self) -> str:
-        """The release series that the brokers must run."""
-        return self.unknown_series or self.version
+    def is_series_unknown(self) -> bool:
+        """Whether the table of releases lacks the brokers' series, so that the facts of an older one are assumed."""
+        return self.version not in SERIES
 
     @property
     def is_series_assumed(self) -> bool:
@@ -188,12 +183,12 @@ class Settings:
 
     def with_version(self, version: str) -> Settings:
         """Return the settings for brokers of this version, which must not be older than every known series."""
-        return replace(self, version=find_series(version) or version, unknown_series=find_unknown_series(version))
+        return replace(self, version=upgrades.series(version) or version)
 
     def with_release(self, *versions: str) -> Settings:
         """Return the settings with the first of these versions that is a patch release of the brokers' series."""
         patches = [version for version in versions if is_patch_release(version)]
-        matching = [patch for patch in patches if remove_patch(patch) == self.broker_series]
+        matching = [patch for patch in patches if remove_patch(patch) == self.version]
         return replace(self, release=matching[0] if matching else "")
 
     @property
@@ -202,17 +197,6 @@ class Settings:
         self.refuse_other_store()
         release = self.release if remove_patch(self.release) == self.version else ""  # an upgrade leaves it behind
         return Series(self.version, self.store or "", release=release, is_assumed=self.is_series_assumed)
-
-    def refuse_unknown_series(self) -> None:
-        """Raise UserInputError for a series without shipped images and files."""
-        if self.unknown_series:
-            raise UserInputError(
-                f"RabbitMQ version ({self.sources['version']})",
-                self.unknown_series,
-                f"one of the release series {', '.join(SERIES)}, or an image of your own",
-                f"name an image of RabbitMQ {self.unknown_series} with --rmq-image, "
-                f"or test another series with --rmq-version={self.version}",
-            )
 
     def refuse_other_store(self) -> None:
         """Raise UserInputError if the release series does not support the requested metadata store."""

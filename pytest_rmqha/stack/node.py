@@ -18,7 +18,8 @@ from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import HarnessError, ToolFailed, UnsupportedSetting
 from pytest_rmqha.model.protocols import BrokerApi, Disks, Hosts, ServiceControl, ServiceState
-from pytest_rmqha.model.releases.series import Series, find_series
+from pytest_rmqha.model.releases import upgrades
+from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import DEFAULT_SERVICES, Services
 from pytest_rmqha.stack.member import HostedMember
 
@@ -120,7 +121,7 @@ class Node(HostedMember):
     def series(self) -> Series:
         """Return the release series of the running version, assuming that series' default metadata store."""
         version = self.version
-        return Series(find_series(version) or version)
+        return Series(upgrades.series(version) or version)
 
     @property
     def without_disk(self) -> str:

@@ -12,6 +12,7 @@ from typing import NoReturn
 import pytest
 
 from pytest_rmqha.agreement.terms import AgreementTerms
+from pytest_rmqha.backends.common.replaced_releases import is_broker_replaced
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import DiagnosedError
 from pytest_rmqha.execution.experiments.episode import RAN, Episode
@@ -167,6 +168,9 @@ def record_upgrade_step(item: pytest.Item, rehearsal: Rehearsal, step_index: int
     add_upgrade_step(item, report)
     if orchestrator := Run(item.config).topology.orchestrator:
         untested = f"the way in which {orchestrator} replaces the brokers, so there is no upgrade.sh"
+        add_notes(item, Note(NOT_TESTED, untested))
+    elif is_broker_replaced(item.config.stash[INPUTS].files.deployment, item.config.stash[SETTINGS]):
+        untested = "the upgrade from your release series, which did not run, so there is no upgrade.sh"
         add_notes(item, Note(NOT_TESTED, untested))
     else:
         save_script(item.config, rehearsal.script, rehearsal.script_output)

@@ -85,13 +85,11 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
         if not settings.image:
             refuse_old_image(import_deployment(settings, topology))
         if is_series_stated(settings) or find_series(version) is None:
-            image_store.require_series(image, version, settings.broker_series)
+            image_store.require_series(image, version, settings.version)
         settings = adopt_series(settings, version, image)
     else:
         with mentioning_config_option(settings):
             settings = adopt_deployment_series(settings, topology, validate_files)
-    if not image:
-        settings.refuse_unknown_series()
 
     settings = resolve_store(settings, topology)
     deployment = import_deployment(settings, topology)
@@ -103,13 +101,13 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
         refuse_unknown_flags(deployment)
     if broker_image.prefers_official_image(settings, topology, deployment):
         settings = replace(settings, uses_official_image=image_store.is_present(official_image(settings.version)))
-    return next_version.resolve_upgrade(settings, version or settings.broker_series, image)
+    return next_version.resolve_upgrade(settings, version or settings.version, image)
 
 
 def _settle_asked_patch(settings: Settings, stated: str, image_version: str) -> Settings:
     """Return the settings with the patch release of an option or ``rmqha.yaml``, unless the image is known to be it."""
     asked = settings.asked_patch
-    if settings.is_series_detected and is_patch_release(stated) and remove_patch(stated) == settings.broker_series:
+    if settings.is_series_detected and is_patch_release(stated) and remove_patch(stated) == settings.version:
         asked = stated
     return replace(settings, asked_patch="" if asked == image_version else asked)
 

@@ -33,7 +33,7 @@ from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.importers.collected import require_collected
 from pytest_rmqha.importers.overrides_reader import read_overrides
 from pytest_rmqha.model.findings.difference import Difference
-from pytest_rmqha.model.releases.series import find_series
+from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import HAPROXY, Topology
 from pytest_rmqha.results.model import ServerChange
 from pytest_rmqha.results.runs.folder import refuse_unwritable
@@ -170,7 +170,7 @@ def _match_members(hosts: Sequence[survey.Survey], topology: Topology, settings:
             raise ToolFailed(f"{service}: {' and '.join(missing)} is not running")
         if server.survey.broker:
             version = server.survey.versions[RABBITMQ]
-            if find_series(version) != settings.version:
+            if parse_version(version) != parse_version(settings.version):
                 raise ToolFailed(f"{service}: it runs RabbitMQ {version}, not {settings.version}")
         return server
 

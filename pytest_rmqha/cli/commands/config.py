@@ -89,9 +89,9 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 def run_export(arguments: argparse.Namespace) -> int:
     """Export the reference configuration of the 3node topology."""
     settings = _resolve_settings(version=arguments.version, store=arguments.store)
-    if settings.unknown_series:
+    if settings.is_series_unknown:
         expected = f"a release series with reference files: {', '.join(SERIES)}"
-        raise UserInputError("--version", settings.unknown_series, expected, f"export those of {settings.version}")
+        raise UserInputError("--version", settings.version, expected, f"export those of {SERIES[-1]}")
     target = Path(arguments.folder).expanduser()
     outputs.require_empty(target, "DIR")
 

@@ -179,5 +179,6 @@ def _choose_series(request: _ImageRequest) -> str:
         return remove_patch(normalise_version(request.series)) or request.series
     image = request.overrides.get("broker")
     if image and not os.environ.get("RMQ_VERSION"):
-        return find_series(detect_version(image)) or default_series()
+        version = detect_version(image)
+        return remove_patch(version) if find_series(version) else default_series()
     return default_series()

@@ -41,6 +41,10 @@ REMOVALS = (
     Removal(r"option\s+(forceclose|http-tunnel|http_proxy)", "2.5", _REMOVE),
     Removal("bind-process", "2.7", _REMOVE),
     Removal("program", "3.3", "start that program as a service of its own"),
+    Removal(r"master-worker(?!\s+no-exit-on-failure)", "3.5", "remove the line, and start HAProxy with -W or -Ws"),
+    Removal("dispatch", "3.5", "write a server line with that address"),
+    Removal(r"((no\s+)?option\s+)?transparent", "3.5", "write a server line with the address 0.0.0.0"),
+    Removal(r"filter\s+opentracing", "3.5", "use the filter for OpenTelemetry"),
 )
 
 

@@ -10,7 +10,7 @@ from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.importers.overrides import HAPROXY_VERSION
 from pytest_rmqha.model.balancer_system import ALPINE, BalancerSystem
 from pytest_rmqha.model.findings.difference import make_guess
-from pytest_rmqha.model.haproxy_series import NEWEST_PACKAGED
+from pytest_rmqha.model.haproxy_series import NEWEST_KNOWN
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import BalancerSpec
 
@@ -49,8 +49,7 @@ def add_balancer_versions(deployment: Deployment, stated_version: str, record: C
         balancers.append(replace(balancer, haproxy_version=haproxy_version, system=system))
 
     differences = deployment.differences
-    runs_shipped_image = bool(balancers) and "balancer" not in dict(deployment.topology.images)
-    if runs_shipped_image and parse_version(haproxy_version) > parse_version(NEWEST_PACKAGED):
+    if balancers and parse_version(haproxy_version) > parse_version(NEWEST_KNOWN):
         differences = (*differences, make_guess(_describe_newer_version(haproxy_version)))
     return replace(
         deployment,
@@ -62,8 +61,8 @@ def add_balancer_versions(deployment: Deployment, stated_version: str, record: C
 
 def _describe_newer_version(version: str) -> str:
     return (
-        f"HAProxy {version} accepts your files, and behaves like the older one in the copy. The newest that is shipped "
-        f"is {NEWEST_PACKAGED}. Check the files with your own 'haproxy -c', or name an image with --balancer-image."
+        f"HAProxy {version} is not a known series, so your files are judged by the rules for {NEWEST_KNOWN}. "
+        "Check them with your own 'haproxy -c'."
     )
 
 

@@ -13,7 +13,7 @@ from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.importers.common.listing import read_head, search_folder
 from pytest_rmqha.importers.compose.images.broker_image import is_official
 from pytest_rmqha.model.releases import SERIES, parse_version
-from pytest_rmqha.model.releases.series import find_series
+from pytest_rmqha.model.releases.series import find_series, is_newer_than_known, remove_patch
 from pytest_rmqha.model.topology import BY_SCRIPT
 
 UNKNOWN_SERIES = "SERIES"
@@ -77,10 +77,10 @@ def is_too_old(version: str) -> bool:
 
 
 def choose_testable_series(version: str) -> str:
-    """Return the supported series that is nearest to a version."""
-    if series := find_series(version):
-        return series
-    return SERIES[0] if parse_version(version) < parse_version(SERIES[0]) else SERIES[-1]
+    """Return the series of a version, or else the supported series that is nearest to it."""
+    if is_newer_than_known(version):
+        return remove_patch(version)
+    return find_series(version) or SERIES[0]
 
 
 def choose_step_to_series(deployment: Deployment, series: str, path: Path) -> Step:

@@ -25,16 +25,18 @@ class ReleaseSeries(NamedTuple):
     """A supported release series."""
 
     upgrades_to: tuple[str, ...]
-    """The series that one rolling upgrade can reach (rabbitmq.com/docs/upgrade, and the release notes of 4.3)."""
+    """The series that one rolling upgrade can reach (rabbitmq.com/docs/upgrade)."""
     minimum_erlang: str
     """The oldest Erlang version for the latest patch release (``ERLANG_SOURCE``). Earlier ones may accept less."""
     newest_erlang: int
     """The newest major version of Erlang that the latest patch release supports in a cluster that is upgraded."""
     end_of_support: date
-    """The last day of commercial support, as published in August 2026. Community support ends earlier."""
+    """The last day of commercial support, as published in January 2027. Community support ends earlier."""
     support_source: str = "https://www.rabbitmq.com/release-information"
     minimum_patch: str = ""
     """The oldest patch release that can be upgraded to the next series, if not all can (rabbitmq.com/docs/upgrade)."""
+    earlier_erlang_limits: tuple[tuple[str, int], ...] = ()
+    """The patch releases that raised ``newest_erlang``, the latest first, each with the limit before it."""
     packages: Packages | None = None
     """What its images are built from. Without packages, the brokers use the official image."""
 
@@ -124,17 +126,24 @@ RELEASES = {
         end_of_support=date(2027, 4, 30),
     ),
     "4.2": ReleaseSeries(
-        upgrades_to=("4.3",),
+        upgrades_to=("4.3", "4.4"),
         minimum_erlang="27.0",
         newest_erlang=27,
         end_of_support=date(2030, 6, 30),
     ),
     "4.3": ReleaseSeries(
+        upgrades_to=("4.4",),
+        minimum_erlang="27.0",
+        newest_erlang=29,
+        end_of_support=date(2028, 4, 30),
+        earlier_erlang_limits=(("4.3.7", 28), ("4.3.6", 27)),
+        packages=Packages("forky", haproxy="3.2", keepalived="2.3", permits_transient_queues=True),
+    ),
+    "4.4": ReleaseSeries(
         upgrades_to=(),
         minimum_erlang="27.0",
-        newest_erlang=27,
-        end_of_support=date(2028, 4, 30),
-        packages=Packages("forky", haproxy="3.2", keepalived="2.3", permits_transient_queues=True),
+        newest_erlang=29,
+        end_of_support=date(2028, 10, 31),
     ),
 }
 SERIES = tuple(RELEASES)

@@ -1,4 +1,4 @@
-"""The table of breaking changes in RabbitMQ's release notes, from 3.9.0 to 4.3.5.
+"""The table of breaking changes in RabbitMQ's release notes, from 3.9.0 to 4.4.2.
 
 It has the changes that the notes mark as breaking, and others that can break a client or a script. The required Erlang
 versions and patch releases are in ``releases``. The Chinese texts are in ``report.locales.breaking_changes_zh``.
@@ -424,5 +424,59 @@ BREAKING_CHANGES = (
             "enabled, and before 4.3. Check that the runbook has it."
         ),
         plugin=AMQP_1_0,
+    ),
+    BreakingChange(
+        key="old_amqp10_sections",
+        version="4.4.0",
+        text=(
+            "AMQP 1.0 messages that 3.13 or earlier has stored lose their properties and annotations, which arrive as "
+            "plain headers. Consume them before the upgrade."
+        ),
+        plugin=AMQP_1_0,
+    ),
+    BreakingChange(
+        key="old_stream_properties",
+        version="4.4.0",
+        text="Stream entries that 3.13 or earlier has written are read without delivery mode, priority and expiration.",
+        queue_type=r"\bstream\b",
+    ),
+    BreakingChange(
+        key="oauth_discovery",
+        version="4.4.0",
+        text=(
+            "OAuth 2 discovery fails if the provider has an endpoint without HTTPS, or an issuer that does not match "
+            "its address, as UAA has. Test the login, and see the settings auth_oauth2.discovery.verify_*."
+        ),
+        plugin="oauth2",
+    ),
+    BreakingChange(
+        key="hash_password_endpoint",
+        version="4.4.0",
+        text="POST /api/auth/hash_password replaces the GET request. Check your scripts.",
+    ),
+    BreakingChange(
+        key="topic_wildcards",
+        version="4.3.5",
+        text="A binding key of a topic exchange may have at most two # wildcards. Check the bindings of your clients.",
+    ),
+    BreakingChange(
+        key="passive_declarations",
+        version="4.2.6",
+        repeated_in=("4.3.0",),
+        text="A passive declaration needs a permission on its queue or exchange. Check clients that only probe one.",
+    ),
+    BreakingChange(
+        key="classic_store_format",
+        version="4.4.0",
+        text="Classic queues write files that earlier releases cannot read, so only a backup leads back.",
+    ),
+    BreakingChange(
+        key="shovel_rejections",
+        version="4.3.7",
+        text=(
+            "A message that a shovel's destination rejects counts towards the delivery limit of a quorum queue at the "
+            "source, which then drops or dead-letters it. Check that the source has a dead-letter route."
+        ),
+        plugin="shovel",
     ),
 )

@@ -1,7 +1,7 @@
 """The facts about a RabbitMQ release series on one metadata store, with their sources.
 
-The facts follow from the table in ``model.releases``. An unknown series is rejected, because its facts would be
-guesses.
+The facts follow from the table in ``model.releases``. A series that is newer than the table has the facts of the
+newest one, and the reports call that an assumption.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ FEATURE_FLAGS_CODE = SOURCE + "v4.2.0/deps/rabbit/src/rabbit_core_ff.erl"
 MACHINE_UPGRADE_ISSUE = "https://github.com/rabbitmq/rabbitmq-server/issues/17504"
 
 QUORUM_MEMBERS = 3
-"""A new quorum queue's size (``quorum_cluster_size`` in rabbit_quorum_queue.erl, 3.9 to 4.3). 3.8 uses all nodes."""
+"""A new quorum queue's size (``quorum_cluster_size`` in rabbit_quorum_queue.erl, 3.9 to 4.4). 3.8 uses all nodes."""
 
 _WRITTEN_VERSION = re.compile(
     r"v?(?P<series>\d{1,2}\.\d{1,2})(?:\.[x*]|(?P<patch>\.\d{1,3}))?", re.ASCII | re.IGNORECASE
@@ -94,6 +94,10 @@ def find_series(version: str) -> str | None:
     Return None if the version is too old or invalid.
     """
     return find_newest_series(SERIES, version)
+
+
+def is_newer_than_known(version: str) -> bool:
+    return parse_version(version) > parse_version(SERIES[-1])
 
 
 def find_unknown_series(version: str) -> str:
@@ -196,11 +200,11 @@ class Series:
     """The series whose shipped configuration also suits this one."""
 
     def __post_init__(self) -> None:
-        if self.name not in SERIES:
+        if find_series(self.name) is None:
             raise UserInputError(
                 "RabbitMQ version",
                 self.version,
-                f"one of the release series {', '.join(SERIES)}",
+                f"one of the release series {', '.join(SERIES)}, or a newer one",
                 "choose one of these, or add the series with its sources to model/releases/__init__.py",
             )
         if not self.store:

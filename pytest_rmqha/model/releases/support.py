@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import date
 
 from pytest_rmqha.model.releases import RELEASES
-from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.model.releases.series import Series, find_series
 
 
 def describe_ended_support(series: str, today: date) -> str:
@@ -32,8 +32,8 @@ def describe_asked_patch(asked: str, running: str = "") -> str:
     return f"RabbitMQ {asked} was asked for, but {fact}. {advice}"
 
 
-def describe_assumed_expectations(unknown_series: str, series: Series) -> str:
-    """Return the expectations that an unknown series takes over from ``series``."""
+def describe_assumed_expectations(series: Series) -> str:
+    """Return the expectations that an unknown series takes over from the newest known one."""
     expectations = [f"the metadata store is {series.store.capitalize()}"]
     if not series.has_mirrors:
         expectations.append("classic queues are not mirrored")
@@ -45,5 +45,14 @@ def describe_assumed_expectations(unknown_series: str, series: Series) -> str:
         expectations.append(f"quorum queues have a delivery limit of {series.delivery_limit}")
     if series.waits_for_disconnected:
         expectations.append("they wait consumer_disconnected_timeout for the consumers of a lost node")
-    heading = f"RabbitMQ {unknown_series} is not a known series, so it is judged by the expectations for {series.name}"
+    known_series = find_series(series.name)
+    heading = f"RabbitMQ {series.name} is not a known series, so it is judged by the expectations for {known_series}"
     return f"{heading}: {'; '.join(expectations)}"
+
+
+def describe_assumed_upgrade(before: str, after: Series) -> str:
+    """Return what is assumed about a rolling upgrade to an unknown series."""
+    return (
+        f"one rolling upgrade leads from RabbitMQ {before} to {after.name}. Confirm that in its release notes, and "
+        f"read its breaking changes there, because this report lacks them. {describe_assumed_expectations(after)}"
+    )

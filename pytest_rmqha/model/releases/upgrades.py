@@ -6,6 +6,7 @@ import functools
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.releases import RELEASES, SERIES, parse_release, parse_version
+from pytest_rmqha.model.releases.series import is_newer_than_known
 
 PATHS = {name: release.upgrades_to for name, release in RELEASES.items()}
 
@@ -16,7 +17,12 @@ def series(version: str) -> str:
 
 
 def find_upgrade_path(running: str, target: str) -> tuple[str, ...]:
-    """Return the target series of each step of the shortest upgrade path, or nothing if there is no path."""
+    """Return the target series of each step of the shortest upgrade path, or nothing if there is no path.
+
+    A series that is newer than the table is assumed to be one step from the newest known one, or from a later one.
+    """
+    if is_newer_than_known(target) and parse_version(running) < parse_version(target):
+        return (*find_upgrade_path(running, SERIES[-1]), target)
     paths: list[tuple[str, ...]] = [(running,)]
     for path in paths:  # breadth-first: the list grows during the loop
         if path[-1] == target:
@@ -44,7 +50,7 @@ def refuse_upgrade(running: str, wished: str, option: str = "--rmq-upgrade-to") 
         return
 
     reachable = [name for name in SERIES if find_upgrade_path(current, name)]
-    following = " or ".join(reachable) or f"none: {current} is the newest supported series"
+    following = " or ".join(reachable) or f"a series after {current}"
     if parse_version(wished) < parse_version(running):
         remedy = "keep a copy of each broker's data folder, or build a second cluster and move the messages"
         raise refusal(following, f"downgrades are not supported: {remedy}")

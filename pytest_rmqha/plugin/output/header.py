@@ -86,8 +86,7 @@ def _describe_images(settings: Settings, files: Configuration) -> list[str]:
         origin = series_origin = "assumed"
     lines = [f"{role} image: {tag} ({origin})" for role, tag in list_compose_images(settings, files.topology)]
     if settings.is_series_detected:
-        series = settings.unknown_series or settings.series
-        lines.append(f"RabbitMQ series: {series}, {series_origin}")
+        lines.append(f"RabbitMQ series: {settings.series}, {series_origin}")
     lines += [f"ASSUMED: {text}" for text in describe_series_assumptions(settings)]
     for patch in (settings.asked_patch, *settings.asked_upgrade_patches):
         if patch and settings.servers is None:

@@ -16,10 +16,12 @@ from pytest_rmqha.deployment.origin import list_untested_files
 from pytest_rmqha.importers.common.manual_setup import describe_skipped_setup
 from pytest_rmqha.model.findings.difference import DifferenceKind, Effect, list_texts
 from pytest_rmqha.model.findings.notes import ASSUMPTION, CONDITION, KNOWN_RISK, NOT_TESTED, REPEATED, Note, merge_notes
+from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.model.releases.support import (
     describe_asked_patch,
     describe_assumed_expectations,
     describe_assumed_series,
+    describe_assumed_upgrade,
     describe_ended_support,
 )
 from pytest_rmqha.plan.empty_disk import gate_tests_empty_disk, list_empty_disk_risks
@@ -159,7 +161,7 @@ def _list_parts_not_copied(inputs: Inputs) -> list[Note]:
 def list_series_notes(settings: Settings, today: date) -> list[Note]:
     """Return what is assumed about the release series, and the end of its support if the stack is the user's."""
     notes = [Note(ASSUMPTION, text) for text in describe_series_assumptions(settings)]
-    if settings.is_reference or settings.unknown_series:
+    if settings.is_reference or settings.is_series_unknown:
         return notes
     if ended := describe_ended_support(settings.version, today):
         notes.append(Note(KNOWN_RISK, ended))
@@ -175,11 +177,15 @@ def list_image_notes(settings: Settings, configuration: Configuration) -> list[N
 
 
 def describe_series_assumptions(settings: Settings) -> list[str]:
-    if settings.unknown_series:
-        return [describe_assumed_expectations(settings.unknown_series, settings.series)]
+    texts = []
+    if settings.is_series_unknown:
+        texts.append(describe_assumed_expectations(settings.series))
     if settings.is_series_assumed:
-        return [describe_assumed_series(settings.version)]
-    return []
+        texts.append(describe_assumed_series(settings.version))
+    for step in settings.upgrade_steps:
+        if step.before.name != step.after.name and step.after.name not in SERIES:
+            texts.append(describe_assumed_upgrade(step.before.name, step.after))
+    return texts
 
 
 def known_risks(configuration: Configuration) -> list[Note]:

@@ -71,4 +71,17 @@ TEXTS: Mapping[str, str] = {
         "自 3.13 起提供 AMQP 1.0 的集群，须在启用 rabbitmq_4.0.0 标志之后、升级到 4.3 之前滚动重启一次。"
         "请确认操作手册中有这一步。"
     ),
+    "old_amqp10_sections": "3.13 及更早版本存储的 AMQP 1.0 消息，其属性和注解会变成普通消息头。请先消费完再升级。",
+    "old_stream_properties": "读取 3.13 及更早版本写入的流条目时，不再带有投递模式、优先级和过期时间。",
+    "oauth_discovery": (
+        "如果提供方的端点不使用 HTTPS，或其 issuer 与地址不符（如 UAA），OAuth 2 发现会失败。"
+        "请测试登录，并参阅配置项 auth_oauth2.discovery.verify_*。"
+    ),
+    "hash_password_endpoint": "POST /api/auth/hash_password 取代了原来的 GET 请求。请检查脚本。",
+    "topic_wildcards": "主题交换机的绑定键最多只能含两个 # 通配符。请检查客户端的绑定。",
+    "passive_declarations": "被动声明需要对相应队列或交换机拥有权限。请检查只做探测的客户端。",
+    "classic_store_format": "经典队列写入的文件无法被更早的版本读取，因此只能通过备份回退。",
+    "shovel_rejections": (
+        "被 shovel 目标端拒绝的消息会计入源端仲裁队列的投递上限，超限后会被丢弃或转为死信。请确认源队列有死信路由。"
+    ),
 }

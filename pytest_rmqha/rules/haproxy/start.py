@@ -12,7 +12,7 @@ from pytest_rmqha.formats.haproxy.removed_keywords import (
     find_removed_keywords,
 )
 from pytest_rmqha.model.findings.severity import Severity
-from pytest_rmqha.model.haproxy_series import LATEST_RELEASE, NEWEST_PACKAGED
+from pytest_rmqha.model.haproxy_series import NEWEST_PACKAGED, find_moving_tag
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.examples import SERVER_LINE, Example, FileTexts, haproxy_cfg, text_file
@@ -47,9 +47,9 @@ def _describe_refusal(what: str, since: str, remedy: str, context: Context) -> s
     program = image or f"HAProxy {version}"
     refusal = f"{program} rejects {what}, and does not start; {remedy}"
     facts = context.stack.facts
-    may_be_moving_tag = version == LATEST_RELEASE and not image and facts and not facts.has_balancer_on_server
-    if may_be_moving_tag:
-        return f"{refusal}. If your image's tag is latest or lts, and it is older, state haproxy_version in rmqha.yaml"
+    moving_tag = find_moving_tag(version)
+    if moving_tag and not image and facts and not facts.has_balancer_on_server:
+        return f"{refusal}. If your image's tag is {moving_tag}, and it is older, state haproxy_version in rmqha.yaml"
     return refusal
 
 
@@ -71,7 +71,7 @@ _REFUSED = {
 
 
 def _limit_certainty(since: str) -> Certainty:
-    """Return FATAL if no shipped HAProxy refuses this, so that a copy would start. Otherwise ``haproxy -c`` decides."""
+    """Return FATAL if only recent series refuse this, so that a copy may start. Otherwise ``haproxy -c`` decides."""
     return Certainty.FATAL if parse_version(since) > parse_version(NEWEST_PACKAGED) else Certainty.DEFECT
 
 

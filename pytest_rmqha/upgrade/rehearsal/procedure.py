@@ -16,7 +16,8 @@ from pytest_rmqha.faults.node import killed
 from pytest_rmqha.faults.upgrade import changed_for_good
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.protocols import ServiceState
-from pytest_rmqha.model.releases.series import KHEPRI_FLAG, find_series
+from pytest_rmqha.model.releases import upgrades
+from pytest_rmqha.model.releases.series import KHEPRI_FLAG
 from pytest_rmqha.rollout.rolling_restart import await_healthy
 from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.rollout.steps import plan_replacement
@@ -239,5 +240,5 @@ def check_versions(versions: Mapping[str, tuple[str, str]], series: str) -> Verd
     changes = ", ".join(f"{name} went from {before} to {after}" for name, (before, after) in versions.items())
     new_versions = {after for _, after in versions.values()}
     are_new = all(before != after for before, after in versions.values())
-    is_target = len(new_versions) == 1 and all(find_series(version) == series for version in new_versions)
+    is_target = len(new_versions) == 1 and all(upgrades.series(version) == series for version in new_versions)
     return check("every_broker_runs_the_new_version", are_new and is_target, f"{changes}; expected {series}")

@@ -15,20 +15,23 @@ check_settings() {
   done
 }
 
-# check_release RELEASE SERIES MINIMUM_RABBITMQ MINIMUM_ERLANG NEWEST_ERLANG REHEARSED_RABBITMQ REHEARSED_ERLANG
+# check_release RELEASE SERIES MINIMUM_RABBITMQ MINIMUM_ERLANG NEWEST_ERLANG REHEARSED_RABBITMQ REHEARSED_ERLANG LIMIT...
 check_release() {
-  local rabbitmq erlang
+  local rabbitmq erlang limit newest=$5
   rabbitmq=$(get_setting RABBITMQ "$1")
   erlang=$(get_setting ERLANG "$1")
   if [[ $rabbitmq != "$6" ]] && { [[ ! $rabbitmq =~ ^"$2"\.[0-9]+$ ]] || ! is_at_least "$rabbitmq" "$3"; }; then
     fail "RabbitMQ $rabbitmq is not an exact version of $2, from $3 on. The rehearsal used $6."
   fi
   [[ $erlang =~ ^[0-9]+(\.[0-9]+)+$ ]] || fail "Erlang $erlang is not an exact version, such as $7."
-  if ! is_at_least "$erlang" "$4" || ((${erlang%%.*} > $5)); then
+  for limit in "${@:8}"; do # 4.3.6:27 means that the releases before 4.3.6 support Erlang only up to 27.x
+    is_at_least "$rabbitmq" "${limit%:*}" || newest=${limit#*:}
+  done
+  if ! is_at_least "$erlang" "$4" || ((${erlang%%.*} > newest)); then
     if [[ $rabbitmq != "$6" || ${erlang%%.*} != "${7%%.*}" ]]; then
-      fail "Erlang $erlang does not suit RabbitMQ $2. Choose a version from $4 to $5.x."
+      fail "Erlang $erlang does not suit RabbitMQ $rabbitmq. Choose a version from $4 to $newest.x."
     fi
-    say "Warning: RabbitMQ $2 supports Erlang $4 to $5.x. Use $erlang only with the build that was rehearsed."
+    say "Warning: RabbitMQ $rabbitmq supports Erlang $4 to $newest.x. Use $erlang only with the build that was rehearsed."
   fi
   if [[ $rabbitmq != "$6" || $erlang != "$7" ]]; then
     say "Note: you will install RabbitMQ $rabbitmq with Erlang $erlang. The rehearsal used $6 with $7."

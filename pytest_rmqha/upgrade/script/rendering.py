@@ -89,9 +89,13 @@ def _read(name: str) -> Iterable[str]:
 def _format_settings(plan: ScriptPlan) -> Iterator[str]:
     prefixes = ("RABBITMQ", "ERLANG", "IMAGE") if plan.is_compose_project else ("RABBITMQ", "ERLANG")
     for step, installation in plan.installations.items():
-        release = RELEASES[step.after.name]
-        erlang_range = f"{release.minimum_erlang} to {release.newest_erlang}.x"
-        yield f"# The exact versions for {step.after.name}, which needs Erlang {erlang_range}."
+        if release := RELEASES.get(step.after.name):
+            erlang_range = f"{release.minimum_erlang} to {release.newest_erlang}.x"
+            yield f"# The exact versions for {step.after.name}, which needs Erlang {erlang_range}."
+            for patch, newest in release.earlier_erlang_limits:
+                yield f"# Before {patch}, it supports Erlang only up to {newest}.x."
+        else:
+            yield f"# The exact versions for {step.after.name}. Keep the major version of Erlang that was rehearsed."
         yield f"# The rehearsal used RabbitMQ {installation.rabbitmq} with Erlang {installation.erlang}."
         for prefix in prefixes:
             yield f"export {name_setting(prefix, step)}=''"
@@ -151,16 +155,25 @@ def _format_procedure(plan: ScriptPlan) -> Iterator[str]:
     yield ""
     yield "check_releases() {"
     for step, installation in plan.installations.items():
-        release = RELEASES[step.after.name]
-        required = [_get_oldest_patch(step.after.name), release.minimum_erlang, str(release.newest_erlang)]
+        if release := RELEASES.get(step.after.name):
+            erlang_range = [release.minimum_erlang, str(release.newest_erlang)]
+            earlier_limits = [f"{patch}:{newest}" for patch, newest in release.earlier_erlang_limits]
+        else:  # only the rehearsed Erlang is known to suit it
+            major, _, _rest = installation.erlang.partition(".")
+            erlang_range = [f"{major}.0", major]
+            earlier_limits = []
+        required = [step.after.name, _get_oldest_patch(step.after.name), *erlang_range]
         rehearsed = [installation.rabbitmq, installation.erlang]
-        yield "  " + shlex.join(["check_release", step.after.version, step.after.name, *required, *rehearsed])
+        yield "  " + shlex.join(["check_release", step.after.version, *required, *rehearsed, *earlier_limits])
     yield "}"
 
 
 def _get_oldest_patch(series: str) -> str:
     """Return the oldest release of the series from which an upgrade can go on."""
-    return RELEASES[series].minimum_patch or f"{series}.0"
+    release = RELEASES.get(series)
+    if release and release.minimum_patch:
+        return release.minimum_patch
+    return f"{series}.0"
 
 
 def _format_facts(plan: ScriptPlan) -> Iterator[str]:

@@ -16,7 +16,6 @@ from pytest_rmqha.plugin.runtest.notes import list_series_notes
 from pytest_rmqha.settings.settings import resolve
 
 SCENARIO = '@pytest.mark.rmq_scenario("N1")\ndef test_killed(): holds()'
-REFUSAL = "*RabbitMQ version (*): got 5.0; expected *name an image of RabbitMQ 5.0 with --rmq-image*"
 EXPECTATIONS = f"RabbitMQ 5.0 is not a known series, so it is judged by the expectations for {SERIES[-1]}: *Khepri*"
 
 
@@ -36,18 +35,17 @@ def deploy(session, pytester):
     return run
 
 
-def test_unknown_series_in_the_option_is_refused_without_an_image(session):
-    session(SCENARIO, "--rmq-version=5.0").stderr.fnmatch_lines([REFUSAL])
+def test_unknown_series_runs_on_its_official_image(deploy):
+    result = deploy("rmqha/broker", "5.0")
+
+    assert result.ret == 0
+    result.stdout.fnmatch_lines([f"ASSUMED: {EXPECTATIONS}", "*runs from the image rabbitmq:5.0-management*"])
 
 
-def test_unknown_series_of_a_deployment_is_refused_without_an_image(deploy):
-    deploy("rmqha/broker", "5.0").stderr.fnmatch_lines([REFUSAL])
-
-
-def test_known_series_in_place_of_an_unknown_one_is_a_substitution(deploy):
+def test_older_series_in_place_of_the_users_is_announced_as_incomplete(deploy):
     result = deploy("rmqha/broker", "5.0", "--rmq-version=4.3")
 
-    result.stdout.fnmatch_lines(["*RabbitMQ 4.3 replaces the deployment's version, 5.0."])
+    result.stdout.fnmatch_lines(["*your RabbitMQ 5.0 is replaced by 4.3, so the run is INCOMPLETE at best*"])
 
 
 @pytest.mark.slow

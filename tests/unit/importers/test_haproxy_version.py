@@ -6,7 +6,7 @@ import yaml
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.balancer_system import BalancerSystem
-from pytest_rmqha.model.haproxy_series import LATEST_RELEASE, NEWEST_PACKAGED
+from pytest_rmqha.model.haproxy_series import NEWEST_PACKAGED
 from tests.support.advice import write_files
 
 HAPROXY_CFG = "listen amqp\n bind :5672\n server mq mq:5672\n"
@@ -80,9 +80,11 @@ def test_malformed_version_is_refused(tmp_path, value):
         load_deployment(tmp_path)
 
 
-@pytest.mark.parametrize("image", ["haproxy", "haproxy:latest", "haproxy:alpine", "haproxy:lts", "haproxy:lts-alpine"])
-def test_moving_tag_stands_for_the_latest_release(tmp_path, image):
-    assert load_project(tmp_path, {"image": image}).haproxy_version == LATEST_RELEASE
+@pytest.mark.parametrize(
+    ("tag", "series"), [("", "3.5"), (":latest", "3.5"), (":alpine", "3.5"), (":lts", "3.4"), (":lts-alpine", "3.4")]
+)
+def test_moving_tag_stands_for_its_current_series(tmp_path, tag, series):
+    assert load_project(tmp_path, {"image": f"haproxy{tag}"}).haproxy_version == series
 
 
 @pytest.mark.parametrize("image", ["haproxy:lts-alpine3.21", "haproxy:bookworm"])
@@ -114,10 +116,10 @@ def test_version_is_accepted_as_haproxy_prints_it(tmp_path, printed, version, sy
     assert balancer.system == BalancerSystem(*system)
 
 
-@pytest.mark.parametrize(("version", "is_assumed"), [(NEWEST_PACKAGED, False), (LATEST_RELEASE, True)])
-def test_version_that_is_newer_than_any_shipped_one_is_an_assumption(tmp_path, version, is_assumed):
+@pytest.mark.parametrize(("version", "is_assumed"), [("3.5", False), ("3.6", True)])
+def test_version_that_is_newer_than_any_known_one_is_an_assumption(tmp_path, version, is_assumed):
     write_files(tmp_path, SERVERS | {"rmqha.yaml": f"haproxy_version: {version}"})
 
     assumptions = load_deployment(tmp_path).assumptions
 
-    assert any(f"HAProxy {version} accepts your files" in text for text in assumptions) == is_assumed
+    assert any(f"HAProxy {version} is not a known series" in text for text in assumptions) == is_assumed

@@ -121,7 +121,7 @@ def make_topology(*node_types: str) -> Topology:
         (("safe_dead_lettering",), "3.10", ""),
         (("ram",), "3.10", "requires a RAM node (three has disc nodes only)"),
         (("mirrors", "mnesia", "ram"), "3.13", "requires a RAM node (three has disc nodes only)"),
-        (("khepri",), "3.13", "requires Khepri (RabbitMQ 4.0 to 4.3, not 3.13)"),
+        (("khepri",), "3.13", "requires Khepri (RabbitMQ 4.0 to 4.4, not 3.13)"),
         (("mnesia",), "4.3", "requires Mnesia (RabbitMQ 3.8 to 4.2, not 4.3)"),
         (("mnesia", "no_mirrors"), "4.1", ""),
         (("khepri",), "4.1", "requires --rmq-store=khepri (RabbitMQ 4.1 uses mnesia in this run)"),

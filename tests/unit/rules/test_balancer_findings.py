@@ -23,6 +23,7 @@ BIND = "bind :5672"
 OWN_BIND = (HAPROXY, BIND, "bind 198.18.5.21:5680")
 WEB = (HAPROXY, "", "listen web\n    bind :80\n    server web1 198.18.5.41:8080 check\n")
 NBPROC = (HAPROXY, "maxconn 4000", "nbproc 2")
+ON_HAPROXY_3_5 = ("rmqha.yaml", "", "haproxy_version: 3.5\n")
 PREEMPTING_STANDBY = (WEST, "    nopreempt\n", "")
 SMALL_WEIGHT = [PREEMPTING_STANDBY, *on_both("interval 1", "weight -20")]
 STOP_HAPROXY = (EAST, "nopreempt", 'nopreempt\n    notify_backup "/bin/systemctl stop haproxy"')
@@ -115,6 +116,11 @@ def build_project(image="haproxy:2.8", *, has_fixed_addresses=False):
         (in_amqp("bind 127.0.0.1:5680"), None),
         ([WEB], None),
         ([NBPROC], "risk removed-keyword"),
+        ([(HAPROXY, "maxconn 4000", "master-worker"), ON_HAPROXY_3_5], "defect removed-keyword"),
+        ([(HAPROXY, "maxconn 4000", "master-worker"), ("rmqha.yaml", "", "haproxy_version: 3.4\n")], None),
+        ([(HAPROXY, "maxconn 4000", "master-worker no-exit-on-failure"), ON_HAPROXY_3_5], None),
+        ([*in_amqp("dispatch 198.18.5.9:5672"), ON_HAPROXY_3_5], "defect removed-keyword"),
+        ([*in_amqp("option transparent"), ON_HAPROXY_3_5], "defect removed-keyword"),
         ([NBPROC, ("rmqha.yaml", "", "haproxy_version: 2.2\n")], None),
         ([(HAPROXY, "maxconn 4000", ".if version_before(2.5)\nnbproc 2\n.endif")], None),
         (SMALL_WEIGHT, "defect small-weight"),

@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.model.releases import PACKAGED
 from pytest_rmqha.settings import image_spec as spec
-from pytest_rmqha.settings.image_spec import ROLES, image_specs
+from pytest_rmqha.settings.image_spec import ROLES, find_haproxy_series, image_specs
 
 
 @pytest.mark.parametrize("series", PACKAGED)
@@ -88,8 +88,18 @@ def test_series_without_packages_uses_the_official_image_and_an_older_balancer(l
 def test_unknown_series_error_lists_the_known_ones() -> None:
     with pytest.raises(UserInputError, match=r"got 3\.7; expected 3\.8, 3\.9, 3\.10, .*4\.2, 4\.3"):
         image_specs("3.7", {})
-    with pytest.raises(UserInputError, match=r"got 4\.9; expected"):
-        image_specs("4.9", {})
+    with pytest.raises(UserInputError, match=r"got 3\.99; expected"):
+        image_specs("3.99", {})
+
+
+@pytest.mark.parametrize("haproxy", ["3.3", "3.4.7", "3.5"])
+def test_recent_haproxy_is_added_to_the_newest_packaged_balancer(haproxy: str) -> None:
+    [packaged] = image_specs("4.3", {}, roles=["balancer"])
+
+    [recent] = image_specs("3.10", {}, haproxy=haproxy, roles=["balancer"])
+
+    assert (find_haproxy_series(recent.tag), recent.version, recent.suite) == ("3.4", "3.4.", packaged.suite)
+    assert b"-t experimental haproxy" in recent.context["Dockerfile"].removeprefix(packaged.context["Dockerfile"])
 
 
 def test_an_unknown_role_is_named() -> None:

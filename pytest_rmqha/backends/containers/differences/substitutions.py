@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
+from pytest_rmqha.backends.common.replaced_releases import is_broker_replaced, list_replaced_releases
 from pytest_rmqha.backends.containers.differences.assumptions import list_assumptions
 from pytest_rmqha.backends.containers.differences.balancer_notes import (
     describe_changes,
@@ -29,13 +30,14 @@ from pytest_rmqha.model.findings.difference import (
     Difference,
     DifferenceKind,
     Effect,
+    list_locations,
     make_guess,
     make_substitution,
 )
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import BY_SCRIPT, HAPROXY
-from pytest_rmqha.settings.image_spec import ImageSpec
+from pytest_rmqha.settings.image_spec import ImageSpec, find_haproxy_series
 from pytest_rmqha.settings.settings import Settings, list_image_specs
 
 MAX_LEFTOVERS = 10
@@ -55,18 +57,20 @@ def apply_settings(deployment: Deployment, settings: Settings) -> Deployment:
     obsolete = _list_obsolete_subjects(deployment, settings)
     differences = [difference for difference in deployment.differences if difference.subject not in obsolete]
 
-    series = settings.broker_series
+    series = settings.version
     stated_images = dict(deployment.topology.images)
     is_other_series = parse_version(deployment.version) != parse_version(series)
     if is_other_series and "broker" in stated_images and not settings.image:
         differences = [difference for difference in differences if not _is_guess_about_brokers(difference)]
         differences.append(make_guess(f"{stated_images['broker']} is RabbitMQ {series}. The run stops if it is not."))
-    elif is_other_series and deployment.version:
+    elif is_other_series and deployment.version and not is_broker_replaced(deployment, settings):
         text = f"RabbitMQ {series} replaces the deployment's version, {deployment.version}."
         differences.append(make_substitution(text))
 
     files = Configuration.of_deployment(deployment)
     balancer = _specify_balancer(deployment, settings)
+    for gap in list_locations(list_replaced_releases(deployment, settings, find_haproxy_series(balancer.tag))):
+        differences.append(make_substitution(f"{gap.why}. {gap.fix}"))
     differences += map(make_guess, describe_hosts(files, balancer.tag))
     differences += map(make_substitution, _describe_leftovers(files, series))
     differences += _describe_images(deployment, settings)

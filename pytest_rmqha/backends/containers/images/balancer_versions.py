@@ -9,8 +9,8 @@ from pytest_rmqha.formats.keepalived.fragile_commands import DEFAULT_USER, ROOT,
 from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.processes import TrackedProcess, read_tracked_processes
 from pytest_rmqha.formats.keepalived.vrrp import CHECK_BLOCKS
-from pytest_rmqha.model.haproxy_series import LATEST_RELEASE, SERIES_BY_HAPROXY
-from pytest_rmqha.model.releases import PACKAGED, parse_version
+from pytest_rmqha.model.haproxy_series import find_moving_tag, get_packages
+from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.rules.keepalived.scripts.balancer_scripts import BalancerScripts
 from pytest_rmqha.settings.image_spec import find_haproxy_series
@@ -21,15 +21,16 @@ def describe_programs(topology: Topology, image: str) -> str:
     series = find_haproxy_series(image)
     programs = f"HAProxy {series} runs"
     if topology.vip:
-        programs = f"HAProxy {series} and keepalived {PACKAGED[SERIES_BY_HAPROXY[series]].keepalived} run"
+        programs = f"HAProxy {series} and keepalived {get_packages(series).keepalived} run"
     text = f"{programs} from Debian's packages, in the image {image}"
 
     stated = topology.haproxy_version
     if not stated:
         return f"{text}. If yours is another HAProxy, state haproxy_version in rmqha.yaml."
-    if stated == LATEST_RELEASE and topology.balancers[0].server is None:
+    moving_tag = find_moving_tag(stated)
+    if moving_tag and topology.balancers[0].server is None:
         return (
-            f"{text}, as the nearest to HAProxy {stated}, for which the tags latest and lts are taken too. "
+            f"{text}, as the nearest to HAProxy {stated}, for which the tag {moving_tag} is taken too. "
             "If yours is another HAProxy, state haproxy_version in rmqha.yaml."
         )
     if parse_version(stated) != parse_version(series):

@@ -17,7 +17,7 @@ import requests
 
 from pytest_rmqha.backends.containers.docker import engine_check
 from pytest_rmqha.backends.containers.docker.engine import run_once
-from pytest_rmqha.backends.containers.images.building import build, build_base, prepare_base
+from pytest_rmqha.backends.containers.images.building import MIRROR, build, build_base, prepare_base
 from pytest_rmqha.backends.containers.images.jobs import Job, run_jobs
 from pytest_rmqha.backends.containers.images.pulling import Log, Puller, is_exact
 from pytest_rmqha.backends.containers.images.toxiproxy_source import toxiproxy_server
@@ -31,7 +31,13 @@ from pytest_rmqha.model.releases.series import (
     remove_patch,
 )
 from pytest_rmqha.settings import parsers
-from pytest_rmqha.settings.image_spec import TOXIPROXY_IMAGE, ImageSpec, image_specs, official_image
+from pytest_rmqha.settings.image_spec import (
+    EXPERIMENTAL_BALANCER,
+    TOXIPROXY_IMAGE,
+    ImageSpec,
+    image_specs,
+    official_image,
+)
 
 ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException, OSError)
 PROGRAMS: Mapping[str, str] = {
@@ -101,6 +107,8 @@ def require_present(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
         all_series = list(dict.fromkeys(spec.series for spec in specs if spec.series)) or [default_series()]
         versions = ["" if series == default_series() else f" --version {series}" for series in all_series]
         commands = " and ".join(f"'rmqha images build{options}{version}'" for version in versions)
+        if any(spec.tag.startswith(EXPERIMENTAL_BALANCER) for spec in absent):  # no release series selects it
+            commands = f"'rmqha images build{options} --deployment DIR', with your folder,"
         absent_tags = ", ".join(spec.tag for spec in absent)
         raise MissingImages(
             "images",
@@ -167,8 +175,8 @@ def require_series(image: str, version_found: str, series: str) -> None:
         raise UserInputError(
             f"RabbitMQ version of {image}", f"{version_found}, which is not supported", expected, remedy
         )
-    accepted = (image_series, find_unknown_series(version_found), find_newest_series(PACKAGED, version_found))
-    if series not in accepted:
+    image_series = find_unknown_series(version_found) or image_series
+    if series not in (image_series, find_series(version_found), find_newest_series(PACKAGED, version_found)):
         raise UserInputError(
             "RabbitMQ release series",
             f"{series}, but {image} contains {version_found}",
@@ -227,6 +235,8 @@ def _create(spec: ImageSpec, puller: Puller, say: Log, *, may_install: bool) -> 
 def _build_from_debian(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:
     try:
         arguments = {"BASE": ensure_base(client, spec, puller, say), "APT_OPTIONS": spec.apt_options}
+        if spec.tag.startswith(EXPERIMENTAL_BALANCER):
+            arguments["MIRROR"] = MIRROR
         say(f"{spec.role}: building {spec.tag} from {arguments['BASE']}")
         build(client, spec, {}, arguments)
     except ToolFailed as error:
@@ -274,7 +284,8 @@ def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) 
             f"{spec.tag}, which could not be pulled",
             "the official image, because no Debian package provides that release series",
             "name a registry that has it (RMQ_REGISTRY), load it with 'docker load', "
-            f"or use one of the series {', '.join(PACKAGED)}",
+            f"or use one of the series {', '.join(PACKAGED)} (--rmq-version). "
+            "If that is older than the series of your files, the run is INCOMPLETE at best",
         )
     if pulled is None:
         raise UserInputError(

@@ -77,7 +77,7 @@ def resolve_upgrade(settings: Settings, running: str, image: str | None = None) 
         if name in (previous.image, upgrades.series(previous.version)):
             expected = "a version other than the previous one" if waypoints else "a version other than the initial one"
             raise UserInputError(option, name, expected, "specify a later version")
-        waypoint = Waypoint(name) if name in SERIES else Waypoint(image_store.detect_version(name), name)
+        waypoint = Waypoint(name) if _is_series(name) else Waypoint(image_store.detect_version(name), name)
         if not waypoint.version:
             _refuse_stray_word(option, name)
             return settings
@@ -89,6 +89,10 @@ def resolve_upgrade(settings: Settings, running: str, image: str | None = None) 
     if image and _has_official_tags(image):
         steps = tuple(_keep_registry_and_variant(step, image) for step in steps)
     return replace(settings, upgrade_line=steps[-1].after.name, upgrade_steps=steps)
+
+
+def _is_series(series_or_image: str) -> bool:
+    return upgrades.series(series_or_image) == series_or_image
 
 
 def _has_official_tags(image: str) -> bool:
@@ -126,7 +130,7 @@ def _list_requests(settings: Settings) -> list[tuple[str, str]]:
 
 def list_named_images(settings: Settings) -> list[ImageSpec]:
     """Return the images of the upgrade that the user has named. The steps depend on their versions."""
-    names = [name for _, name in _list_requests(settings) if name not in SERIES]
+    names = [name for _, name in _list_requests(settings) if not _is_series(name)]
     return [_specify_broker(settings.version, name) for name in names]
 
 
@@ -163,17 +167,32 @@ def _specify_broker(series: str, image: str | None = None, *, official: bool = F
 
 
 def require_upgrade_images(settings: Settings, software: BrokerSoftware) -> None:
-    """Raise UserInputError if an image of the upgrade is missing or does not declare its RabbitMQ version."""
-    for spec in [*list_named_images(settings), *list_broker_images(settings, software)]:
+    """Raise UserInputError if an image of the upgrade is missing, of another series, or does not declare one."""
+    step_images = list_broker_images(settings, software)
+    for spec in [*list_named_images(settings), *step_images]:
         image_store.require_present([spec])
+    for spec in step_images:
+        _refuse_other_series(spec)
     for option, name in _list_requests(settings):
-        if name not in SERIES and not image_store.detect_version(name):
+        if not _is_series(name) and not image_store.detect_version(name):
             raise UserInputError(
                 option,
                 f"{name}, which does not declare its RabbitMQ version",
                 "an image that sets RABBITMQ_VERSION, as the official images do",
                 "build it with ENV RABBITMQ_VERSION=<version>, or specify an official image or a release series",
             )
+
+
+def _refuse_other_series(spec: ImageSpec) -> None:
+    """Raise UserInputError if the image is not what its tag says. The script would name a release that did not run."""
+    version = image_store.detect_version(spec.tag)
+    if version and upgrades.series(version) != spec.series:
+        raise UserInputError(
+            f"image of RabbitMQ {spec.series}",
+            f"{spec.tag}, which contains {version}",
+            f"RabbitMQ {spec.series}.x",
+            f"remove it with 'docker image rm {spec.tag}', so that the run pulls the real one",
+        )
 
 
 def prepare_path(settings: Settings, files: Configuration, images: Mapping[str, str]) -> UpgradePath | None:

@@ -6,12 +6,13 @@ import contextlib
 import re
 from collections.abc import Mapping
 
+from pytest_rmqha.backends.common.replaced_releases import list_replaced_releases
 from pytest_rmqha.backends.containers.docker.engine import ENGINE_ERRORS, Engine
 from pytest_rmqha.backends.containers.docker.engine_check import require_compose
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
-from pytest_rmqha.model.haproxy_series import SERIES_BY_HAPROXY
+from pytest_rmqha.model.haproxy_series import get_packages
 from pytest_rmqha.model.releases import PACKAGED, SERIES, parse_version
 from pytest_rmqha.model.releases.series import find_newest_series, find_series
 from pytest_rmqha.settings.image_spec import find_haproxy_series
@@ -24,12 +25,12 @@ _VERSION = re.compile(r"\d+(?:\.\d+)+")
 
 
 def check_running_version(stack: Parts, settings: Settings) -> None:
-    """Raise UserInputError unless every broker runs the selected release series, and note an unexpected balancer.
+    """Raise UserInputError unless every broker runs the selected release series, and record what differs.
 
     A user-supplied image of a known series may also be tested as the nearest packaged series, as in ``require_series``.
     """
     image = stack.images["broker"]
-    expected = settings.broker_series
+    expected = settings.version
     for node in stack.nodes:
         running = str(node.api.get("overview")["rabbitmq_version"])
         match = RELEASE_SERIES.search(running)
@@ -43,7 +44,12 @@ def check_running_version(stack: Parts, settings: Settings) -> None:
         else:
             remedy = _advise_rebuild(image, settings)
         raise UserInputError("RabbitMQ version", f"{running} on {node.service} ({image})", f"{expected}.x", remedy)
-    stack.notes += _note_balancer_versions(stack)
+    banners = _read_balancer_banners(stack)
+    stack.notes += _note_balancer_versions(stack, banners)
+    haproxy = _VERSION.search(banners.get("haproxy", ""))
+    for part in list_replaced_releases(stack.configuration.deployment, settings, haproxy[0] if haproxy else ""):
+        if part not in stack.missing_parts:
+            stack.missing_parts.append(part)
 
 
 def _advise_on_user_image(running_series: str) -> str:
@@ -53,13 +59,13 @@ def _advise_on_user_image(running_series: str) -> str:
 
 
 def _advise_rebuild(image: str, settings: Settings) -> str:
-    rebuild = f"'docker image rm {image}' and 'rmqha images build --version {settings.broker_series}'"
+    rebuild = f"'docker image rm {image}' and 'rmqha images build --version {settings.version}'"
     if settings.reuse:
         return f"run 'rmqha down {settings.reuse}', {rebuild}"
     return f"run {rebuild}"
 
 
-def _note_balancer_versions(stack: Parts) -> list[Note]:
+def _note_balancer_versions(stack: Parts, banners: Mapping[str, str]) -> list[Note]:
     """Return a note for each program of the balancers that is not of the series which the plan has named.
 
     Debian's testing suite moves, and an image that is built on a shipped one keeps its tag.
@@ -69,10 +75,10 @@ def _note_balancer_versions(stack: Parts) -> list[Note]:
     image = stack.images["balancer"]
     planned = {"haproxy": stack.topology.haproxy_version}
     if series := find_haproxy_series(image):
-        planned = {"haproxy": series, "keepalived": PACKAGED[SERIES_BY_HAPROXY[series]].keepalived}
+        planned = {"haproxy": series, "keepalived": get_packages(series).keepalived}
 
     notes = []
-    for program, banner in _read_balancer_banners(stack).items():
+    for program, banner in banners.items():
         expected = planned.get(program, "")
         running = _VERSION.search(banner)
         if expected and running and parse_version(running[0]) != parse_version(expected):

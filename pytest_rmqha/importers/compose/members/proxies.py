@@ -26,7 +26,7 @@ from pytest_rmqha.importers.compose.members.service import rename_files
 from pytest_rmqha.importers.compose.roles import is_keepalived, names_a_broker
 from pytest_rmqha.importers.notes import Notes
 from pytest_rmqha.importers.overrides import HAPROXY_VERSION, Overrides, StatedRole, draft_roles
-from pytest_rmqha.model.haproxy_series import LATEST_RELEASE, NEWEST_PACKAGED
+from pytest_rmqha.model.haproxy_series import MOVING_TAGS, NEWEST_PACKAGED
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import AMQP, HAPROXY
 
@@ -291,7 +291,7 @@ def read_haproxy_version(proxies: Sequence[Candidate]) -> str:
         if HAPROXY_VERSION.fullmatch(version):
             versions.append(version)
         elif _MOVING_TAG.fullmatch(image.tag):
-            versions.append(LATEST_RELEASE)
+            versions.append(MOVING_TAGS["lts" if version == "lts" else "latest"])
         elif _FORMERLY_MOVING_TAG.fullmatch(image.tag):
             versions.append(NEWEST_PACKAGED)
     return min(versions, key=parse_version, default="")

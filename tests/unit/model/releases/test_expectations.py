@@ -103,7 +103,7 @@ def test_khepri_is_optional_from_4_0_to_4_2_without_ram_nodes_or_strategies() ->
 @pytest.mark.parametrize(
     ("version", "store", "message"),
     [
-        ("4.9", "", "RabbitMQ version: got 4.9; expected one of the release series 3.8, "),
+        ("3.7", "", "RabbitMQ version: got 3.7; expected one of the release series 3.8, "),
         ("latest", "", "RabbitMQ version: got latest"),
         ("3.13", "khepri", "metadata store of RabbitMQ 3.13: got khepri; expected mnesia"),
         ("4.3", "mnesia", "expected khepri. To do: omit it to use the default."),

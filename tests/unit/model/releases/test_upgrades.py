@@ -19,6 +19,7 @@ from pytest_rmqha.importers.compose.topology_file import from_compose
 from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.model.releases.upgrades import PATHS, find_upgrade_path, refuse_upgrade
 from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.plugin.runtest.notes import describe_series_assumptions
 from pytest_rmqha.settings.settings import Settings, resolve
 from tests.support.inputs.configurations import make_configuration
 
@@ -78,10 +79,11 @@ def test_upgrade_to_a_later_series_or_patch_is_accepted(running: str, target: st
     ("running", "target", "message"),
     [
         ("4.1.3", "3.13.7", "downgrades are not supported"),
-        (SERIES[-1], "4.2", f"none: {SERIES[-1]} is the newest supported series.*downgrades are not supported"),
+        (SERIES[-1], "4.2", f"a series after {SERIES[-1]}.*downgrades are not supported"),
         ("4.2.5", "4.2.5", "a later release than 4.2.5"),
         ("4.2.5", "4.2.1", "a later release than 4.2.5"),
-        ("4.2.5", "4.9.1", "expected 4.3.* To do: choose a supported series"),
+        ("3.13", "3.99.1", "expected 4.0 or .* To do: choose a supported series"),
+        ("5.1", "5.0", "downgrades are not supported"),
         ("3.13", "3.12", "expected 4.0 or 4.1 or 4.2 or 4.3.* To do: downgrades"),
     ],
 )
@@ -94,8 +96,51 @@ def test_upgrade_option_takes_a_series_or_an_image() -> None:
     assert make_settings().upgrade_to is None
     assert make_settings(upgrade_to="4.3").upgrade_to == "4.3"
     assert make_settings(upgrade_to=OFFICIAL.format("4.2")).upgrade_to == "rabbitmq:4.2-management"
-    with pytest.raises(UserInputError, match=r"--rmq-upgrade-to: got 4.99; expected one of the series 3.8, "):
-        make_settings(upgrade_to="4.99")
+    with pytest.raises(UserInputError, match=r"--rmq-upgrade-to: got 3.99; expected one of the series 3.8, "):
+        make_settings(upgrade_to="3.99")
+
+
+@pytest.mark.parametrize(
+    ("running", "target", "path"),
+    [
+        ("3.13", "4.4", ("4.2", "4.4")),
+        ("4.3", "4.4", ("4.4",)),
+        ("4.2", "9.0", (*find_upgrade_path("4.2", SERIES[-1]), "9.0")),
+        ("9.0", "9.1", ("9.1",)),
+    ],
+)
+def test_path_to_recent_and_unknown_series(running: str, target: str, path: tuple[str, ...]) -> None:
+    assert find_upgrade_path(running, target) == path
+
+
+def test_upgrade_to_an_unknown_series_runs_its_image_and_is_an_assumption(
+    image_versions: dict[str, str], load_three_nodes: Topology
+) -> None:
+    settings = resolve_series(make_settings(version=SERIES[-1], upgrade_to="9.0"), load_three_nodes)
+
+    [image] = next_version.list_broker_images(settings, BrokerSoftware.SHIPPED_IMAGE)
+    [assumption] = describe_series_assumptions(settings)
+    assert image.tag == OFFICIAL.format("9.0")
+    assert assumption.startswith(f"one rolling upgrade leads from RabbitMQ {SERIES[-1]} to 9.0. ")
+
+
+def test_image_that_is_not_of_the_series_in_its_tag_is_refused(
+    image_versions: dict[str, str], load_three_nodes: Topology
+) -> None:
+    image_versions[OFFICIAL.format("4.4")] = "4.3.6"
+    settings = resolve_series(make_settings(version="4.2", upgrade_to="4.4"), load_three_nodes)
+
+    with pytest.raises(UserInputError, match=r"rabbitmq:4.4-management, which contains 4.3.6; expected RabbitMQ 4.4"):
+        next_version.require_upgrade_images(settings, BrokerSoftware.SHIPPED_IMAGE)
+
+
+@pytest.mark.parametrize(("reported", "series"), [("4.3.6", "4.3"), ("4.4.2", "4.4"), ("4.99.0", "4.99")])
+def test_floating_tag_means_what_the_image_reports(
+    image_versions: dict[str, str], load_three_nodes: Topology, reported: str, series: str
+) -> None:
+    image_versions[OFFICIAL.format("4")] = reported
+
+    assert resolve_series(make_settings(image=OFFICIAL.format("4")), load_three_nodes).series.name == series
 
 
 def test_series_of_the_target_image_is_known_before_the_start(

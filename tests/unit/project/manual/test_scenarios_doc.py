@@ -74,7 +74,7 @@ def test_a_row_states_only_the_restrictions_of_its_scenario(generated: str) -> N
         f"3.8 to {SERIES[-1]}",
         "yes",
     ]
-    assert rows["N19"][1:] == ["promise", "weekly", "3node", "3.9 to 4.3", "no"]
+    assert rows["N19"][1:] == ["promise", "weekly", "3node", "3.9 to 4.4", "no"]
     assert "1node" in rows["B13"]
     assert "3node" in rows["B1"]
 

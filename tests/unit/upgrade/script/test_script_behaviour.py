@@ -5,6 +5,7 @@ import signal
 
 import pytest
 
+from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.upgrade.script.rendering import UNFINISHED, render_script
 from tests.support.upgrade_scripts import BROKERS, ScriptedCluster, make_plan
 from tests.support.upgrades import load_files, write_cluster
@@ -61,12 +62,21 @@ def test_confirmation_needs_the_name_of_the_cluster(cluster, arguments, reason):
         ("WORK_DIR=work", "absolute path"),
         ("RABBITMQ_4_3=4.3", "not an exact version"),
         ("ERLANG_4_3=26.2", "does not suit"),
+        ("ERLANG_4_3=28.1", "does not suit RabbitMQ 4.3.5. Choose a version from 27.0 to 27.x"),
+        ("RABBITMQ_4_3=4.3.6 ERLANG_4_3=29.1", "from 27.0 to 28.x"),
+        ("RABBITMQ_4_3=4.3.7 ERLANG_4_3=30.1", "from 27.0 to 29.x"),
         ("INSTALL_WITH=zypper", "no function install_with_zypper"),
     ],
 )
 def test_bad_setting_is_refused_before_any_contact(cluster, setting, reason):
     assert_refused(cluster, cluster.upgrade(setting), reason)
     assert cluster.read("contacts") == []
+
+
+def test_unknown_series_is_installed_only_with_the_rehearsed_erlang(tmp_path, deployed):
+    cluster = ScriptedCluster(tmp_path, make_plan(deployed, start=SERIES[-1], store="khepri", target="9.0"))
+
+    assert_refused(cluster, cluster.upgrade("ERLANG_9_0=28.1"), "does not suit RabbitMQ 9.0.5")
 
 
 def test_function_that_is_not_filled_in_is_refused(tmp_path, deployed):

@@ -67,7 +67,7 @@ def test_plan_foresees_what_the_files_show(change, sentence, tmp_path):
 
 
 def test_plan_does_not_call_a_script_that_the_server_lacks_a_gap(tmp_path):
-    assert "INCOMPLETE" not in plan(load_servers(tmp_path, with_check("/opt/probe.sh"), COLLECTED))
+    assert "cannot be judged" not in plan(load_servers(tmp_path, with_check("/opt/probe.sh"), COLLECTED))
 
 
 @pytest.mark.parametrize(("version", "kinds"), [("2.4", []), ("2.8", ["defect"])])

@@ -17,6 +17,9 @@ from pytest_rmqha.cli.commands.verify import parse_settings
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.settings.image_spec import specify_balancer
 
+UNVERSIONED = SimpleNamespace(version="", haproxy_version="", topology=SimpleNamespace(images=()))
+"""A deployment that states no version."""
+
 
 def container(service: str, tag: str) -> Any:
     return SimpleNamespace(
@@ -67,6 +70,7 @@ def start_stack(running: list[str], *options: str) -> None:
     ]
     stack: Any = Mock(nodes=nodes, images={"broker": "broker:1"}, topology=SimpleNamespace(images=()), notes=[])
     stack.balancers = []
+    stack.configuration.deployment = UNVERSIONED
     stack.tested.configuration.topology.balancers = ()
     Stack.start(stack, parse_settings(options))
 
@@ -118,6 +122,7 @@ def test_run_notes_a_balancer_of_another_series_than_planned(
     topology = SimpleNamespace(haproxy_version="2.8")
     stack: Any = Mock(nodes=[], balancers=[Mock()], images={"broker": "", "balancer": image}, notes=[])
     stack.topology = topology
+    stack.configuration.deployment = UNVERSIONED
     stack.engine.must.return_value = f"HAProxy version {haproxy} 2026/01/01 - https://haproxy.org/\nStatus: stable\n"
     stack.engine.exec.return_value = SimpleNamespace(out="", err=f"Keepalived v{keepalived} (01/16,2026)\n\n")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -79,14 +80,19 @@ def list_published_ports(context: ImportContext, members: list[Candidate]) -> It
     main_file = read_file(context.compose_files[0].absolute(), target="", folder=context.absolute_folder)
     for member in members:
         origin = get_origin(member)
+        body = member.body
+        kind, _, owner = str(body.get("network_mode")).partition(":")
+        if kind == "service" and owner in context.project["services"]:  # only the network's owner can publish
+            origin = replace(origin, service=owner)
+            body = context.project["services"][owner]
         definitions = [node for node in service_nodes if _defines(node, origin)]
         entry = origin.server or "the Docker host"
-        if member.body.get("network_mode") == "host":
+        if body.get("network_mode") == "host":
             line = _locate_key(definitions, "network_mode") or SourceLine(main_file, 0, "")
             yield PublishedPort(entry=entry, port=None, target=None, service=member.name, line=line)
 
         line = _locate_key(definitions, "ports") or SourceLine(main_file, 0, "")
-        for text in map(_format_mapping, member.body.get("ports", ())):
+        for text in map(_format_mapping, body.get("ports", ())):
             for address, port, target in _parse_mapping(text):
                 cited = line._replace(text=f"ports: {text}")
                 yield PublishedPort(

@@ -10,6 +10,8 @@ from typing import Any, NamedTuple, Protocol, runtime_checkable
 
 from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.base.waiting import Budget
+from pytest_rmqha.model.probes import DeadLetter, Rejection, Right
+from pytest_rmqha.model.queues.routing import Route
 
 
 class ServiceState(StrEnum):
@@ -202,6 +204,15 @@ class BrokerApi(Protocol):
 
     def declare(self, vhost: str, entries: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
         """Declare entries of the definitions over AMQP, in order. Return the reply to each refused one, by its key."""
+
+    def trace_routes(self, vhost: str, routes: Sequence[Route]) -> Mapping[Route, frozenset[str]] | None:
+        """Return the queues to which a traced vhost routes each message, or None if it admits no connection."""
+
+    def try_rights(self, user: str, password: str, vhost: str, rights: Sequence[Right]) -> set[Right] | None:
+        """Return the rights that the user is refused, or None if the vhost does not admit it. Nothing is changed."""
+
+    def reject_messages(self, vhost: str, rejections: Sequence[Rejection]) -> Sequence[DeadLetter] | None:
+        """Publish, reject and follow a message for each. Return None if the vhost admits no connection."""
 
     def raft_states(self, vhost: str, queue: str) -> Mapping[str, str]:
         """Return the Raft state that each member reports. Raise KeyError before RabbitMQ 4.0."""

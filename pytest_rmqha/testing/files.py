@@ -14,7 +14,7 @@ from pytest_rmqha.formats.config_file import (
     find_haproxy_config,
     join_haproxy_configs,
 )
-from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE
+from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, ROUTING_KEY, DeadLetterRoute
 from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
 from pytest_rmqha.formats.haproxy.binds import (
     WILDCARD_HOSTS,

@@ -9,6 +9,7 @@ from pytest_rmqha.model.backlog import (
     divide_within,
 )
 from pytest_rmqha.model.load import Load
+from pytest_rmqha.model.probes import ABSENT_NAME, Action, DeadLetter, Rejection, Right
 from pytest_rmqha.model.queues.overflow import (
     LENGTH_LIMITS,
     Fill,
@@ -31,8 +32,15 @@ from pytest_rmqha.model.queues.plan import (
     list_represented,
     note_unjudged,
 )
-from pytest_rmqha.model.queues.queue import LossyQueues, Queue, RecoveryPoint, describe, find_recovery_point
-from pytest_rmqha.model.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Route, Router
+from pytest_rmqha.model.queues.queue import (
+    LossyQueues,
+    Queue,
+    RecoveryPoint,
+    describe,
+    find_recovery_point,
+    quote_name,
+)
+from pytest_rmqha.model.queues.routing import ANY_WORD, BUILT_IN, DEFAULT_EXCHANGE, Route, Router, get_dead_letter_route
 from pytest_rmqha.model.queues.shovel import LossySetting, Shovel, read_shovels
 from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.model.queues.write_back import WRITEBACK, format_recovery_point, is_write_back_accepted
@@ -43,6 +51,7 @@ from pytest_rmqha.scenarios.user_queues.declared_queues import (
     collect_affected_queues,
     delete,
     is_judged,
+    list_section,
     list_shovels,
     load_access,
     plan_load,

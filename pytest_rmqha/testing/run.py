@@ -17,6 +17,7 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import DiagnosedError
 from pytest_rmqha.execution.experiments.episode import RAN, Episode
 from pytest_rmqha.execution.scenario import AFTER_REPAIR
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.objectives import Objectives
@@ -92,6 +93,11 @@ class Run:
     def agreed_connections(self) -> int:
         """The connections of the agreement's load, or 0 if it states none."""
         return self._gate.stated_connections
+
+    @property
+    def findings(self) -> tuple[Finding, ...]:
+        """The defects, risks and warnings of the plan."""
+        return self._gate.findings
 
     def check_connections(self) -> Verdict:
         """Return whether the limits in the files admit the agreed connections."""

@@ -15,10 +15,12 @@ from urllib.parse import quote
 
 import requests
 
-from pytest_rmqha.backends.clients import declarations, http
+from pytest_rmqha.backends.clients import declarations, http, probes
 from pytest_rmqha.backends.clients.queue_depth import AmqpEndpoint
 from pytest_rmqha.errors import NoAnswer, PortRefused, ToolFailed
 from pytest_rmqha.model import releases
+from pytest_rmqha.model.probes import DeadLetter, Rejection, Right
+from pytest_rmqha.model.queues.routing import Route
 from pytest_rmqha.model.replicas import Replicas
 from pytest_rmqha.model.topology import AMQP, MANAGEMENT, ServiceEndpoint
 from pytest_rmqha.stack.steady import VHOST_PREFIX
@@ -176,6 +178,16 @@ class Management:
 
     def declare(self, vhost: str, entries: Mapping[str, Mapping[str, JSON]]) -> dict[str, str]:
         return declarations.declare(self._amqp, vhost, entries)
+
+    def trace_routes(self, vhost: str, routes: Sequence[Route]) -> Mapping[Route, frozenset[str]] | None:
+        return probes.trace_routes(self._amqp, vhost, routes)
+
+    def try_rights(self, user: str, password: str, vhost: str, rights: Sequence[Right]) -> set[Right] | None:
+        __tracebackhide__ = True
+        return probes.try_rights(replace(self._amqp, user=user, password=password), vhost, rights)
+
+    def reject_messages(self, vhost: str, rejections: Sequence[Rejection]) -> Sequence[DeadLetter] | None:
+        return probes.reject_messages(self._amqp, vhost, rejections)
 
     def raft_states(self, vhost: str, queue: str) -> Mapping[str, str]:
         members = self.get(f"queues/quorum/{_quote(vhost)}/{_quote(queue)}/status")

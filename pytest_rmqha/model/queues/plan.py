@@ -370,7 +370,7 @@ def _note_loaded_kind(target: Target, names: tuple[str, ...], has_moved: bool) -
         yield Note(ASSUMPTION, text, (str(queue),))
     if queue.setting("dead-letter-exchange") is not None and not has_moved:
         why = "no message was dead-lettered" if target.dead_letter_queues else "it leads to no durable queue"
-        yield Note(NOT_TESTED, f"the dead-letter route: {why}", names)
+        yield Note(NOT_TESTED, f"the dead-letter route during a failover: {why}", names)
     delivery_limit = queue.limit("delivery-limit")
     if math.isfinite(delivery_limit) and delivery_limit >= REDELIVERIES:
         yield Note(NOT_TESTED, "what happens at its delivery-limit, which the workload does not reach", names)

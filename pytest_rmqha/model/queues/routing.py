@@ -155,7 +155,7 @@ class Router:
 
     def dead_letter_hops(self, queue: Queue, route: Route) -> dict[Queue, Route]:
         """Return the other durable queues that get this one's dead letters, each with the message's new route."""
-        onward = _get_dead_letter_route(queue, route)
+        onward = get_dead_letter_route(queue, route)
         if onward is None:
             return {}
         receivers = sorted(self.reach(onward).queues - {queue}, key=str)
@@ -184,7 +184,7 @@ class Router:
             current, current_route = pending.pop()
             if math.isinf(current.limit("message-ttl")):
                 return False
-            onward = _get_dead_letter_route(current, current_route)
+            onward = get_dead_letter_route(current, current_route)
             if onward is None:
                 continue
             receivers = self.reach(onward).queues
@@ -309,7 +309,7 @@ class Router:
         return kind == "direct"
 
 
-def _get_dead_letter_route(queue: Queue, route: Route) -> Route | None:
+def get_dead_letter_route(queue: Queue, route: Route) -> Route | None:
     exchange = queue.setting("dead-letter-exchange")
     key = queue.setting("dead-letter-routing-key")
     if exchange is None:

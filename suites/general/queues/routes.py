@@ -6,9 +6,11 @@ The management API publishes a mandatory message on a channel of the broker that
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from operator import itemgetter
+from typing import TypeVar
 from urllib.parse import quote
 
 from pytest_rmqha.testing import (
@@ -51,6 +53,8 @@ ROUTED = "routed"
 RETURNED = "returned as unroutable"
 UNTRIED = "a broker returned the test message, as a plugin's exchange or a route without a lasting queue may"
 QUEUE_IS_FULL = "Check queue limits"  # the API's error for a message that was routed, and then rejected
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -111,7 +115,7 @@ def publish_on_routes(stage: Stage, inventory: Inventory) -> tuple[list[RouteRes
         with ThreadPoolExecutor(len(nodes)) as pool:
             answers_by_node = list(pool.map(publish_through, nodes))
     finally:
-        _purge(stage, inventory)
+        purge(stage, inventory)
 
     results = []
     for index, (vhost, route) in enumerate(chosen):
@@ -136,7 +140,7 @@ def is_unroutable(stage: Stage, inventory: Inventory, vhost: str, route: Route) 
     """Return whether a broker returns a message on this route."""
     if _publish(stage.cluster.any_answering(), vhost, route) == RETURNED:
         return True
-    _purge(stage, inventory)
+    purge(stage, inventory)
     return False
 
 
@@ -145,13 +149,22 @@ def _order_routes(routers: Mapping[str, Router]) -> list[tuple[str, Route]]:
 
     The first ``MAX_ROUTES`` then cover as many exchanges as possible.
     """
-    counts: Counter[tuple[str, str]] = Counter()
-    ranks = {}
+    routes = []
     for vhost, router in routers.items():
-        for route in router.list_routes():
-            counts[vhost, route.exchange] += 1
-            ranks[vhost, route] = counts[vhost, route.exchange]
-    return sorted(ranks, key=lambda vhost_and_route: ranks[vhost_and_route])
+        routes += [(vhost, route) for route in router.list_routes()]
+    return interleave(routes, lambda vhost_and_route: (vhost_and_route[0], vhost_and_route[1].exchange))
+
+
+def interleave(items: Iterable[T], get_group: Callable[[T], Hashable]) -> list[T]:
+    """Return the first item of each group, then the second of each, and so on."""
+    counts: Counter[Hashable] = Counter()
+    ranked = []
+    for item in items:
+        group = get_group(item)
+        counts[group] += 1
+        ranked.append((counts[group], item))
+    ranked.sort(key=itemgetter(0))
+    return [item for _rank, item in ranked]
 
 
 def _publish(node: Node, vhost: str, route: Route) -> str:
@@ -174,7 +187,7 @@ def _publish(node: Node, vhost: str, route: Route) -> str:
         return reason
 
 
-def _purge(stage: Stage, inventory: Inventory) -> None:
+def purge(stage: Stage, inventory: Inventory) -> None:
     """Empty the queues, first those that pass messages on. A later workload would take one for a phantom message."""
     queues = [queue for queue in inventory.queues if queue.type != "stream"]
     for queue in queues:

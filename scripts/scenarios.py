@@ -52,12 +52,13 @@ conditions; `--scenario=ID --plan -v` lists those tests.
 TABLE_HEADER = """| id | title | kind | profile | topology | RabbitMQ | servers |
 |---|---|---|---|---|---|---|"""
 
-ON_REQUEST = ("campaign", "replay", "rollout")
+ON_REQUEST = ("campaign", "replay", "rollout", "deployed")
 """Requirements that an option meets, whatever the stack."""
 REQUESTED_BY = {
     "servers": "rmqha accept",
     "upgrade": "rmqha upgrade",
     "rollout": "--rollout",
+    "deployed": "--config-base",
     "app": "--app",
     "campaign": "--campaign",
     "replay": "--replay",

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import date, timedelta
 
 from pytest_rmqha.agreement.terms import AgreementTerms
-from pytest_rmqha.model.findings.loss import Loss
+from pytest_rmqha.model.findings.loss import ON_BROKER, Loss
 
 CONFIRMATION_LIFETIME = timedelta(days=30)
 """A confirmation is meant for one pull request. One that was forgotten must not cover the same mistake next year."""
@@ -26,6 +26,10 @@ def confirm_losses(losses: Iterable[Loss], terms: AgreementTerms, day: date) -> 
 
 
 def list_unused_confirmations(losses: Sequence[Loss], terms: AgreementTerms) -> tuple[str, ...]:
-    """Return the subjects that the agreement confirms, although the change has no such loss."""
+    """Return the subjects that the agreement confirms, although the change has no such loss.
+
+    The files cannot tell that of a loss that only the broker shows.
+    """
     subjects = {loss.subject for loss in losses}
-    return tuple(subject for subject in terms.confirmed_losses if subject not in subjects)
+    unused = [subject for subject in terms.confirmed_losses if subject not in subjects]
+    return tuple(subject for subject in unused if not subject.startswith(ON_BROKER))

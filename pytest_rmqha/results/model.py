@@ -311,6 +311,8 @@ class ScenarioRecord:
     notes: tuple[Note, ...] = ()
     checks: tuple[Check, ...] = ()
     exception: Error | None = None
+    losses: tuple[Loss, ...] = ()
+    """What the change takes from today's clients, and only this test has shown. The manifest lists them too."""
     runbook: tuple[RunbookStep, ...] = ()
     campaign: CampaignResult | None = None
     former_nodeid: str = ""

@@ -1,5 +1,6 @@
 """Readers of the deployment's files, for the shipped suites."""
 
+from pytest_rmqha.base.user_patterns import match_name
 from pytest_rmqha.deployment.copy.site_settings import locate_line
 from pytest_rmqha.deployment.copy.variable_gaps import VariableGap, list_variable_gaps
 from pytest_rmqha.deployment.deployment import StandIn
@@ -16,6 +17,7 @@ from pytest_rmqha.formats.config_file import (
 )
 from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, ROUTING_KEY, DeadLetterRoute
 from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
+from pytest_rmqha.formats.definitions.published_routes import list_published_routes, resolve_client_routers
 from pytest_rmqha.formats.haproxy.binds import (
     WILDCARD_HOSTS,
     Bind,
@@ -53,3 +55,5 @@ from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK, read_listeners
 from pytest_rmqha.formats.rabbitmq.plugin_listeners import find_plugin_setting, is_own_machine, list_messaging_ports
 from pytest_rmqha.formats.route import RouteServer
+from pytest_rmqha.model.findings.loss import ON_BROKER, Loss, QuotedLine
+from pytest_rmqha.rules.changes.revision import Revision, quote_line

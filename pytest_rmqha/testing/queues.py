@@ -43,6 +43,7 @@ from pytest_rmqha.model.queues.queue import (
 from pytest_rmqha.model.queues.routing import ANY_WORD, BUILT_IN, DEFAULT_EXCHANGE, Route, Router, get_dead_letter_route
 from pytest_rmqha.model.queues.shovel import LossySetting, Shovel, read_shovels
 from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
+from pytest_rmqha.model.queues.witnesses import Witness
 from pytest_rmqha.model.queues.write_back import WRITEBACK, format_recovery_point, is_write_back_accepted
 from pytest_rmqha.scenarios.user_queues.declared_queues import (
     TIMEOUT,

@@ -14,7 +14,7 @@ import pytest
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.backends.common.replaced_releases import is_broker_replaced
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.errors import DiagnosedError
+from pytest_rmqha.errors import DiagnosedError, HarnessError
 from pytest_rmqha.execution.experiments.episode import RAN, Episode
 from pytest_rmqha.execution.scenario import AFTER_REPAIR
 from pytest_rmqha.model.findings.finding import Finding
@@ -31,6 +31,7 @@ from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest import inapplicable
 from pytest_rmqha.plugin.runtest.episodes import FOLDER, Episodes
 from pytest_rmqha.plugin.runtest.notes import (
+    add_losses,
     add_notes,
     add_run_notes,
     add_runbook,
@@ -41,6 +42,7 @@ from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.stash import INPUTS, PLAN, SETTINGS, TOPOLOGY
 from pytest_rmqha.results.model import Reduction
 from pytest_rmqha.rules.capacity.stack import ClientLimits
+from pytest_rmqha.rules.changes.revision import Revision
 from pytest_rmqha.scenarios.catalogue import SHIPPED, rank_subject
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.settings.settings import Settings
@@ -98,6 +100,14 @@ class Run:
     def findings(self) -> tuple[Finding, ...]:
         """The defects, risks and warnings of the plan."""
         return self._gate.findings
+
+    @property
+    def revisions(self) -> tuple[Revision, Revision]:
+        """The deployed and the tested files, for a test with ``rmq_requires("deployed")``."""
+        revisions = self._gate.deployed.revisions
+        if revisions is None:
+            raise HarnessError("there are no deployed files; mark the scenario with rmq_requires('deployed')")
+        return revisions
 
     def check_connections(self) -> Verdict:
         """Return whether the limits in the files admit the agreed connections."""

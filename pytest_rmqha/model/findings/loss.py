@@ -8,6 +8,8 @@ from dataclasses import dataclass
 
 LOSS = "loss"
 """The key of the entry of ``known_failures`` that confirms one."""
+ON_BROKER = "on the broker: "
+"""The start of the subject of a loss that only a run shows."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -99,6 +99,8 @@ def _check_options(marks: Marks, inputs: Inputs) -> Objection:
     settings = inputs.settings
     if marks.is_upgrade and settings.upgrade_to is None:
         return "requires --rmq-upgrade-to"
+    if "deployed" in marks.requires and not (inputs.deployed.files and inputs.deployed.files.definitions):
+        return "requires --rmq-config-base, with definitions among the deployed files"
     if "rollout" in marks.requires:
         if not settings.rollout:
             return "requires --rmq-rollout"

@@ -166,6 +166,7 @@ CAPABILITIES: Mapping[str, Lack] = {
     "disks": _require_nothing,
     "servers": _require_nothing,
     "reboots": _require_nothing,
+    "deployed": _require_nothing,
     "rollout": _require_nothing,
     "campaign": _require_nothing,
     "replay": _require_nothing,

@@ -7,6 +7,7 @@ from datetime import UTC, date, datetime
 
 import pytest
 
+from pytest_rmqha.agreement.losses import confirm_losses
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
@@ -15,6 +16,7 @@ from pytest_rmqha.deployment.files.certificate_chains import list_certificate_ri
 from pytest_rmqha.deployment.origin import list_untested_files
 from pytest_rmqha.importers.common.manual_setup import describe_skipped_setup
 from pytest_rmqha.model.findings.difference import DifferenceKind, Effect, list_texts
+from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.notes import ASSUMPTION, CONDITION, KNOWN_RISK, NOT_TESTED, REPEATED, Note, merge_notes
 from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.model.releases.support import (
@@ -30,6 +32,7 @@ from pytest_rmqha.plan.selection.tests import Marks
 from pytest_rmqha.plugin.stash import INPUTS, RUN, SETTINGS, list_scenario_tests
 from pytest_rmqha.results.model import CampaignResult
 from pytest_rmqha.rollout.runbook import RunbookStep
+from pytest_rmqha.rules.changes.losses import mask_loss
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.upgrade.findings import UpgradeStepReport
@@ -41,6 +44,7 @@ _STACK_NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
 _FOLLOWED_NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
 """The stack's own list, which grows during the run."""
 RUNBOOK: pytest.StashKey[tuple[RunbookStep, ...]] = pytest.StashKey()
+LOSSES: pytest.StashKey[tuple[Loss, ...]] = pytest.StashKey()
 UPGRADE_STEP: pytest.StashKey[UpgradeStepReport] = pytest.StashKey()
 CAMPAIGN: pytest.StashKey[CampaignResult] = pytest.StashKey()
 
@@ -76,6 +80,12 @@ def describe_repetition(name: str, error: BaseException) -> Note:
 
 def add_runbook(item: pytest.Item, *steps: RunbookStep) -> None:
     item.stash[RUNBOOK] = steps
+
+
+def add_losses(item: pytest.Item, losses: Sequence[Loss]) -> None:
+    """Record what only this test shows that the change takes from today's clients."""
+    inputs = item.config.stash[INPUTS]
+    item.stash[LOSSES] = confirm_losses(map(mask_loss, losses), inputs.agreement, inputs.day)
 
 
 def add_upgrade_step(item: pytest.Item, report: UpgradeStepReport) -> None:

@@ -31,7 +31,7 @@ from pytest_rmqha.plan.inputs import runs_profile_on_copy
 from pytest_rmqha.plugin.inputs import accept_deviations, compares_failures
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest import inapplicable
-from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, RUNBOOK, UPGRADE_STEP, collect_notes
+from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, LOSSES, RUNBOOK, UPGRADE_STEP, collect_notes
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.stash import MEASURED, RUN, SETTINGS, list_scenario_tests
 from pytest_rmqha.report.allure.verdict import write_verdict
@@ -296,6 +296,7 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
         checks=tuple(map(to_check, verdicts)),
         exception=phases.describe_error(),
         notes=collect_notes(item),
+        losses=item.stash.get(LOSSES, ()),
         runbook=item.stash.get(RUNBOOK, ()),
         upgrade=item.stash.get(UPGRADE_STEP, None),
         campaign=item.stash.get(CAMPAIGN, None),

@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from importlib.metadata import PackageNotFoundError, version
+from itertools import chain
 from pathlib import Path, PurePosixPath
 from typing import Any
 
@@ -110,6 +111,8 @@ def build(
         "left_out": deselected,
         "not_reached": [nodeid for nodeid in selected if nodeid not in done],
     }
+    if shown_losses := list(chain.from_iterable(record.losses for record in records)):
+        fields["losses"] = list(dict.fromkeys([*run.facts.get("losses", ()), *shown_losses]))
     if exit_status is None:
         fields["unfinished"] = True
     return repairs.mark_run(Manifest.model_validate(fields))

@@ -154,7 +154,8 @@ def _find_settled(manifest: Manifest) -> dict[str, Reason]:
     settled = {}
     for record in manifest.scenarios:
         # In a merge, one shard can have passed a test that another did not reach.
-        if record.outcome == PASSED and record.nodeid not in manifest.not_reached:
+        # A test that has shown a loss runs again, or the resumed run would lack that loss.
+        if record.outcome == PASSED and record.nodeid not in manifest.not_reached and not record.losses:
             settled[record.nodeid] = Reason(f"passed already in {run}", "passed_earlier", run=run)
         elif record.outcome == FAILED:
             text = f"failed already in {run}: a verdict is never retried"

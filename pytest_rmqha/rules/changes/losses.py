@@ -41,10 +41,11 @@ def list_losses(deployed: Revision, tested: Revision) -> list[Loss]:
     losses: dict[str, Loss] = {}
     for compare in COMPARISONS:
         for loss in compare(deployed, tested):
-            losses.setdefault(loss.subject, _mask(loss))
+            losses.setdefault(loss.subject, mask_loss(loss))
     return list(losses.values())
 
 
-def _mask(loss: Loss) -> Loss:
+def mask_loss(loss: Loss) -> Loss:
+    """Return the loss without secrets, and with the subject that its confirmation will have."""
     subject = " ".join(escape(clean(loss.subject)).split())  # as the reader of an agreement spaces it
     return replace(loss, subject=subject, text=clean(loss.text), example=clean(loss.example))

@@ -1,0 +1,167 @@
+"""Publishes the keys of the deployed files through the new exchanges, and reads from the broker's tracer where they go.
+
+The messages are never committed, so no queue gets one.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from pytest_rmqha.testing import Node, Stage, format_list
+from pytest_rmqha.testing.files import ON_BROKER, Loss, Revision, list_published_routes, resolve_client_routers
+from pytest_rmqha.testing.queues import TIMEOUT, Queue, Route, Router, Witness, describe, restore_deleted
+from pytest_rmqha.testing.stack import format_erlang_bytes
+
+from ..queues.routes import interleave
+from .tally import Name, Tally, list_objects, quote_entries
+
+MAX_MESSAGES = 5000
+UNTRIED = "its routes in the deployed files, because"
+MISREAD = "test messages took another way than its unchanged bindings suggest, which is no effect of the change"
+
+
+def publish_deployed_keys(stage: Stage, deployed: Revision, tested: Revision) -> Tally:
+    """Return what has become of each pair of a message and a queue that it reached, and that still exists."""
+    tally = Tally()
+    routers = resolve_client_routers(tested.stack.definitions)
+    witnesses_by_vhost = defaultdict(list)
+    for witness in _choose_witnesses(stage, deployed, routers, tally):
+        witnesses_by_vhost[witness.vhost].append(witness)
+    if not witnesses_by_vhost:
+        return tally
+
+    node = stage.cluster.any_answering()
+    with _tracing(node, witnesses_by_vhost):
+        traces = {
+            vhost: node.api.trace_routes(vhost, [witness.route for witness in witnesses])
+            for vhost, witnesses in witnesses_by_vhost.items()
+        }
+
+    changed = _find_changed_exchanges(deployed, tested)
+    for vhost, witnesses in witnesses_by_vhost.items():
+        for (exchange, queue), routes in _compare(witnesses, traces[vhost], routers[vhost], tally).items():
+            passed = {(vhost, name) for route in routes for name in routers[vhost].reach(route).exchanges}
+            if deployed.series.name == tested.series.name and changed.isdisjoint(passed):
+                tally.note_untried(f"some of {UNTRIED} {MISREAD}", [describe("exchange", vhost, exchange)])
+            else:
+                tally.lost_on_broker += len(routes)
+                tally.losses.append(_describe_loss(queue, routes, deployed, tested))
+    return tally
+
+
+def _find_changed_exchanges(deployed: Revision, tested: Revision) -> set[Name]:
+    """Return those whose definition or bindings differ. A changed policy may concern any that has an alternate."""
+    changed = set()
+    for section, key in (("exchanges", "name"), ("bindings", "source")):
+        changed |= {(entry.get("vhost"), entry.get(key)) for entry in _list_changed(deployed, tested, section)}
+    for vhost in {policy.get("vhost") for policy in _list_changed(deployed, tested, "policies")}:
+        if router := resolve_client_routers(tested.stack.definitions).get(vhost):
+            changed |= {(vhost, name) for name in router.exchanges if router.get_alternate(name)}
+    return changed
+
+
+def _list_changed(deployed: Revision, tested: Revision, section: str) -> list[Any]:
+    """Return the entries that only one of the two has."""
+    old = {json.dumps(entry, sort_keys=True) for entry in deployed.stack.definitions.list_entries(section)}
+    new = {json.dumps(entry, sort_keys=True) for entry in tested.stack.definitions.list_entries(section)}
+    return [json.loads(text) for text in old ^ new]
+
+
+def _choose_witnesses(stage: Stage, deployed: Revision, routers: Mapping[str, Router], tally: Tally) -> list[Witness]:
+    """Return the messages that can be tried, each with the queues that it must still reach."""
+    restore_deleted(stage)
+    queues = list_objects(stage, "queues")
+    exchanges = list_objects(stage, "exchanges")
+    chosen = []
+    untried: dict[str, list[str]] = defaultdict(list)
+    for witness in list_published_routes(deployed.stack.definitions):
+        router = routers.get(witness.vhost)
+        remaining = {queue for queue in witness.queues if router and queue.name in router.queues}
+        if router is None or not remaining:
+            continue
+        present = frozenset(queue for queue in remaining if (queue.vhost, queue.name) in queues)
+        untried["the copy lacks it"] += sorted(map(str, remaining - present))
+        if obstacle := _find_obstacle(witness, router, exchanges):
+            untried[obstacle].append(_name_exchange(witness))
+        elif present:
+            chosen.append(replace(witness, queues=present))
+
+    chosen = interleave(chosen, lambda witness: (witness.route.exchange, witness.queues))
+    untried[f"at most {MAX_MESSAGES} messages are published"] = list(map(_name_exchange, chosen[MAX_MESSAGES:]))
+    for why, subjects in untried.items():
+        tally.note_untried(f"some of {UNTRIED} {why}", subjects)
+    return chosen[:MAX_MESSAGES]
+
+
+def _find_obstacle(witness: Witness, router: Router, exchanges: Collection[Name]) -> str:
+    if witness.passes_plugin:
+        return "a plugin's exchange may route by rules of its own"
+    if any((witness.vhost, name) not in exchanges for name in router.reach(witness.route).exchanges):
+        return "the copy lacks an exchange on the way"
+    return ""
+
+
+def _name_exchange(witness: Witness) -> str:
+    return describe("exchange", witness.vhost, witness.route.exchange)
+
+
+@contextlib.contextmanager
+def _tracing(node: Node, vhosts: Collection[str]) -> Iterator[None]:
+    """Let the node trace these vhosts within the block. The management API would also reset a vhost's metadata."""
+    traced = {vhost["name"] for vhost in node.api.get("vhosts", TIMEOUT) if vhost.get("tracing")}
+    names = ", ".join(f"<<{format_erlang_bytes(vhost)}>>" for vhost in vhosts if vhost not in traced)
+    try:
+        node.evaluate(f"[rabbit_trace:start(Vhost) || Vhost <- [{names}]].")
+        yield
+    finally:
+        node.evaluate(f"[rabbit_trace:stop(Vhost) || Vhost <- [{names}]].")
+
+
+def _compare(
+    witnesses: Sequence[Witness], trace: Mapping[Route, frozenset[str]] | None, router: Router, tally: Tally
+) -> dict[tuple[str, Queue], list[Route]]:
+    """Return the routes that only the broker misses, by their exchange and their queue. Count the others."""
+    if trace is None:
+        tally.note_untried(f"{UNTRIED} its vhost admits no connection", map(_name_exchange, witnesses))
+        return {}
+    untraced = [_name_exchange(witness) for witness in witnesses if witness.route not in trace]
+    tally.note_untried(f"some of {UNTRIED} the broker did not trace the messages", untraced)
+
+    missed = defaultdict(list)
+    for witness in witnesses:
+        route = witness.route
+        for queue in sorted(witness.queues, key=str) if route in trace else ():
+            if queue.name in trace[route]:
+                tally.kept += 1
+            elif _is_routed_by_files(router, route, queue):
+                missed[route.exchange, queue].append(route)
+            else:
+                tally.lost_as_planned += 1
+    return missed
+
+
+def _is_routed_by_files(router: Router, route: Route, queue: Queue) -> bool:
+    return queue in router.reach(route).queues and not router.exchanges[route.exchange].get("internal")
+
+
+def _describe_loss(queue: Queue, routes: Sequence[Route], deployed: Revision, tested: Revision) -> Loss:
+    exchange = describe("exchange", queue.vhost, routes[0].exchange)
+    messages = sorted(map(_describe_message, routes))
+    binding = {"vhost": queue.vhost, "destination": queue.name, "source": routes[0].exchange}
+    return Loss(
+        subject=f"{ON_BROKER}route from {exchange} to {queue}: {format_list(messages, len(messages))}",
+        text=f"The broker does not route to {queue} what publishers send to {exchange}, although the files suggest that it does",
+        example=f"a message with {_describe_message(routes[0])} did not reach that queue",
+        before=next(quote_entries(deployed, "bindings", binding, "routing_key"), None),
+        after=next(quote_entries(tested, "bindings", binding, "routing_key"), None),
+    )
+
+
+def _describe_message(route: Route) -> str:
+    key = f'key "{route.key}"'
+    return f"{key} and headers {json.dumps(dict(route.headers), sort_keys=True)}" if route.headers else key

@@ -1,0 +1,61 @@
+"""What the broker has shown about the routes or the rights of the deployed files.
+
+A loss does not make a stack unsafe, so it fails no check. The run reports it, and ``--fail-on-new`` judges it. One that
+the files show is the plan's already, and is not reported twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from pytest_rmqha.testing import NOT_TESTED, Count, Note, Stage, Verdict, check, format_count
+from pytest_rmqha.testing.files import Loss, QuotedLine, Revision, find_entry_line, quote_line, read_definitions
+from pytest_rmqha.testing.queues import TIMEOUT
+
+Name = tuple[str, str]
+"""The vhost and the name of a queue or an exchange."""
+
+
+@dataclass
+class Tally:
+    """How many of the routes or rights were kept, and were lost."""
+
+    kept: int = 0
+    lost_as_planned: int = 0
+    lost_on_broker: int = 0
+    losses: list[Loss] = field(default_factory=list)
+    """Those that only the broker shows."""
+    notes: list[Note] = field(default_factory=list)
+
+    @property
+    def tried(self) -> int:
+        return self.kept + self.lost_as_planned + self.lost_on_broker
+
+    def note_untried(self, text: str, subjects: Iterable[str]) -> None:
+        if names := tuple(dict.fromkeys(subjects)):
+            self.notes.append(Note(NOT_TESTED, text, names))
+
+    def summarise(self, name: str, noun: str) -> Verdict:
+        """Return the check that states the counts."""
+        parts = [f"the broker has kept {self.kept} of {format_count(self.tried, noun)} that the run has tried"]
+        if self.lost_as_planned:
+            parts.append(f"{self.lost_as_planned} lost, as the files show")
+        if self.lost_on_broker:
+            parts.append(f"{self.lost_on_broker} lost, although the files do not show it")
+        return check(name, self.tried, "; ".join(parts), count=Count(self.tried - self.kept, f"lost {noun}s"))
+
+
+def list_objects(stage: Stage, section: str) -> dict[Name, Mapping[str, Any]]:
+    """Return the queues or the exchanges that the broker has."""
+    path = f"{section}?disable_stats=true&columns=vhost,name,internal"
+    return {(entry["vhost"], entry["name"]): entry for entry in stage.cluster.any_answering().api.get(path, TIMEOUT)}
+
+
+def quote_entries(revision: Revision, section: str, wanted: Mapping[str, str], key: str) -> Iterator[QuotedLine]:
+    """Yield the line of ``key`` in each entry that has the ``wanted`` values."""
+    for file in revision.stack.definitions.files:
+        for entry in read_definitions(file).get(section, ()):
+            if wanted.items() <= entry.items():
+                yield quote_line(file, find_entry_line(file, section, entry, key), f'"{key}": "{entry.get(key)}"')

@@ -155,7 +155,7 @@ def _describe_loss(queue: Queue, routes: Sequence[Route], deployed: Revision, te
     binding = {"vhost": queue.vhost, "destination": queue.name, "source": routes[0].exchange}
     return Loss(
         subject=f"{ON_BROKER}route from {exchange} to {queue}: {format_list(messages, len(messages))}",
-        text=f"The broker does not route to {queue} what publishers send to {exchange}, although the files suggest that it does",
+        text=f"The broker does not route some messages from {exchange} to {queue}, although the files suggest it",
         example=f"a message with {_describe_message(routes[0])} did not reach that queue",
         before=next(quote_entries(deployed, "bindings", binding, "routing_key"), None),
         after=next(quote_entries(tested, "bindings", binding, "routing_key"), None),

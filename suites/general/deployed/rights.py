@@ -262,7 +262,7 @@ def _describe_loss(login: Login, rights: Sequence[Right], deployed: Revision, te
     key = "user" if first.action is Action.LOG_IN else first.action
     return Loss(
         subject=f"{ON_BROKER}rights of {user}: {', '.join(names)}",
-        text=f"The broker does not let {user} {format_list(names)}, although the files suggest that it does",
+        text=f"The broker does not let {user} {format_list(names)}, although the files suggest it",
         before=next(quote_entries(deployed, section, wanted, key), None),
         after=next(quote_entries(tested, section, wanted, key), None),
     )

@@ -114,7 +114,7 @@ class _Objects:
     @cached_property
     def rights(self) -> Mapping[str, list[Right]]:
         """All rights to names, by vhost."""
-        rights = defaultdict(list)
+        rights: dict[str, list[Right]] = defaultdict(list)
         for kind, section in (("queue", "queues"), ("exchange", "exchanges")):
             existing = list_objects(self.stage, section)
             for entry in self.deployed.stack.definitions.list_entries(section):

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
 from collections.abc import Set as AbstractSet
-from functools import cache
+from functools import cache, partial
 from typing import TypeVar
 
 import regex
@@ -15,13 +15,18 @@ from pytest_rmqha.errors import UserInputError
 
 RESERVE = 1.0
 """Seconds of processor time by which a pattern may exceed its allowances."""
-ALLOWANCE = 0.001
-"""Seconds of processor time for each text. An ordinary match takes a thousandth of that."""
+ALLOWANCE = 0.0001
+"""Seconds of processor time for each text. An ordinary match takes a hundredth of that."""
+LEAST_RESERVE = 0.005
+"""Seconds that are left even after a pause for garbage collection, which is charged to the pattern."""
+BATCH_SIZE = 200
 MAX_UNROLLED_LENGTH = 1_000_000
 SIMPLIFY = "simplify it: a repeated group that itself repeats or has alternatives, such as (a|aa)+, is the usual cause"
 
 _LIST_OF_NAMES = re.compile(r"\^\(((?:[\w|:/@-]|\\[. ])*+)\)\$")
 r"""Matches ``^(orders|mail\.out)$``, as ``rmqha fix`` writes it."""
+_LITERAL_START = re.compile(r"\^((?:(?:[\w:/-]|\\\.)(?![*?{]))*)")
+r"""Captures ``orders\.`` in ``^orders\.\d+``, and ``order`` in ``^orders?``."""
 _ESCAPE = r"\\[NpP]\{|\\."  # \d, or the start of \p{L}
 _LITERAL_BRACE = re.compile(rf"({_ESCAPE})|\{{(?!\d*+,?\d*+\}})", re.DOTALL)
 """Matches an escape, or the first brace of ``{e}``, which the library would take for a request to match fuzzily."""
@@ -58,6 +63,17 @@ class UserPattern:
         compiled = self._get_compiled()
         return self._run(lambda timeout: compiled.search(text, timeout=timeout, concurrent=False)) is not None
 
+    def select(self, texts: Collection[str]) -> set[str]:
+        """Return the texts in which it matches. This is several times faster than to search each of them."""
+        compiled = self._get_compiled()
+        start = _find_literal_start(self.pattern)
+        candidates = [text for text in texts if text.startswith(start)]
+        matching: set[str] = set()
+        for first in range(0, len(candidates), BATCH_SIZE):
+            batch = candidates[first : first + BATCH_SIZE]
+            matching.update(self._run(partial(_search_each, compiled, batch), len(batch)))
+        return matching
+
     def find_all(self, text: str) -> list[str]:
         """Return each match, or its group if the pattern has one. It must not have several."""
         compiled = self._get_compiled()
@@ -68,13 +84,13 @@ class UserPattern:
             raise self._make_timeout()
         return self._compiled
 
-    def _run(self, match: Callable[[float], _Result]) -> _Result:
+    def _run(self, match: Callable[[float], _Result], text_count: int = 1) -> _Result:
         """Call ``match`` with a timeout.
 
         The library's timeout also counts the time of other processes and threads. Only this thread's time is charged
         here, and an attempt that was given too little of it is repeated, so a busy machine gets the same answer.
         """
-        budget = self._reserve + ALLOWANCE
+        budget = self._reserve + ALLOWANCE * text_count
         timeout = budget * 1.25
         while True:
             began = time.thread_time()
@@ -87,12 +103,32 @@ class UserPattern:
                 timeout *= 3
             else:
                 remaining = budget - (time.thread_time() - began)
-                self._reserve = min(RESERVE, max(0.0, remaining))
+                self._reserve = min(RESERVE, max(LEAST_RESERVE, remaining))
                 return result
 
     def _make_timeout(self) -> PatternTimeout:
         expected = f"one that can be matched within {RESERVE:g} s, so it is not checked"
         return PatternTimeout("regular expression", self.pattern, expected, SIMPLIFY)
+
+
+def _search_each(compiled: regex.Pattern[str], texts: Sequence[str], timeout: float) -> list[str]:
+    deadline = time.monotonic() + timeout
+    matching = []
+    for text in texts:
+        remaining = deadline - time.monotonic()
+        if remaining <= 0:
+            raise TimeoutError
+        if compiled.search(text, timeout=remaining, concurrent=False):
+            matching.append(text)
+    return matching
+
+
+def _find_literal_start(pattern: str) -> str:
+    """Return the text with which every match begins. Alternatives and flags could change that, so they give none."""
+    start = _LITERAL_START.match(pattern)
+    if start is None or "|" in pattern or "(?" in pattern:
+        return ""
+    return start[1].replace("\\", "")
 
 
 def _is_too_long_unrolled(pattern: str) -> bool:
@@ -140,7 +176,7 @@ def select_names(pattern: str, names: AbstractSet[str]) -> AbstractSet[str] | No
     if listed := _LIST_OF_NAMES.fullmatch(pattern):  # the number of such policies grows with that of the queues
         return names & set(listed[1].replace("\\", "").split("|"))
     try:
-        return set(filter(compile_pattern(pattern).search, names))
+        return compile_pattern(pattern).select(names)
     except (ValueError, PatternTimeout):
         return None
 

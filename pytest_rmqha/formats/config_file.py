@@ -5,9 +5,11 @@ from __future__ import annotations
 import hashlib
 import io
 import stat
+from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, lru_cache
+from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple, Self
 
@@ -95,8 +97,8 @@ class ConfigFile:
         """Return the content as text, without a byte order mark and with invalid bytes replaced."""
         return decode_text(self.content)
 
-    @property
-    def lines(self) -> list[str]:
+    @cached_property
+    def lines(self) -> Sequence[str]:
         """Return the lines, which end only at CR or LF. ``str.splitlines`` would also end one at a form feed."""
         return [line.removesuffix("\n") for line in io.StringIO(self.text, newline=None)]
 
@@ -168,19 +170,19 @@ class JoinedFiles(ConfigFile):
 
     parts: tuple[ConfigFile, ...] = ()
 
-    @property
-    def lines(self) -> list[str]:
+    @cached_property
+    def lines(self) -> Sequence[str]:
         return [line for part in self.parts for line in part.lines]
 
+    @cached_property
+    def _lines_before_part(self) -> Sequence[int]:
+        return list(accumulate((len(part.lines) for part in self.parts), initial=0))
+
     def find_part(self, line: int) -> tuple[ConfigFile, int]:
-        if not line:
+        if not 0 < line <= len(self.lines):
             return self.parts[0], 0
-        for part in self.parts:
-            line_count = len(part.lines)
-            if line <= line_count:
-                return part, line
-            line -= line_count
-        return self.parts[0], 0
+        index = bisect_left(self._lines_before_part, line) - 1
+        return self.parts[index], line - self._lines_before_part[index]
 
 
 class MemberFiles(tuple[ConfigFile, ...]):
@@ -310,6 +312,11 @@ def is_drop_in(file: ConfigFile, role: str) -> bool:
 
 def find_haproxy_config(files: Sequence[ConfigFile]) -> ConfigFile | None:
     """Return one balancer's haproxy.cfg, joined with its drop-in files."""
+    return _find_own_haproxy_config(get_member(files))
+
+
+@derived_once
+def _find_own_haproxy_config(files: MemberFiles) -> ConfigFile | None:
     configs = join_haproxy_configs(files)
     return configs[0] if configs else None
 

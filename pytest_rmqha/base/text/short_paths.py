@@ -37,14 +37,17 @@ def join_copies(positions: Iterable[str], wording: str = "{first} (also {folders
     """
     other_folders: dict[str, list[str]] = {}
     depths: dict[str, int] = {}  # of the folder in which the copies differ
+    firsts_by_line: dict[str, list[str]] = {}  # only positions with the same file name and line can be copies
     for position in dict.fromkeys(positions):
-        for first, folders in other_folders.items():
+        firsts = firsts_by_line.setdefault(position.rpartition("/")[2], [])
+        for first in firsts:
             depth = _find_differing_folder(first, position)
             if depth is not None and depths.setdefault(first, depth) == depth:
-                folders.append(position.split("/")[depth])
+                other_folders[first].append(position.split("/")[depth])
                 break
         else:
             other_folders[position] = []
+            firsts.append(position)
     return [
         wording.format(first=first, folders=", ".join(folders)) if folders else first
         for first, folders in other_folders.items()

@@ -73,7 +73,7 @@ class _ChangeFinder:
 
     @cached_property
     def _lines(self) -> list[SectionLine]:
-        return [line for section in self._sections for line in section.lines]
+        return [line for section in self._sections for line in section.lines if line.words]
 
     def _change(self, line: SectionLine, reason: str, *replacement: str) -> LineChange:
         file, number = self.config.find_part(line.number)
@@ -129,7 +129,8 @@ class _ChangeFinder:
 
     def find_absent_error_pages(self, files: Sequence[ConfigFile]) -> Iterator[LineChange]:
         for line in self._lines:
+            if not line.starts_with("errorfile"):
+                continue
             path = get_word(line.words, 2)  # errorfile CODE PATH
-            is_present = find_file_at(files, path) is not None or _PACKAGED_ERROR_PAGE.fullmatch(path)
-            if line.starts_with("errorfile") and not is_present:
+            if find_file_at(files, path) is None and not _PACKAGED_ERROR_PAGE.fullmatch(path):
                 yield self._change(line, _ABSENT_ERROR_PAGE)

@@ -177,9 +177,10 @@ class _EntryBinds:
         candidates_by_balancer = self._select_candidates(amqp, DEFAULT_AMQP_PORTS)
         choices = _merge_routes([_find_routes(binds, amqp, DEFAULT_AMQP_PORTS) for binds in candidates_by_balancer])
         drawbacks = {choice: self._list_drawbacks(choice, bind, default_ports=()) for choice, bind in choices.items()}
+        fewest_drawbacks = min(drawbacks.values(), default=None)
         ports = []
         for choice, bind in choices.items():
-            is_preferred = drawbacks[choice] == min(drawbacks.values())
+            is_preferred = drawbacks[choice] == fewest_drawbacks
             ports.append(EntryPort(choice.port, bind.file.where(bind.line), is_preferred))
         return ports
 
@@ -297,8 +298,8 @@ def find_unrelated_servers(
     """
     sections = read_balancer_sections(files, environment)
     broker_ports = {*ports, *DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS}
-    rabbitmq_sections = find_amqp_sections(sections, broker_ports)
-    unused = find_unused_backends(sections)
+    rabbitmq_sections = set(find_amqp_sections(sections, broker_ports))
+    unused = set(find_unused_backends(sections))
 
     brokers = _KnownBrokers(hosts, broker_ports, plugin_ports=of_plugins)
 
@@ -343,7 +344,7 @@ def find_metrics_servers(files: Sequence[ConfigFile], environment: Mapping[str, 
     ports = plugin_ports(broker_files) - list_messaging_ports(broker_files)
     port_suffixes = tuple(f":{port}" for port in ports)
     sections = read_balancer_sections(files, environment)
-    amqp_sections = find_amqp_sections(sections, amqp_ports(broker_files))
+    amqp_sections = set(find_amqp_sections(sections, amqp_ports(broker_files)))
     names: set[str] = set()
     for section in sections:
         if section not in amqp_sections and all(server.address.endswith(port_suffixes) for server in section.servers):

@@ -61,6 +61,8 @@ def _list_haproxy_accounts(files: Sequence[ConfigFile]) -> Iterator[NamedAccount
     for section in read_sections(config, get_member(files).environment):
         for line in section.lines:
             options = _select_ownership_options(section.kind, line.words)
+            if not options:
+                continue
             for keyword in ("user", "group"):
                 if name := find_option_value(options, keyword):
                     file, number = config.find_part(line.number)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.formats.haproxy.binds import iter_paths, list_bind_lines, name_serving_backends
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits
-from pytest_rmqha.formats.haproxy.parser import Section, collect_backends, list_backends, mentions_port
+from pytest_rmqha.formats.haproxy.parser import Section, index_sections, list_backends, mentions_port
 
 
 class AmqpListener(NamedTuple):
@@ -45,5 +45,5 @@ def _is_in_use(frontend: Section, backend: Section, sections: Sequence[Section])
     if backend.name in list_backends(frontend):
         return True
     # The name is computed, perhaps for other services. It counts if nothing else gives the backend its clients.
-    has_other_clients = backend.is_frontend or backend.name in collect_backends(sections)
+    has_other_clients = backend.is_frontend or backend.name in index_sections(sections).used_backend_names
     return not has_other_clients and not frontend.is_http

@@ -20,12 +20,15 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config, join_haproxy_configs
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, may_be_met
 from pytest_rmqha.formats.haproxy.parser import (
     COMPUTED_PART,
     DEFAULT_AMQP_PORTS,
     Section,
+    Sections,
+    index_sections,
     list_backend_rules,
     list_backends,
     read_sections,
@@ -61,6 +64,8 @@ NO_TCP_PORT = re.compile(
 FAMILY = re.compile(r"^(?:stream\+)?(?:ipv|tcp)[46]?@")
 """Matches ``ipv4@`` in ``ipv4@192.0.2.1:5672``."""
 MAX_PORTS_PER_RANGE = 100
+Visited = tuple[Section, ...]
+"""The frontends that a chain has passed. It does not return to them, which prevents endless loops."""
 
 
 class FinalServer(NamedTuple):
@@ -216,9 +221,16 @@ def _view_through_link(server: FinalServer, link: BindLine, connects_with_tls: b
 def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[Bind]:
     """Yield every TCP address that one balancer's HAProxy binds."""
     haproxy = find_haproxy_config(files)
-    if haproxy is None:
-        return
-    sections = read_sections(haproxy, environment)
+    if haproxy is not None:
+        yield from _list_binds(index_sections(read_sections(haproxy, environment)), haproxy)
+
+
+@derived_once
+def _list_binds(sections: Sections, haproxy: ConfigFile) -> Sequence[Bind]:
+    return list(_iter_binds(sections, haproxy))
+
+
+def _iter_binds(sections: Sections, haproxy: ConfigFile) -> Iterator[Bind]:
     for bind in list_bind_lines(sections):
         if NO_TCP_PORT.match(bind.address):
             continue
@@ -258,11 +270,11 @@ def _may_redirect(section: Section, port: int | None) -> bool:
     return any(may_be_met(rule.words, section, http_client) for rule in https_redirects)
 
 
-def _follow_chain(frontend: Section, port: int | None, sections: Sequence[Section]) -> _Chain:
+def _follow_chain(frontend: Section, port: int | None, sections: Sections, visited: Visited = ()) -> _Chain:
     """Collect the servers behind a frontend, following those that point to another bind of the same HAProxy."""
     reachable = name_serving_backends(frontend, ClientTraits(port=port))
     # Only a stated name counts, because a computed one does not show that this port is meant for the brokers.
-    backends = [section for section in sections if section.is_backend and section.name in reachable]
+    backends = [backend for backend in sections.select_named_backends(reachable) if backend not in visited]
     proxies = dict.fromkeys([frontend, *backends])
     has_backends_for_other_clients = not reachable.issuperset(list_backends(frontend))
     chain = _Chain(
@@ -271,28 +283,29 @@ def _follow_chain(frontend: Section, port: int | None, sections: Sequence[Sectio
         redirects=any(proxy.is_http and _may_redirect(proxy, port) for proxy in proxies),
     )
 
-    unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
+    visited = (*visited, frontend)
     for proxy in proxies:
         for server in proxy.servers:
             uses_tls = server.find_last("ssl", "no-ssl") == "ssl"
-            link = find_link(server.address, unvisited)
+            link = find_link(server.address, sections, visited)
             if link is None:
                 chain.servers.append(FinalServer(_parse_port(server.address), uses_tls))
             else:
-                inner = _follow_chain(link.section, _parse_port(link.address) or port, unvisited)
+                inner = _follow_chain(link.section, _parse_port(link.address) or port, sections, visited)
                 chain.extend(inner, link, connects_with_tls=uses_tls)
     return chain
 
 
-def iter_paths(frontend: Section, sections: Sequence[Section]) -> Iterator[tuple[Section, ...]]:
+def iter_paths(frontend: Section, sections: Sequence[Section], visited: Visited = ()) -> Iterator[tuple[Section, ...]]:
     """Yield each way from a frontend to servers outside HAProxy: a frontend and a backend for each bind on it."""
-    unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
-    for backend in (frontend, *select_backends(list_backends(frontend), unvisited)):
-        links = [find_link(server.address, unvisited) for server in backend.servers]
+    visited = (*visited, frontend)
+    backends = [backend for backend in select_backends(list_backends(frontend), sections) if backend not in visited]
+    for backend in (frontend, *backends):
+        links = [find_link(server.address, sections, visited) for server in backend.servers]
         if None in links:
             yield frontend, backend
         for inner_frontend in dict.fromkeys(link.section for link in links if link):
-            for inner_path in iter_paths(inner_frontend, unvisited):
+            for inner_path in iter_paths(inner_frontend, sections, visited):
                 yield frontend, backend, *inner_path
 
 
@@ -324,9 +337,9 @@ def find_listener(host: str, port: int, sections: Sequence[Section]) -> Listener
     return None
 
 
-def find_inner_listener(server: str, sections: Sequence[Section]) -> Listener | None:
+def find_inner_listener(server: str, sections: Sequence[Section], visited: Visited = ()) -> Listener | None:
     """Return the listener of the same HAProxy to which a server's address points, if any."""
-    link = find_link(server, sections)
+    link = find_link(server, sections, visited)
     return Listener(link.section, link.line, _parse_port(link.address)) if link else None
 
 
@@ -338,26 +351,42 @@ def find_unchecked_links(sections: Sequence[Section]) -> Iterator[str]:
                 yield from section.qualify_names(server)
 
 
-def find_link(server: str, sections: Sequence[Section]) -> BindLine | None:
+def find_link(server: str, sections: Sequence[Section], visited: Visited = ()) -> BindLine | None:
     """Return the bind of the same HAProxy to which a server's address points, if any."""
     is_local = _SOCKET.match(server) or FAMILY.sub("", server).startswith(LOOPBACK)
     if not is_local:
         return None
+    binds_by_address = _index_bind_lines(index_sections(sections))
+    binds: list[BindLine] = []
+    for address in _list_reached_addresses(server):
+        binds += [bind for bind in binds_by_address.get(address, ()) if bind.section not in visited]
+    return min(binds, key=lambda bind: bind.line, default=None)
+
+
+@derived_once
+def _index_bind_lines(sections: Sections) -> Mapping[str, Sequence[BindLine]]:
+    by_address: dict[str, list[BindLine]] = {}
     for bind in list_bind_lines(sections):
-        if _leads_to(server, bind.address):
-            return bind
-    return None
+        by_address.setdefault(_normalise_socket(bind.address) or bind.address, []).append(bind)
+    return by_address
 
 
 def list_bind_lines(sections: Sequence[Section]) -> Iterator[BindLine]:
     for section in sections:
-        if not section.is_frontend or section.is_disabled:
-            continue
-        implied_options = ["accept-proxy"] if _always_expects_proxy(section) else []
-        arguments_by_line = {line.number: line.words[1:] for line in section.lines}
-        for bind in list_bind_addresses(section):
-            options = (*arguments_by_line[bind.line], *implied_options)
-            yield BindLine(section=section, line=bind.line, address=bind.address, options=options)
+        yield from _list_own_bind_lines(section)
+
+
+@derived_once
+def _list_own_bind_lines(section: Section) -> Sequence[BindLine]:
+    if not section.is_frontend or section.is_disabled:
+        return []
+    implied_options = ["accept-proxy"] if _always_expects_proxy(section) else []
+    arguments_by_line = {line.number: line.words[1:] for line in section.lines}
+    binds = []
+    for bind in list_bind_addresses(section):
+        options = (*arguments_by_line[bind.line], *implied_options)
+        binds.append(BindLine(section=section, line=bind.line, address=bind.address, options=options))
+    return binds
 
 
 def _always_expects_proxy(section: Section) -> bool:
@@ -365,14 +394,18 @@ def _always_expects_proxy(section: Section) -> bool:
     return any(rule.words == unconditional_rule for rule in section.find_all("tcp-request"))
 
 
-def _leads_to(server: str, bound: str) -> bool:
-    """Return whether the address of a socket or loopback server reaches a bound address."""
-    if server_socket := _SOCKET.fullmatch(server):
-        bound_socket = _SOCKET.fullmatch(bound)
-        # The namespaces must be equal too: abns@ pads its name, so it never matches abnsz@.
-        return bound_socket is not None and server_socket.groups() == bound_socket.groups()
+def _list_reached_addresses(server: str) -> list[str]:
+    """Return the bound addresses that the address of a socket or loopback server reaches."""
+    if socket := _normalise_socket(server):
+        return [socket]
     server_host, _, port = FAMILY.sub("", server).rpartition(":")
-    return any(bound == f"{host}:{port}" for host in (server_host, *WILDCARD_HOSTS))
+    return [f"{host}:{port}" for host in (server_host, *WILDCARD_HOSTS)]
+
+
+def _normalise_socket(address: str) -> str:
+    """Return a socket's namespace and name, or "" for another address. abns@ pads its name, so it is not abnsz@."""
+    socket = _SOCKET.fullmatch(address)
+    return f"{socket[1] or 'unix@'}{socket[2]}" if socket else ""
 
 
 def _parse_port(address: str) -> int | None:

@@ -44,9 +44,11 @@ def select_effective_lines(serving: Sequence[Section], sections: Sequence[Sectio
     for section in serving or sections:
         effective += [Directive(line.number, line.words) for line in section.lines]
 
-    defaults_sections = [section for section in sections if section.kind == "defaults"]
-    for defaults in defaults_sections:
-        children = [section for section in serving if defaults in section.ancestors()]
+    children_by_defaults: dict[Section, list[Section]] = {}
+    for section in serving:
+        for defaults in section.ancestors():
+            children_by_defaults.setdefault(defaults, []).append(section)
+    for defaults, children in children_by_defaults.items():
         for line in defaults.lines:
             if any(_inherits_default(child, line.words, defaults) for child in children):
                 effective.append(Directive(line.number, line.words))

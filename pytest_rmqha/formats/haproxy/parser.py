@@ -113,6 +113,8 @@ def split_as_written(line: str) -> list[str]:
 
 def _tokenise(line: str) -> tuple[str, ...]:
     """Split a line as ``split_words`` does, but keep the ``_PLAIN_DOLLAR`` placeholders."""
+    if line.lstrip()[:1] in ("", "#"):
+        return ()
     words = correct_keyword(split_as_written(line), is_indented=line[:1].isspace())
     if words and words[0] in _LEGACY_KEYWORDS:
         words = [*_LEGACY_KEYWORDS[words[0]], *words[1:]]
@@ -329,10 +331,12 @@ class Section:
     lines: list[SectionLine] = field(default_factory=list)
 
     @cached_property
-    def _lines_by_keyword(self) -> Mapping[str, Sequence[SectionLine]]:
-        lines: dict[str, list[SectionLine]] = {}
+    def _lines_by_start(self) -> Mapping[tuple[str, ...], Sequence[SectionLine]]:
+        """The lines by their first word, and by their first two."""
+        lines: dict[tuple[str, ...], list[SectionLine]] = {}
         for line in self.lines:
-            lines.setdefault(get_word(line.words, 0), []).append(line)
+            for start in {tuple(line.words[:1]), tuple(line.words[:2])}:
+                lines.setdefault(start, []).append(line)
         return lines
 
     def find_last(self, *key: str) -> Directive | None:
@@ -343,7 +347,7 @@ class Section:
     def find_all(self, *key: str) -> list[Directive]:
         """Return every line that starts with ``key``, inherited ones first."""
         inherited = self.inherits.find_all(*key) if self.inherits else []
-        candidates = self._lines_by_keyword.get(key[0], ()) if key else self.lines
+        candidates = self._lines_by_start.get(key[:2], ()) if key else self.lines
         own = [Directive(line.number, line.words) for line in candidates if line.starts_with(*key)]
         return inherited + own
 
@@ -352,9 +356,9 @@ class Section:
             yield self.inherits
             yield from self.inherits.ancestors()
 
-    @property
+    @cached_property
     def servers(self) -> list[BackendServer]:
-        """Return the servers, each with the options of the ``default-server`` lines above it."""
+        """The servers, each with the options of the ``default-server`` lines above it. No caller may change them."""
         default_options: list[str] = []
         if self.inherits:
             for directive in self.inherits.find_all("default-server"):
@@ -407,14 +411,70 @@ class Section:
         return enabled is None or enabled.number < disabled.number
 
 
+class Sections(list[Section]):
+    """The sections of one configuration, in file order. All callers share them, so none may change the list.
+
+    What is derived from all sections is kept here, so that a question about one of them need not read the others.
+    """
+
+    @cached_property
+    def _by_kind(self) -> Mapping[str, Sequence[Section]]:
+        by_kind: dict[str, list[Section]] = {}
+        for section in self:
+            by_kind.setdefault(section.kind, []).append(section)
+        return by_kind
+
+    @cached_property
+    def _backends_by_name(self) -> Mapping[str, Sequence[Section]]:
+        by_name: dict[str, list[Section]] = {}
+        for section in self:
+            if section.is_backend:
+                by_name.setdefault(section.name, []).append(section)
+        return by_name
+
+    @cached_property
+    def _servers_by_words(self) -> Mapping[tuple[str, ...], Sequence[tuple[Section, BackendServer]]]:
+        by_words: dict[tuple[str, ...], list[tuple[Section, BackendServer]]] = {}
+        for section in self:
+            for server in section.servers:
+                by_words.setdefault(tuple(server.words), []).append((section, server))
+        return by_words
+
+    @cached_property
+    def used_backend_names(self) -> Collection[str]:
+        """The names in the rules of all sections, as they are written."""
+        return collect_backends(self)
+
+    def select_kind(self, kind: str) -> Sequence[Section]:
+        return self._by_kind.get(kind, ())
+
+    def select_named_backends(self, names: Iterable[str]) -> list[Section]:
+        """Return the ``backend`` and ``listen`` sections that have exactly these names, in file order."""
+        backends: list[Section] = []
+        for name in set(names):
+            backends += self._backends_by_name.get(name, ())
+        return sorted(backends, key=lambda backend: backend.lines[0].number)
+
+    def find_servers(self, words: Sequence[str]) -> Sequence[tuple[Section, BackendServer]]:
+        """Return the servers that a line with these words declares, each with its section."""
+        return self._servers_by_words.get(tuple(words), ())
+
+
+def index_sections(sections: Iterable[Section]) -> Sections:
+    """Return the sections as ``Sections``. This costs nothing for the result of ``read_sections``."""
+    return sections if isinstance(sections, Sections) else Sections(sections)
+
+
 def iter_condition_depths(sections: Iterable[Section]) -> Iterator[tuple[SectionLine, int]]:
-    """Yield each line other than ``.if`` and ``.endif``, with the number of conditions that are open at it."""
+    """Yield each line with words, other than ``.if`` and ``.endif``, and the number of conditions that are open."""
     depth = 0
     for section in sections:
         for line in section.lines:
-            if line.starts_with(".if"):
+            if not line.words:
+                continue
+            if line.words[0] == ".if":
                 depth += 1
-            elif line.starts_with(".endif"):
+            elif line.words[0] == ".endif":
                 depth -= 1
             else:
                 yield line, depth
@@ -442,13 +502,13 @@ def read_sections(file: ConfigFile, environment: Mapping[str, str] | None = None
     defaults (HAProxy manual, 4). ``environment`` holds the variables that HAProxy is started with.
     """
     variables = tuple((environment or {}).items())
-    return list(_parse_sections(file, variables))
+    return _parse_sections(file, variables)
 
 
 @derived_once
-def _parse_sections(file: ConfigFile, environment: tuple[tuple[str, str], ...]) -> Sequence[Section]:
+def _parse_sections(file: ConfigFile, environment: tuple[tuple[str, str], ...]) -> Sections:
     variables = dict(environment)
-    sections = [Section()]
+    sections = Sections([Section()])
     defaults: list[Section] = []
     for number, text in enumerate(file.lines, 1):
         words = expand_words(text, variables)
@@ -502,9 +562,13 @@ def find_amqp_sections(sections: Iterable[Section], ports: Collection[int] = DEF
 
     ``ports`` holds the brokers' ports; the default AMQP ports always count.
     """
-    all_sections = list(sections)
-    unused = set(find_unused_backends(all_sections))
-    candidates = [section for section in all_sections if section not in unused]
+    return list(_select_amqp_sections(index_sections(sections), frozenset(ports)))
+
+
+@derived_once
+def _select_amqp_sections(sections: Sections, ports: frozenset[int]) -> Sequence[Section]:
+    unused = set(find_unused_backends(sections))
+    candidates = [section for section in sections if section not in unused]
 
     with_port = [section for section in candidates if _has_amqp_port(section, ports)]
     selected = {*with_port, *_find_connected_sections(with_port, candidates)}
@@ -565,6 +629,8 @@ def list_backend_rules(frontend: Section) -> list[Directive]:
 def select_backends(names: Collection[str], sections: Iterable[Section]) -> list[Section]:
     """Return the backends that these names may select. A computed name may select any that starts as it does."""
     prefixes = tuple(COMPUTED_PART.sub("", name) for name in names if COMPUTED_PART.search(name))
+    if not prefixes:
+        return index_sections(sections).select_named_backends(names)
     backends = [section for section in sections if section.is_backend]
     return [backend for backend in backends if backend.name in names or backend.name.startswith(prefixes)]
 

@@ -47,6 +47,9 @@ REMOVALS = (
     Removal(r"filter\s+opentracing", "3.5", "use the filter for OpenTelemetry"),
 )
 
+_ANY_REMOVAL = re.compile(rf"\s*(?:{'|'.join(removal.pattern for removal in REMOVALS)})")
+"""Matches the start of each such line, and so spares the others a search for each keyword."""
+
 
 class RemovedKeyword(NamedTuple):
     line: SectionLine
@@ -69,6 +72,8 @@ def find_headings_with_address(sections: Sequence[Section]) -> Iterator[SectionL
 
 
 def _match_line(line: SectionLine) -> RemovedKeyword | None:
+    if not _ANY_REMOVAL.match(line.text):
+        return None
     for removal in REMOVALS:
         if keyword := re.match(rf"\s*({removal.pattern})(?![\w.-])", line.text):
             return RemovedKeyword(line, keyword[1], removal)

@@ -15,6 +15,7 @@ from pytest_rmqha.formats.haproxy.binds import (
     MAX_PORTS_PER_RANGE,
     NO_TCP_PORT,
     BindLine,
+    Visited,
     find_link,
     list_bind_lines,
     parse_port_range,
@@ -23,9 +24,12 @@ from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, list_t
 from pytest_rmqha.formats.haproxy.parser import (
     BackendServer,
     Section,
+    Sections,
     find_option_value,
     get_word,
+    index_sections,
     list_backend_rules,
+    list_backends,
     read_sections,
 )
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
@@ -52,7 +56,7 @@ def read_routes(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> 
     haproxy = find_haproxy_config(files)
     if haproxy is None:
         return
-    sections = read_sections(haproxy, environment)
+    sections = index_sections(read_sections(haproxy, environment))
     for bind in list_bind_lines(sections):
         ports = parse_port_range(bind.address)
         if ports is None or NO_TCP_PORT.match(bind.address) or bind.address.startswith(LOOPBACK):
@@ -69,7 +73,7 @@ def read_routes(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> 
             yield from _follow_bind(route, bind, sections)
 
 
-def _follow_bind(route: PortRoute, bind: BindLine, sections: Sequence[Section]) -> Iterator[PortRoute]:
+def _follow_bind(route: PortRoute, bind: BindLine, sections: Sections, visited: Visited = ()) -> Iterator[PortRoute]:
     """Continue a route through a bind, which may be an inner one of a chain."""
     frontend = bind.section
     if route.tls is None and bind.terminates_tls:
@@ -78,8 +82,9 @@ def _follow_bind(route: PortRoute, bind: BindLine, sections: Sequence[Section]) 
     if "strict-sni" in bind.options or _may_refuse(frontend, route.port, tls=bind.terminates_tls):
         route = replace(route, is_selective=True)
 
-    unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
-    backends = {section.name: section for section in unvisited if section.is_backend}
+    visited = (*visited, frontend)
+    named_backends = sections.select_named_backends(list_backends(frontend))
+    backends = {backend.name: backend for backend in named_backends if backend not in visited}
     for rule in list_backend_rules(frontend):
         is_selected = _is_selected_by_port(rule.words, frontend, ClientTraits(tls=bind.terminates_tls, port=route.port))
         if is_selected is False:
@@ -88,13 +93,13 @@ def _follow_bind(route: PortRoute, bind: BindLine, sections: Sequence[Section]) 
         if backend is None:
             yield route  # a name that is computed for each request, so the servers are unknown
         elif is_selected:
-            yield from _follow_backend(route, backend, unvisited)
+            yield from _follow_backend(route, backend, sections, visited)
             return
         else:
-            yield from _follow_backend(_add_condition(route, rule.words, frontend), backend, unvisited)
+            yield from _follow_backend(_add_condition(route, rule.words, frontend), backend, sections, visited)
         if backend is None or _may_catch_any_client(rule.words, frontend):
             route = replace(route, is_selective=True)
-    yield from _follow_backend(route, frontend, unvisited)
+    yield from _follow_backend(route, frontend, sections, visited)
 
 
 def _may_refuse(section: Section, port: int, tls: bool | None = None) -> bool:
@@ -136,14 +141,14 @@ def _add_condition(route: PortRoute, rule: Sequence[str], section: Section) -> P
     return route
 
 
-def _follow_backend(route: PortRoute, backend: Section, sections: Sequence[Section]) -> Iterator[PortRoute]:
+def _follow_backend(route: PortRoute, backend: Section, sections: Sections, visited: Visited) -> Iterator[PortRoute]:
     if _may_refuse(backend, route.port):
         route = replace(route, is_selective=True)
 
     final_servers = []
     for server in _select_servers(backend, route.port):
-        if link := find_link(server.address, sections):
-            yield from _follow_bind(_pass_server(route, server), link, sections)
+        if link := find_link(server.address, sections, visited):
+            yield from _follow_bind(_pass_server(route, server), link, sections, visited)
         else:
             final_servers.append(server)
     if final_servers:

@@ -36,7 +36,7 @@ class InvalidDuration(NamedTuple):
 
 def list_certain_lines(sections: Sequence[Section]) -> list[SectionLine]:
     """Return the lines that have words, and are in no conditional block."""
-    return [line for line, depth in iter_condition_depths(sections) if line.words and depth == 0]
+    return [line for line, depth in iter_condition_depths(sections) if depth == 0]
 
 
 def find_undefined_backends(sections: Sequence[Section]) -> Iterator[tuple[int, str]]:

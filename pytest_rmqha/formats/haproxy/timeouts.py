@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.parser import (
     DEFAULT_AMQP_PORTS,
     PROXIES,
     Section,
+    Sections,
     find_amqp_sections,
     get_word,
+    index_sections,
     list_backends,
     parse_duration,
     read_sections,
@@ -30,7 +33,12 @@ def find_idle_timeouts(
     haproxy: ConfigFile, ports: Collection[int] = DEFAULT_AMQP_PORTS, environment: Mapping[str, str] | None = None
 ) -> list[IdleTimeout]:
     """Return each timeout that closes an idle AMQP connection, in file order."""
-    proxies = _select_timeout_sections(read_sections(haproxy, environment), ports)
+    return list(_list_idle_timeouts(index_sections(read_sections(haproxy, environment)), frozenset(ports)))
+
+
+@derived_once
+def _list_idle_timeouts(sections: Sections, ports: frozenset[int]) -> Sequence[IdleTimeout]:
+    proxies = Sections(_select_timeout_sections(sections, ports))
     timeouts: set[IdleTimeout] = set()
     for section in proxies:
         if not section.is_http:
@@ -46,12 +54,12 @@ def _select_timeout_sections(sections: Sequence[Section], ports: Collection[int]
     return amqp_proxies or all_proxies or defaults
 
 
-def _list_applicable_timeouts(section: Section, proxies: Sequence[Section]) -> Iterator[IdleTimeout]:
+def _list_applicable_timeouts(section: Section, proxies: Sections) -> Iterator[IdleTimeout]:
     """Yield the timeouts that apply to the connections of ``section``.
 
     ``timeout tunnel`` replaces the other two on an established TCP connection (HAProxy manual), unless it is 0.
     """
-    backends = [proxy for proxy in proxies if proxy.is_backend and proxy.name in list_backends(section)]
+    backends = proxies.select_named_backends(list_backends(section))
     delegates_to_backends = section.side == "frontend" and bool(backends)
     server_side = backends if delegates_to_backends else [section]
 

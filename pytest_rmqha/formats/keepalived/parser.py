@@ -113,6 +113,25 @@ class LoadedFiles:
     def statements(self) -> Sequence[Statement]:
         return tuple(parse_statements(self.lines))
 
+    @cached_property
+    def _positions_by_instance(self) -> Mapping[ReadLine | None, Sequence[int]]:
+        """The positions of the statements, by the heading of their instance. The others are under None."""
+        positions: dict[ReadLine | None, list[int]] = {None: []}
+        for position, statement in enumerate(self.statements):
+            is_global = statement.outer_kind != "vrrp_instance" or statement.keyword.startswith("vrrp_")
+            positions.setdefault(None if is_global else statement.heading, []).append(position)
+        return positions
+
+    def select_for_instance(self, heading: ReadLine) -> list[Statement]:
+        """Return the statements without those of other instances, which have no effect on this one."""
+        positions = sorted([*self._positions_by_instance[None], *self._positions_by_instance.get(heading, ())])
+        return [self.statements[position] for position in positions]
+
+    @cached_property
+    def line_positions(self) -> Mapping[ReadLine, int]:
+        """The index of each line in ``lines``. Of a file that is included twice, the first reading counts."""
+        return {line: position for position, line in reversed(list(enumerate(self.lines)))}
+
     @property
     def is_complete(self) -> bool:
         """Return whether every line that keepalived reads is available and was parsed."""

@@ -194,7 +194,7 @@ def _build_vrrp(loaded: LoadedFiles) -> Vrrp:
         if title in instances:  # vrrp_handler in vrrp_parser.c
             skipped.append((heading, f"{title} is already defined, so keepalived ignores this block"))
         else:
-            instances[title] = _build_instance(body, statements, loaded.is_complete)
+            instances[title] = _build_instance(body, loaded.select_for_instance(heading), loaded.is_complete)
 
     return Vrrp(
         script_security_line=_find_line("enable_script_security", statements),
@@ -260,7 +260,7 @@ def _group_instance_blocks(statements: Iterable[Statement]) -> dict[tuple[str, R
 
 
 def _build_instance(body: Sequence[Statement], statements: Sequence[Statement], is_complete: bool) -> VrrpInstance:
-    """Build an instance. ``body`` holds its own statements, and ``statements`` those of the entire file."""
+    """Build an instance. ``body`` holds its own statements, and ``statements`` also the global ones."""
     name = body[0].outer_name
     values = {}
     for statement in body:
@@ -369,7 +369,7 @@ def normalise_address(word: str) -> str:
 def _find_tracked_checks(
     name: str, body: Sequence[Statement], statements: Sequence[Statement], is_complete: bool, *, is_owner: bool
 ) -> TrackedChecks:
-    """Return an instance's checks. ``body`` holds its own statements, and ``statements`` those of the entire file."""
+    """Return an instance's checks. ``body`` holds its own statements, and ``statements`` also the global ones."""
     group = find_sync_group(name, statements)
     # An included file that is not available might define any check.
     unknown = _find_undefined_checks((*body, *group), statements) if is_complete else {}

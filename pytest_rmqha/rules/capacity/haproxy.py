@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -73,7 +74,7 @@ class HaproxyLimits:
         further_passes = []
         for backend in self._list_backends(listener):
             for server in backend.servers:
-                inner = self._find_inner_listener(server, visited)
+                inner = find_inner_listener(server.address, self.sections, visited)
                 further_passes.append(self._count_passes(inner, visited) if inner else 0)
         return 1 + min(further_passes, default=0)
 
@@ -101,14 +102,10 @@ class HaproxyLimits:
                 continue
             slots = [] if backend.is_disabled else self._list_slots(backend)
             counts[backend.name] = {len(_select_serving(backend, slots))}
-            for down in {slot.broker for slot in slots}:
+            for down in _list_distinct_failures(slots):
                 remaining = [slot for slot in slots if slot.broker != down]
                 counts[backend.name].add(len(_select_serving(backend, remaining)))
         return counts
-
-    def _find_inner_listener(self, server: BackendServer, visited: tuple[Section, ...]) -> Listener | None:
-        unvisited = [section for section in self.sections if section not in visited]  # prevents endless loops
-        return find_inner_listener(server.address, unvisited)
 
     def _read_backend(self, backend: Section, down: str, visited: tuple[Section, ...]) -> Limit:
         slots = self._list_slots(backend)
@@ -117,7 +114,7 @@ class HaproxyLimits:
 
         limits = []
         for slot in _select_serving(backend, remaining):
-            if inner := self._find_inner_listener(slot.server, visited):
+            if inner := find_inner_listener(slot.server.address, self.sections, visited):
                 behind = self._read_path(inner, down, visited)
             else:
                 behind = self.broker_limits.get(slot.broker, UNLIMITED)
@@ -175,6 +172,14 @@ class HaproxyLimits:
     def _conditional_lines(self) -> set[int]:
         """The numbers of the lines between ``.if`` and ``.endif``."""
         return {line.number for line, depth in iter_condition_depths(self.sections) if depth > 0}
+
+
+def _list_distinct_failures(slots: Sequence[_Slot]) -> list[str]:
+    """Return one of each kind of broker. Those with as many active and backup servers leave the same number usable."""
+    active = Counter(slot.broker for slot in slots if not slot.server.is_backup)
+    backups = Counter(slot.broker for slot in slots if slot.server.is_backup)
+    by_counts = {(active[broker], backups[broker]): broker for broker in active + backups}
+    return list(by_counts.values())
 
 
 def _select_serving(backend: Section, slots: Sequence[_Slot]) -> Sequence[_Slot]:

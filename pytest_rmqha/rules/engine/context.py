@@ -30,6 +30,7 @@ from pytest_rmqha.formats.haproxy.parser import (
     Section,
     collect_backends,
     find_amqp_sections,
+    index_sections,
     join_words,
     read_sections,
     split_words,
@@ -96,7 +97,7 @@ class Context:
         client_frontends = [frontend for frontend in frontends if binds_port(frontend, self.stack.vip_amqp_port)]
         if not client_frontends:
             return self.sections
-        other_frontends = [frontend for frontend in frontends if frontend not in client_frontends]
+        other_frontends = [frontend for frontend in frontends if not binds_port(frontend, self.stack.vip_amqp_port)]
         return _drop_other_routes(self.sections, client_frontends, other_frontends)
 
     @property
@@ -146,8 +147,12 @@ class Context:
     @cached_property
     def _amqp_sections(self) -> list[Section]:
         """The sections that serve AMQP to the test clients, or else to any client."""
-        for_test_clients = [section for section in self.all_amqp_sections if section in self.client_sections]
-        return for_test_clients or self.all_amqp_sections
+        for_test_clients = self._amqp_section_set.intersection(self.client_sections)
+        return sorted(for_test_clients, key=lambda section: section.lines[0].number) or self.all_amqp_sections
+
+    @cached_property
+    def _amqp_section_set(self) -> frozenset[Section]:
+        return frozenset(self.all_amqp_sections)
 
     @cached_property
     def haproxy_lines(self) -> Lines:
@@ -206,11 +211,11 @@ class Context:
 
     def find_server(self, line: str) -> BackendServer | None:
         """Return the AMQP server that a normalised line declares."""
-        words = split_words(line)
-        for server in self.amqp_servers:
-            if server.words == words:
-                return server
-        return None
+        return self._amqp_servers_by_words.get(tuple(split_words(line)))
+
+    @cached_property
+    def _amqp_servers_by_words(self) -> Mapping[tuple[str, ...], BackendServer]:
+        return {tuple(server.words): server for server in reversed(self.amqp_servers)}  # the first one is kept
 
     @cached_property
     def vip_ports(self) -> frozenset[int | None]:
@@ -282,9 +287,26 @@ class ListenerContext(Context):
         return self.balancer.all_amqp_sections
 
     @cached_property
+    def _amqp_section_set(self) -> frozenset[Section]:
+        return self.balancer._amqp_section_set
+
+    @cached_property
+    def unrelated_servers(self) -> frozenset[str]:
+        return self.balancer.unrelated_servers
+
+    @cached_property
+    def vip_ports(self) -> frozenset[int | None]:
+        return self.balancer.vip_ports
+
+    @cached_property
+    def broker_checks(self) -> list[CheckConnection]:
+        return self.balancer.broker_checks
+
+    @cached_property
     def client_sections(self) -> list[Section]:
         check_names = {server.value_of("healthcheck") for server in self.listener.backend.servers}
-        checks = [section for section in self.sections if section.kind == "healthcheck" and section.name in check_names]
+        all_checks = index_sections(self.sections).select_kind("healthcheck")
+        checks = [section for section in all_checks if section.name in check_names]
         return [*dict.fromkeys(self.listener.proxies), *checks]
 
 
@@ -293,7 +315,7 @@ def _drop_other_routes(
 ) -> list[Section]:
     """Return the sections without the other frontends and their backends, except those that the test clients reach."""
     used_names = collect_backends(client_frontends)  # a listen section can be both a frontend and a backend
-    unused_frontends = [frontend for frontend in other_frontends if frontend.name not in used_names]
+    unused_frontends = {frontend for frontend in other_frontends if frontend.name not in used_names}
     unused_backends = collect_backends(unused_frontends) - used_names - {section.name for section in client_frontends}
     return [section for section in sections if section not in unused_frontends and section.name not in unused_backends]
 

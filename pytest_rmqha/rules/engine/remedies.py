@@ -6,9 +6,11 @@ A broker's definitions only create what is missing: an import skips each queue a
 
 from __future__ import annotations
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.haproxy.check_connections import is_checked_like_traffic
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSettings, is_settings_file
 from pytest_rmqha.model import releases
+from pytest_rmqha.rules.engine.context import Context, ListenerContext
 from pytest_rmqha.rules.engine.rule import Circumstance, Match
 from pytest_rmqha.rules.engine.stack_context import StackContext
 
@@ -87,8 +89,14 @@ def _expects_proxy_protocol(match: Match) -> bool:
 
 def _needs_connect_line(match: Match) -> bool:
     """Return whether an AMQP header that a check sends without a further ``connect`` may not be answered."""
-    for connection in match.context.broker_checks:
-        lacks_tls = connection.port in match.context.stack.tls_ports and not connection.uses_tls
+    context = match.context
+    return _has_unusual_check(context.balancer if isinstance(context, ListenerContext) else context)
+
+
+@derived_once
+def _has_unusual_check(balancer: Context) -> bool:
+    for connection in balancer.broker_checks:
+        lacks_tls = connection.port in balancer.stack.tls_ports and not connection.uses_tls
         if lacks_tls or connection.connect or not is_checked_like_traffic(connection.server):
             return True
     return False

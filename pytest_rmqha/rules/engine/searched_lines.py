@@ -114,13 +114,14 @@ def _list_keepalived_lines(file: ConfigFile, context: Context) -> Lines:
 def find_address_block(instance: VrrpInstance, keyword: str, context: Context) -> ReadLine:
     """Return the heading of an instance's address block with the addresses appended, or else the instance's heading."""
     lines = context.keepalived.lines
-    for index in range(lines.index(instance.line) + 1, len(lines)):
+    for index in range(context.keepalived.line_positions[instance.line] + 1, len(lines)):
         line = lines[index]
         if line.text.startswith("vrrp_instance"):
             break
         block = _ADDRESS_BLOCK.match(line.text)
         if block and block[0] == keyword:
-            return ReadLine(line.file, line.number, _join_up_to_closing_brace(lines[index:]))
+            from_here = (lines[later] for later in range(index, len(lines)))
+            return ReadLine(line.file, line.number, _join_up_to_closing_brace(from_here))
     return instance.line
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from dataclasses import replace
 
 from pytest_rmqha.deployment.configuration import NAMED_SECTIONS
@@ -70,10 +71,9 @@ def _name_section(match: Match) -> str:
     if match.file != match.context.haproxy:
         return ""
     number = match.number or match.related_line
-    for section in reversed(match.context.sections):
-        if section.lines and section.lines[0].number <= number:
-            return f"{section.kind} {section.name}".strip()
-    return ""
+    sections = match.context.sections  # only the first one, which precedes every heading, may be empty
+    index = bisect_right(sections, number, lo=1, key=lambda section: section.lines[0].number) - 1
+    return f"{sections[index].kind} {sections[index].name}".strip() if sections else ""
 
 
 def _name_block(match: Match) -> str:

@@ -79,9 +79,9 @@ def _list_checking_sections(balancer: Context) -> list[Section]:
 def _find_use_of_variable(section: Section, balancer: Context) -> int | None:
     """Return the first line of the section's check that has the variable. Only the file's own text still shows it."""
     assert balancer.haproxy is not None
-    texts = dict(balancer.haproxy.bare_lines)
     for directive in list_check_directives(section):
-        if any(use.name == WRITING_LOGIN_VARIABLE for use in list_variable_uses(texts[directive.number])):
+        _, text = balancer.haproxy.bare_lines[directive.number - 1]
+        if any(use.name == WRITING_LOGIN_VARIABLE for use in list_variable_uses(text)):
             return directive.number
     return None
 
@@ -94,9 +94,10 @@ def _find_login_line(section: Section) -> int:
 
 def list_management_checks(balancer: Context) -> Iterator[Section]:
     """Yield the backends for AMQP whose health check connects to the management port."""
+    amqp_sections = set(balancer.all_amqp_sections)
     management_ports = {str(port) for port in balancer.stack.management_ports}
     for section in _list_checking_sections(balancer):
-        if section not in balancer.all_amqp_sections:
+        if section not in amqp_sections:
             continue
         ports = {server.value_of("port") for server in section.servers if server.is_checked}
         for directive in list_check_directives(section):

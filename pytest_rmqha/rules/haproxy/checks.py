@@ -15,6 +15,7 @@ from pytest_rmqha.formats.haproxy.parser import (
     DEFAULT_RISE,
     BackendServer,
     Section,
+    index_sections,
     join_words,
     parse_duration,
     split_words,
@@ -405,15 +406,11 @@ def rises_slowly(line: str, _: Context) -> bool:
 
 def _find_broker_servers(line: str, context: Context) -> list[BackendServer]:
     """Return the servers that the line declares, except those of services other than RabbitMQ."""
-    words = split_words(line)
     servers = []
-    for section in context.sections:
-        for server in section.servers:
-            if server.words != words:
-                continue
-            is_other_service = context.unrelated_servers.issuperset(section.qualify_names(server))
-            if not is_other_service:
-                servers.append(server)
+    for section, server in index_sections(context.sections).find_servers(split_words(line)):
+        is_other_service = context.unrelated_servers.issuperset(section.qualify_names(server))
+        if not is_other_service:
+            servers.append(server)
     return servers
 
 

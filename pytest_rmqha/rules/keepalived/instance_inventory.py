@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import list_bind_addresses, list_destinations
 from pytest_rmqha.formats.keepalived.fragile_commands import list_pidof_checks
@@ -91,7 +92,7 @@ class InstanceInventory:
 
 
 def take_inventory(instance: VrrpInstance, context: Context) -> InstanceInventory:
-    statements = context.keepalived.statements
+    statements = context.keepalived.select_for_instance(instance.line)
     own = [statement for statement in statements if statement.heading == instance.line]
     own += find_sync_group(instance.name, statements)
     tracking = [statement for statement in own if _get_inner_block(statement) in TRACKING_BLOCKS]
@@ -120,7 +121,7 @@ def _is_other_weight(statement: Statement) -> bool:
 
 def _describe_check(name: str, instance: VrrpInstance, tracking: Sequence[Statement], context: Context) -> TrackedCheck:
     definition = []
-    for statement in context.keepalived.statements:
+    for statement in context.keepalived.select_for_instance(instance.line):
         if statement.outer_kind in CHECK_BLOCKS and statement.outer_name == name:
             definition.append(statement)
     own_tracking = [statement for statement in tracking if statement.keyword == name]
@@ -195,6 +196,7 @@ def _list_script_states(command: str, context: Context) -> Iterator[ScriptState]
         yield ScriptState(script.content, script.is_executable)
 
 
+@derived_once
 def _read_haproxy_ports(context: Context) -> HaproxyPorts:
     bound = set()
     own = set()

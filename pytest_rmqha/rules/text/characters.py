@@ -7,6 +7,7 @@ import re
 import unicodedata
 from collections.abc import Iterator, Mapping
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.comments import is_cuttlefish
 from pytest_rmqha.formats.config_file import ConfigFile, find_file
 from pytest_rmqha.formats.rabbitmq.broker_settings import find_quoted_values
@@ -43,6 +44,7 @@ _TEMPLATE = re.compile(r"\{\{[^{}]*\}\}|\{%.*?%\}|<%.*?%>")
 """Matches Jinja, Go template and ERB placeholders: ``{{ vip }}``, ``{% if tls %}``, ``<%= vip %>``."""
 
 
+@derived_once
 def is_template(file: ConfigFile) -> bool:
     return any(_TEMPLATE.search(line) for _, line in file.bare_lines)
 

@@ -70,7 +70,7 @@ def list_servers_on_ports(proxies: Sequence[DraftMember], ports: Collection[int]
     """Return all remote servers of each HAProxy backend that leads to one of the ports."""
     servers = []
     for proxy in proxies:
-        unused_backends = find_unused_backends(proxy.sections)
+        unused_backends = set(find_unused_backends(proxy.sections))
         for section in proxy.sections:
             if section in unused_backends or section.is_disabled:
                 continue

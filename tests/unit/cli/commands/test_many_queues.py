@@ -97,7 +97,22 @@ def test_too_many_queues_are_refused_before_any_image_is_fetched(tmp_path, monke
         machine.get_images(settings, registry=None, say=print)
 
 
-@pytest.mark.parametrize("pattern", [r"^(a\.b|c-d|e\ f)$", "^(a.b)$", r"^(a\|b)$", r"^(\d|a)$", "^(a)|(b)$", "^(a|c)"])
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        r"^(a\.b|c-d|e\ f)$",
+        "^(a.b)$",
+        r"^(a\|b)$",
+        r"^(\d|a)$",
+        "^(a)|(b)$",
+        "^(a|c)",
+        r"^a\.?b",
+        "^ac{0}",
+        "^a|b",
+        "^a+x",
+        r"^a\.b",
+    ],
+)
 def test_list_of_names_selects_what_its_regular_expression_matches(pattern):
     names = {"a", "b", "d", "1", "a.b", "axb", "a|b", "c-d", "e f"}
 

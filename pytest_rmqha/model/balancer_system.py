@@ -33,6 +33,13 @@ class BalancerSystem(NamedTuple):
         return False if _OTHER_FAMILIES.search(self.distribution) else None
 
     @property
+    def has_bash_as_sh(self) -> bool | None:
+        """Whether /bin/sh is bash. Debian has dash, and Alpine BusyBox."""
+        if self.is_debian_family is None:
+            return None
+        return not self.is_debian_family and ALPINE not in self.distribution
+
+    @property
     def breaks_pidof(self) -> bool | None:
         """Whether keepalived follows the link from pidof to killall5, which only Debian keeps in another folder."""
         series = parse_version(self.keepalived)

@@ -89,8 +89,10 @@ class ServerFacts:
     """Whether the server was searched for each file that its configuration names, so that it lacks any absent one."""
     merged_interfaces: Pairs = ()
     """Each further interface that keepalived names, and the copy's only one, which takes its place."""
-    restarts_keepalived: bool = field(default=False, repr=False)
-    """Whether keepalived's unit has a restart policy. The copy has none."""
+    keepalived_restart: str = field(default="", repr=False)
+    """The ``Restart=`` of keepalived's unit. The copy has none."""
+    exported_variables: frozenset[str] = field(default=frozenset(), repr=False)
+    """The variables that HAProxy's environment files set with ``export``, which systemd ignores."""
 
 
 @dataclass(frozen=True)

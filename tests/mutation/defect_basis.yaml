@@ -296,6 +296,10 @@ keepalived.check-in-linked-folder:
   source: keepalived 2.3.0 to 2.4.3, check_security in lib/notify.c
   note: Reported only if the user's keepalived and distribution are known, and root runs the check.
 
+keepalived.check-needs-bash:
+  source: keepalived 2.2.7, check_script_secure and system_call_script in lib/notify.c; bash(1), Redirection
+  note: keepalived gives such a command to /bin/sh. Only if the balancers are known to have another shell there.
+
 keepalived.check-never-passes:
   source: keepalived.conf(5), track_script; HAProxy 2.6 manual, monitor-uri
   note: A check that keeps failing holds its instance in FAULT, or its weight constant.

@@ -32,6 +32,7 @@ _INFORMATIVE_KEYWORD = re.compile(r"log|log-.+|error-log-format|unique-id-.+|ema
 _INFORMATIVE_STATS = ("realm", "refresh", "show-desc", "show-node", "socket", "timeout")
 """The second words of the ``stats`` lines that do not decide who can read the page."""
 
+_WITH_OPTIONAL_ARGUMENT = ("stats", "log-send-hostname")
 _SERVER_KEYWORDS = ("server", "server-template", "default-server", "option", "tcp-check", "http-check")
 
 
@@ -50,6 +51,8 @@ class VariableGap:
 
     variable: UnsetVariable
     balancer: str
+    is_exported: bool = False
+    """Whether an environment file would set it, but for the word ``export``."""
     ports: frozenset[int] = frozenset()
     """The ports that a promise would try, and that cannot be judged."""
     hides_page: bool = False
@@ -64,6 +67,13 @@ class VariableGap:
         return self.stops_run or self.hides_page or bool(self.ports)
 
     @property
+    def may_prevent_start(self) -> bool:
+        """Return whether the server probably lacks it too, and HAProxy refuses the line without it."""
+        only_shell_has_it = self.is_exported or self.variable.name == "HOSTNAME"
+        is_optional = self.variable.words[0] in _WITH_OPTIONAL_ARGUMENT
+        return only_shell_has_it and self.variable.empties_argument and not is_optional
+
+    @property
     def is_informative(self) -> bool:
         """Return whether it changes only what HAProxy logs."""
         return bool(_INFORMATIVE_KEYWORD.fullmatch(self.variable.words[0]))
@@ -73,6 +83,15 @@ class VariableGap:
         name = self.variable.name
         why = f"the folder does not set the variable {name}"
         fix = f"Set {name} in etc/default/haproxy in each balancer's folder, to the value that it has on the server."
+        if self.is_exported:
+            why = f"systemd ignores the line 'export {name}=...' of HAProxy's environment file, so {name} is not set"
+            fix = "Remove the word export, on the servers too."
+        elif name == "HOSTNAME":
+            why = "systemd does not set the variable HOSTNAME, and neither does the folder"
+            fix = (
+                "Add Environment=HOSTNAME=%H below [Service] in etc/systemd/system/haproxy.service.d/hostname.conf, "
+                "in each balancer's folder and on its server."
+            )
         return locate_line(self.variable.file, self.variable.line, why, fix=fix)
 
 
@@ -148,6 +167,8 @@ def describe_variable_gaps(gaps: Iterable[VariableGap]) -> list[str]:
 
 def _describe_effect(gap: VariableGap) -> str:
     advice = gap.location.fix
+    if gap.may_prevent_start:
+        return f". HAProxy may not start without it, so no scenario can run. {advice}"
     if gap.stops_run:
         return f". The test clients depend on it, so no scenario can run. {advice}"
     if gap.affects_promises:
@@ -182,12 +203,15 @@ class _GapFinder:
     def describe(self, variable: UnsetVariable) -> VariableGap:
         reach = _find_reach(variable)
         section = self._find_section(variable)
+        gap = self._make_gap(variable, [])
+        if gap.may_prevent_start:
+            return replace(gap, stops_run=True)
         if reach is _Reach.NOTHING:
-            return self._make_gap(variable, [])
+            return gap
         if reach is _Reach.PAGE:
             pages = [other for other in self._sections if other.is_http and section in (other, *other.ancestors())]
             page_ports = self._list_page_ports(self._list_dependents(pages))
-            return replace(self._make_gap(variable, []), ports=page_ports, hides_page=bool(page_ports))
+            return replace(gap, ports=page_ports, hides_page=bool(page_ports))
         if reach is _Reach.ADDRESS:
             return self._describe_address(variable, section)
 
@@ -211,12 +235,14 @@ class _GapFinder:
         return replace(gap, ports=ports, hides_page=True, stops_run=frontend in self._amqp_sections)
 
     def _make_gap(self, variable: UnsetVariable, frontends: Sequence[Section]) -> VariableGap:
+        server = self._balancer.server
         page_ports = self._list_page_ports(frontends)
         bind_lines = {bind.line for bind in list_bind_lines(frontends)}
         broker_ports = {route.port for route in self._routes_to_brokers if route.line in bind_lines}
         return VariableGap(
             variable=variable,
             balancer=self._balancer.service,
+            is_exported=server is not None and variable.name in server.exported_variables,
             ports=page_ports | broker_ports,
             hides_page=bool(page_ports),
         )

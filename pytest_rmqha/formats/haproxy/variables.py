@@ -19,7 +19,8 @@ from pytest_rmqha.formats.haproxy.parser import (
 
 SET_BY_RUN = ("STATS_USER", "STATS_PASSWORD", "BROKER_CHECK", "EXTRAOPTS")
 """The run writes these into /etc/default/haproxy."""
-_SET_BY_SYSTEM = ("HOSTNAME", "HOME", "PATH")
+_SET_BY_SYSTEM = ("PATH",)
+"""Unlike a shell or a container, systemd sets neither HOSTNAME nor, for a unit of root's, HOME."""
 _SET_BY_HAPROXY = re.compile(
     r"HAPROXY_(?:LOCALPEER|CFGFILES|MWORKER|CLI|MASTER_CLI|STARTUP_VERSION|BRANCH|\w+_LOG_FMT)"
 )

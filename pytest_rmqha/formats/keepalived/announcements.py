@@ -8,10 +8,7 @@ RECOMMENDED_GARP_REFRESH = 5  # seconds
 
 
 def read_garp_refresh(instance: VrrpInstance) -> float:
-    """Return the instance's ``garp_master_refresh`` in seconds, or 0.0 if it never repeats its announcement.
-
-    keepalived takes anything but a whole number for 0.
-    """
+    """Return the instance's ``garp_master_refresh`` in seconds, or 0.0 if it never repeats its announcement."""
     setting = instance.garp_refresh
     if setting is None or not setting.value.isdecimal():
         return 0.0

@@ -15,6 +15,17 @@ BEFORE_PIDOF = re.compile(r"""^script\s+["'](?=(?:/\S*/)?pidof\s)""")
 """Matches up to the command in ``script "/usr/bin/pidof haproxy"``. Without quotes, pidof gets no argument."""
 BEFORE_LINKED_FOLDER = re.compile(r"""^(?:script|notify\w*)\s+["']?(?=/s?bin/)""")
 """Matches up to the path in ``script "/bin/bash check.sh"``."""
+_OPENS_SOCKET_IN_SH = re.compile(
+    r"""(?:(?:/\S*/)?timeout\s+\S+\s+)?(?:/\S*/)?(?:da)?sh\s+-c\s+["']?[\w\s:]*[<>]+\s*/dev/tcp/[^;&|]*"""
+    r"|<\s*/dev/tcp/.*"
+)
+"""Matches ``sh -c 'echo >/dev/tcp/localhost/80'``, and ``</dev/tcp/localhost/80``, which keepalived gives to sh."""
+
+
+def list_checks_that_need_bash(statements: Sequence[Statement]) -> list[Statement]:
+    """Return the checks that fail unless sh is bash, because no other shell knows /dev/tcp."""
+    checks = [statement for statement in statements if statement.keyword == "script"]
+    return [check for check in checks if _OPENS_SOCKET_IN_SH.fullmatch(check.command)]
 
 
 def list_pidof_checks(statements: Sequence[Statement]) -> list[Statement]:

@@ -21,6 +21,7 @@ from functools import cached_property
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.comments import strip_keepalived_comment
 from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, find_file, get_member
+from pytest_rmqha.formats.keepalived.numbers import normalise_numbers
 from pytest_rmqha.formats.patterns import WILDCARD, expand_braces, matches
 from pytest_rmqha.formats.references import KEEPALIVED_INCLUDE, WITH_PARAMETER, find_paths, resolve_path
 
@@ -53,7 +54,8 @@ class ReadLine:
 class Statement:
     """A statement inside the blocks ``block``, such as ``("vrrp_instance VI_1", "virtual_ipaddress")``.
 
-    ``heading`` is the first line of the outermost block, or the statement's own line.
+    ``heading`` is the first line of the outermost block, or the statement's own line. ``words`` has the numbers
+    that keepalived uses, and ``line`` those that are written.
     """
 
     line: ReadLine
@@ -350,4 +352,6 @@ class _BlockParser:
             self.open_blocks.pop()
 
     def _make_statement(self, line: ReadLine, words: Sequence[str], heading: ReadLine | None) -> Statement:
-        return Statement(line=line, block=tuple(self.open_blocks), words=tuple(words), heading=heading or line)
+        outer_kind = self.open_blocks[0].partition(" ")[0] if self.open_blocks else ""
+        words = normalise_numbers(outer_kind, words)
+        return Statement(line=line, block=tuple(self.open_blocks), words=words, heading=heading or line)

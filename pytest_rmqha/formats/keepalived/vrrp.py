@@ -112,7 +112,16 @@ class VrrpInstance:
     @property
     def can_delay_preemption(self) -> bool:
         """Return whether ``preempt_delay`` applies. keepalived clears it in strict mode and with ``state MASTER``."""
-        return not self.is_strict and self.get_value("state") != MASTER
+        return not self.is_strict and not self.starts_as_master
+
+    @property
+    def starts_as_master(self) -> bool:
+        """Return whether ``state MASTER`` holds. Strict mode and AH leave it only to the address owner."""
+        if self.get_value("state") != MASTER:
+            return False
+        has_password = bool(self.get_value("auth_pass")) or not self.is_complete
+        uses_ah = self.get_value("auth_type") == "AH" and has_password and self.version == "2"
+        return _is_address_owner(self.values) or not (self.is_strict or uses_ah)
 
     @property
     def source(self) -> str:
@@ -131,7 +140,7 @@ class VrrpInstance:
     @property
     def never_preempts(self) -> bool:
         """Return whether ``nopreempt`` applies. It is ignored if the initial state is MASTER (keepalived.conf(5))."""
-        return "nopreempt" in self.values and self.get_value("state") != MASTER
+        return "nopreempt" in self.values and not self.starts_as_master
 
     @property
     def ignores_nopreempt(self) -> bool:

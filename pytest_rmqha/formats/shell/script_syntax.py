@@ -11,6 +11,7 @@ from typing import NamedTuple
 _SHEBANG = re.compile(rb"#![ \t]*\S*/(?:env[ \t]+)?(sh|bash|dash)\s")  # #!/bin/sh, #!/usr/bin/env bash
 _LAST_COMMAND = re.compile(rb"^(?:exit\b|exec[ \t]+[A-Za-z/]).*\n", re.MULTILINE)  # exit 0, exec curl URL
 _ERROR_LINE = re.compile(rb"^[^:\n]*: (?:line )?(\d+): (?!warning)", re.MULTILINE)  # bash: line 5: syntax error
+_OPENS_SOCKET = re.compile(rb"[<>][ \t]*\"?/dev/tcp/")  # exec 3<>/dev/tcp/localhost/80
 _OPTIONS = {"bash": ("--norc", "-O", "extglob", "-n"), "dash": ("-n",)}
 """A script may enable extglob itself, but that command is not executed."""
 _NEEDS_BASH_4 = b"true |& true\n"
@@ -39,6 +40,18 @@ def find_syntax_problem(script: bytes) -> SyntaxProblem | None:
     bash_line = _find_rejected_line("bash", script)
     line = _find_rejected_line("dash", script) if shutil.which("dash") else bash_line
     return SyntaxProblem(line, is_certain=bool(bash_line)) if line else None
+
+
+def find_socket_in_sh(script: bytes) -> int | None:
+    """Return the first line in which a script for sh opens /dev/tcp. It parses, but only bash knows that path."""
+    shebang = _SHEBANG.match(script)
+    if shebang is None or shebang[1] == b"bash":
+        return None
+    for number, line in enumerate(script.splitlines(), 1):
+        code = line.partition(b"#")[0]
+        if _OPENS_SOCKET.search(code) and b"bash" not in code:
+            return number
+    return None
 
 
 def _find_rejected_line(shell: str, script: bytes) -> int | None:

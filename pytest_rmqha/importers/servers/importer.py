@@ -309,7 +309,8 @@ def _describe_server(proxy: DraftMember, vip: str | None) -> ServerFacts:
         present_accounts=frozenset(account for account in accounts if exists[account] is True),
         absent_accounts=frozenset(account for account in accounts if exists[account] is False),
         merged_interfaces=tuple((name, interface) for name in further_interfaces),
-        restarts_keepalived=proxy.tree.restarts_keepalived(),
+        keepalived_restart=proxy.tree.read_keepalived_restart(),
+        exported_variables=proxy.tree.read_haproxy_environment(proxy.hostname).exported,
     )
 
 

@@ -255,6 +255,13 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "keepalived 的健康检查永远无法通过",
         "在健康检查和 haproxy.cfg 中使用相同的地址、端口和路径。",
     ),
+    "keepalived.check-needs-bash": (
+        "keepalived 的检查在没有 bash 的情况下打开 /dev/tcp",
+        (
+            "在 HAProxy 中添加监听 127.0.0.1 的 frontend，配置 'mode http' 和 monitor-uri；"
+            "待其能够响应后，改为让检查通过 '/usr/bin/curl -fs --max-time 1' 请求该地址。"
+        ),
+    ),
     "keepalived.script-syntax": (
         "keepalived 的检查脚本有语法错误",
         "修正 'sh -n' 或 'bash -n' 报告的错误；需要 bash 的脚本应以 #!/bin/bash 开头。",

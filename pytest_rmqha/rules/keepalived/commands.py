@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
-from pytest_rmqha.formats.keepalived.fragile_commands import list_disabled_checks, list_pidof_checks
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.keepalived.fragile_commands import (
+    list_checks_that_need_bash,
+    list_disabled_checks,
+    list_pidof_checks,
+)
 from pytest_rmqha.formats.keepalived.processes import read_tracked_processes
+from pytest_rmqha.formats.shell.script_syntax import find_socket_in_sh
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.examples import Example, FileTexts, block, keepalived_conf
 from pytest_rmqha.rules.engine.rule import FIRST, Certainty, Place, always, finder_rule
-from pytest_rmqha.rules.keepalived.tracked_checks import get_system, list_serving_instances
+from pytest_rmqha.rules.keepalived.tracked_checks import get_system, list_checks, list_serving_instances
 
 _SCRIPT = r"\s*script\s"
 
@@ -80,6 +87,41 @@ def find_broken_pidof(context: Context) -> Iterator[Place]:
                 f"{system.distribution} follows the link from pidof to killall5"
             )
             yield Place.at_line(check.line, detail)
+
+
+@finder_rule(
+    id="keepalived.check-needs-bash",
+    title="keepalived's check opens /dev/tcp without bash",
+    pattern=_SCRIPT,
+    rank=FIRST,
+    symptoms=[Symptom.TAKE_OVER, Symptom.HELD_ONCE, Symptom.FAILING_CHECK],
+    severity=Severity.OUTAGE,
+    claims={Certainty.DEFECT: always},
+    message="only bash knows /dev/tcp, so this always fails where sh is another shell, as on Debian and Ubuntu",
+    fix=(
+        "Give HAProxy a frontend on 127.0.0.1 with 'mode http' and a monitor-uri, and once that answers, let the "
+        "check request it with '/usr/bin/curl -fs --max-time 1' instead."
+    ),
+    example=Example(before=keepalived_conf(check='script "</dev/tcp/127.0.0.1/5672"'), after=keepalived_conf()),
+)
+def find_checks_that_need_bash(context: Context) -> Iterator[Place]:
+    has_bash = get_system(context).has_bash_as_sh
+    if has_bash:
+        return
+    serving_names = _list_serving_names(context)
+    for command in list_checks_that_need_bash(context.keepalived.statements):
+        if command.outer_name in serving_names:
+            depends_on = "whether sh is bash on the balancers" if has_bash is None else ""
+            yield replace(Place.at_line(command.line), depends_on=depends_on)
+
+    scripts: list[ConfigFile] = []
+    for check in list_checks(context):
+        if check.name in serving_names and "bash " not in check.command.text:  # the command may choose the shell
+            scripts += check.scripts
+    for script in scripts:
+        if number := find_socket_in_sh(script.content):
+            depends_on = "what the script does if this line fails"
+            yield Place(file=script, number=number, text=script.lines[number - 1].strip(), depends_on=depends_on)
 
 
 def _run_by_root(program: str) -> FileTexts:

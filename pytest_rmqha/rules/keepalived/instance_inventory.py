@@ -9,7 +9,7 @@ from typing import NamedTuple
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import list_bind_addresses, list_destinations
-from pytest_rmqha.formats.keepalived.fragile_commands import list_pidof_checks
+from pytest_rmqha.formats.keepalived.fragile_commands import list_checks_that_need_bash, list_pidof_checks
 from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.processes import read_tracked_processes
 from pytest_rmqha.formats.keepalived.vrrp import (
@@ -19,7 +19,7 @@ from pytest_rmqha.formats.keepalived.vrrp import (
     VrrpInstance,
     find_sync_group,
 )
-from pytest_rmqha.formats.shell.script_syntax import find_syntax_problem
+from pytest_rmqha.formats.shell.script_syntax import find_socket_in_sh, find_syntax_problem
 from pytest_rmqha.formats.shell.shell_syntax import read_shell_call
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.keepalived.scripts.local_requests import find_unserved_requests
@@ -135,6 +135,7 @@ def _describe_check(name: str, instance: VrrpInstance, tracking: Sequence[Statem
     is_ignored = name in instance.tracked.ignored
     scripts = tuple(state for command in commands for state in _list_script_states(command, context))
     has_syntax_error = any(find_syntax_problem(script.content) for script in scripts)
+    needs_bash = any(find_socket_in_sh(script.content) for script in scripts) and _may_lack_bash(context)
     return TrackedCheck(
         name=name,
         statements=(*settings, *options),
@@ -146,14 +147,21 @@ def _describe_check(name: str, instance: VrrpInstance, tracking: Sequence[Statem
         may_await_reply=not code or may_await_reply(code),
         has_only_known_settings=all(_is_known_setting(words) for words in (*settings, *options)),
         may_always_fail=has_syntax_error
-        or _is_never_true(definition, context)
+        or needs_bash
+        or _may_never_be_true(definition, context)
         or any(find_unserved_requests(code, context)),
     )
 
 
-def _is_never_true(definition: Sequence[Statement], context: Context) -> bool:
-    """Return whether the way in which keepalived carries out the check makes it fail."""
+def _may_lack_bash(context: Context) -> bool:
+    return not get_system(context).has_bash_as_sh
+
+
+def _may_never_be_true(definition: Sequence[Statement], context: Context) -> bool:
+    """Return whether the way in which keepalived carries out the check makes it fail, or may do so."""
     if get_system(context).breaks_pidof and list_pidof_checks(definition):
+        return True
+    if _may_lack_bash(context) and list_checks_that_need_bash(definition):
         return True
     return any(block.always_fails for block in read_tracked_processes(definition))
 

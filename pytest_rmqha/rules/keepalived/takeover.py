@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
+from pytest_rmqha.formats.keepalived.fragile_commands import list_checks_that_need_bash
 from pytest_rmqha.formats.keepalived.vrrp import SCRIPT_ACCOUNT, VrrpInstance, is_off_in_newer_versions
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
@@ -45,6 +46,7 @@ from pytest_rmqha.rules.keepalived.tracked_checks import (
     SENDS_A_REQUEST,
     ScriptCheck,
     decides_on_haproxy,
+    get_system,
     list_checks,
 )
 from pytest_rmqha.rules.preflight.vrrp import KEEPALIVED_MANUAL
@@ -87,8 +89,8 @@ _TRACKED_NAME = (
 """Matches ``chk_haproxy`` on a line of its own, and ``track_script { chk_haproxy weight 2 }``."""
 _WEIGHT = r"(\s*|.*\s)weight\s+[+-]?0*[1-9]"  # weight -20, but not weight 0
 _WEIGHT_VALUE = re.compile(r"weight\s+([+-]?\d+)")  # captures -20
-SLOW_ADVERTS = r"\s*advert_int\s+(?!0*1(\.0*)?(\s|$))0*[1-9]"  # advert_int above 1
-_LONG_DOWN_TIMER = r"\s*(vrrp_)?down_timer_adverts\s+(?!0*[1-3](\s|$))\d"  # down_timer_adverts above 3
+SLOW_ADVERTS = r"\s*advert_int\s+(?!0*1(\.0*)?(\s|$))0*[1-9][\d.]*(\s|$)"  # advert_int above 1, without a unit
+_LONG_DOWN_TIMER = r"\s*(vrrp_)?down_timer_adverts\s+(?!0*[1-3](?!\d))\d"  # down_timer_adverts above 3
 _UNQUOTED_WORD = re.compile(r"""[^\s"']+""")  # each of the three words in: script "/bin/sh check.sh"
 
 
@@ -499,6 +501,9 @@ def _script_sends_request(line: str, context: Context) -> bool:
     example=Example(before=keepalived_conf(check='script "nc -z localhost 5672"'), after=keepalived_conf()),
 )
 def only_connects(line: str, context: Context) -> bool:
+    failing = list_checks_that_need_bash(context.keepalived.statements)
+    if get_system(context).has_bash_as_sh is False and any(check.line.text == line for check in failing):
+        return False
     lines = (line, *_list_script_lines(line, context))
     awaits_reply = any(SENDS_A_REQUEST.search(text) or _READS_A_REPLY.search(text) for text in lines)
     return not awaits_reply and decides_on_haproxy(line, context)

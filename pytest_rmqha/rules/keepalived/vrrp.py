@@ -317,7 +317,7 @@ rule(
 rule(
     id="keepalived.garp-refresh-off",
     part_of="keepalived.no-garp-refresh",
-    pattern=r".*garp_master_refresh\s+0+\s*$",
+    pattern=r".*garp_master_refresh\s+0+(?!\d)",
     symptoms=[Symptom.ONE_HOLDER],
     severity=Severity.OUTAGE,
     claims={Certainty.DEFECT: evidence.leaves_arp_caches_stale},

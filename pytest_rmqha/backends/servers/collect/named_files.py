@@ -14,6 +14,7 @@ from pathlib import PurePosixPath
 
 from pytest_rmqha.deployment.files.haproxy_paths import expand_crt_list, find_haproxy_paths
 from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.environment_file import read_environment_file
 from pytest_rmqha.formats.haproxy.parser import read_sections
 from pytest_rmqha.formats.keepalived import parser as keepalived
 from pytest_rmqha.formats.rabbitmq.env_conf import read_env_conf
@@ -190,9 +191,7 @@ def _scan_haproxy_lines(config: ConfigFile, variables: Mapping[str, str]) -> Nam
 def read_haproxy_variables(files: Mapping[str, ConfigFile]) -> dict[str, str]:
     for path in ("/etc/default/haproxy", "/etc/sysconfig/haproxy"):
         if path in files:
-            # This is a shell file of assignments, so the reader of rabbitmq-env.conf understands it.
-            environment = read_env_conf([_treat_as("rabbitmq-env.conf", files[path])], {})
-            return {name: assignment.value for name, assignment in environment.last.items()}
+            return read_environment_file(files[path].text).variables
     return {}
 
 

@@ -14,6 +14,7 @@ from pytest_rmqha.deployment.files.collector import Collector
 from pytest_rmqha.deployment.files.tree import Tree
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, read_file
+from pytest_rmqha.formats.environment_file import UnitEnvironment
 from pytest_rmqha.formats.keepalived.vrrp import SCRIPT_ACCOUNT
 from pytest_rmqha.formats.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.formats.references import ConfLanguage
@@ -25,7 +26,7 @@ from pytest_rmqha.importers.servers.folder.main_files import HAPROXY_CFG, MAIN_F
 from pytest_rmqha.importers.servers.folder.units import (
     HAPROXY_UNIT,
     KEEPALIVED_UNIT,
-    has_restart_policy,
+    read_restart_policy,
     read_unit_environment,
 )
 
@@ -245,12 +246,12 @@ class HostFiles:
             if path and is_collected(read_head(path).splitlines()):
                 self._used.add(path)
 
-    def read_haproxy_variables(self) -> dict[str, str]:
+    def read_haproxy_environment(self, hostname: str) -> UnitEnvironment:
         """Return the variables with which the host starts HAProxy."""
-        return read_unit_environment(self._list_unit_paths(HAPROXY_UNIT), self.read_system_file)
+        return read_unit_environment(self._list_unit_paths(HAPROXY_UNIT), self.read_system_file, hostname)
 
-    def restarts_keepalived(self) -> bool:
-        return has_restart_policy(self._list_unit_paths(KEEPALIVED_UNIT), self.read_system_file)
+    def read_keepalived_restart(self) -> str:
+        return read_restart_policy(self._list_unit_paths(KEEPALIVED_UNIT), self.read_system_file)
 
     def _list_unit_paths(self, unit: str) -> list[str]:
         return [unit, *sorted(self._tree.matching(f"{unit}.d/*.conf"))]

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
 
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.rabbitmq.env_conf import read_env_conf
+from pytest_rmqha.formats.environment_file import UnitEnvironment, read_environment_file
 
 HAPROXY_UNIT = "/etc/systemd/system/haproxy.service"
 KEEPALIVED_UNIT = "/etc/systemd/system/keepalived.service"
@@ -16,30 +16,42 @@ _PACKAGED_FILES = ("/etc/default/haproxy", "/etc/sysconfig/haproxy")
 """The units of Debian and Red Hat name these."""
 _ABOUT_SERVER = ("PATH", "LD_PRELOAD", "LD_LIBRARY_PATH")
 """These name the server's own folders, and would reach every program of the copy."""
+_SPECIFIER = re.compile(r"%[%Hl]")  # %H, the host name
 
 
-def read_unit_environment(unit_paths: Sequence[str], read: Callable[[str], ConfigFile | None]) -> dict[str, str]:
+def read_unit_environment(
+    unit_paths: Sequence[str], read: Callable[[str], ConfigFile | None], hostname: str
+) -> UnitEnvironment:
     """Return the variables. A file's value overrides one in ``Environment=``, whatever their order (systemd.exec)."""
     units = [unit for unit in map(read, unit_paths) if unit is not None]
     variables = {}
     for assignment in _list_words(units, "Environment"):
-        name, separator, value = assignment.partition("=")
+        name, separator, value = _expand_specifiers(assignment, hostname).partition("=")
         if separator:
             variables[name] = value
 
+    exported: set[str] = set()
     for path in (*_PACKAGED_FILES, *_list_words(units, "EnvironmentFile")):
-        if file := read(path.removeprefix("-")):
-            # The parser of rabbitmq-env.conf reads any shell assignments, but selects its file by name.
-            assignments = read_env_conf([replace(file, name="rabbitmq-env.conf")], {}).last
-            variables.update({name: assignment.value for name, assignment in assignments.items()})
-    return {name: value for name, value in variables.items() if name not in _ABOUT_SERVER}
+        if file := read(_expand_specifiers(path, hostname).removeprefix("-")):
+            environment = read_environment_file(file.text)
+            variables.update(environment.variables)
+            exported.update(environment.exported)
+    variables = {name: value for name, value in variables.items() if name not in _ABOUT_SERVER}
+    return UnitEnvironment(variables, frozenset(exported))
 
 
-def has_restart_policy(unit_paths: Sequence[str], read: Callable[[str], ConfigFile | None]) -> bool:
-    """Return whether the last ``Restart=`` in these files lets systemd start the program again."""
+def read_restart_policy(unit_paths: Sequence[str], read: Callable[[str], ConfigFile | None]) -> str:
+    """Return the last ``Restart=`` in these files, or "always" if they force a restart after some exits."""
     units = [unit for unit in map(read, unit_paths) if unit is not None]
+    if _list_words(units, "RestartForceExitStatus"):
+        return "always"
     policies = list(_iter_values(units, "Restart"))
-    return bool(policies) and policies[-1] not in ("", "no")
+    return policies[-1] if policies else ""
+
+
+def _expand_specifiers(text: str, hostname: str) -> str:
+    values = {"%%": "%", "%H": hostname, "%l": hostname.partition(".")[0]}
+    return _SPECIFIER.sub(lambda specifier: values[specifier[0]], text)
 
 
 def _list_words(units: Sequence[ConfigFile], setting: str) -> list[str]:
@@ -49,7 +61,7 @@ def _list_words(units: Sequence[ConfigFile], setting: str) -> list[str]:
         if not value:
             words.clear()
         with suppress(ValueError):  # systemd also ignores a line with an open quote
-            words += shlex.split(value.replace("%%", "%"))
+            words += shlex.split(value)
     return words
 
 

@@ -143,7 +143,7 @@ class Members:
         tree = self.open_tree(name)
         stated_hostname = _read_hostname_file(tree) if name in self.host_folders else ""
         hostname = _make_valid_hostname(stated_hostname or name)
-        variables = tree.read_haproxy_variables() if role == "balancer" else {}
+        variables = tree.read_haproxy_environment(hostname).variables if role == "balancer" else {}
         files = tree.select(role, hostname, variables, fragments)
         member = DraftMember(name=name, tree=tree, files=files, hostname=hostname, variables=variables)
         member.address = self._derive_address(member)

@@ -14,7 +14,11 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.files.accounts import list_named_accounts
 from pytest_rmqha.formats.config_file import ConfigFile, find_file_at
 from pytest_rmqha.formats.haproxy.removed_keywords import find_removed_keywords
-from pytest_rmqha.formats.keepalived.fragile_commands import list_disabled_checks, list_pidof_checks
+from pytest_rmqha.formats.keepalived.fragile_commands import (
+    list_checks_that_need_bash,
+    list_disabled_checks,
+    list_pidof_checks,
+)
 from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
 from pytest_rmqha.formats.keepalived.processes import read_tracked_processes
 from pytest_rmqha.formats.keepalived.vrrp import CHECK_BLOCKS, SCRIPT_ACCOUNT
@@ -42,8 +46,14 @@ SCRIPT_SUFFIXES = (".sh", ".py")
 NOTIFY_KEYWORDS = ("notify", "notify_master", "notify_backup", "notify_fault", "notify_stop")
 _NAMES_KEEPALIVED = re.compile(r"keepalived(?:\.pid|\.service)?(?![\w./-])")
 """Matches in ``SERVICE=keepalived`` and ``/run/keepalived.pid``, but not in ``/etc/keepalived/check.sh``."""
-_SENDS_SIGNAL = re.compile(r"\b(?:p?kill|killall)\b(?!\s+-0\b)")
-"""Matches in ``pkill keepalived``, but not in ``killall -0 haproxy``."""
+_SENDS_SIGNAL = re.compile(r"\b(?:p?kill|killall)\b(?!\s+-0\b)[^;&|\n]*")
+"""Matches ``pkill keepalived``, but not ``killall -0 haproxy``."""
+_NAMES_OTHER_SIGNAL = re.compile(
+    r"\s(?:-[sn]\s*|--signal[\s=]|-)(?!(?i:SIG)?(?i:TERM|INT)\b|(?:15|2)\b)(?:\d|[A-Z]{2}|\$|\"|(?:sig)?kill\b)"
+)
+"""Matches in ``kill -9 1`` and ``killall -s KILL keepalived``, but not in ``pkill -TERM -x keepalived``."""
+_RESTARTS_AFTER_EXIT = ("always", "on-success")
+_RESTARTS_AFTER_CRASH = ("on-failure", "on-abnormal", "on-abort")
 
 
 class ScriptCall(NamedTuple):
@@ -145,7 +155,10 @@ class BalancerScripts:
         # systemd applies no policy after it was asked to stop a unit.
         texts = [file.bare_text for file in self._context.files if file.is_script]
         texts += [line for call in self.calls for line in call.code]
-        return server.restarts_keepalived and any(map(_SENDS_SIGNAL.search, texts))
+        signalling = [command[0] for text in texts for command in _SENDS_SIGNAL.finditer(text)]
+        if server.keepalived_restart in _RESTARTS_AFTER_CRASH:  # on SIGTERM, keepalived exits with 0
+            return any(map(_NAMES_OTHER_SIGNAL.search, signalling))
+        return server.keepalived_restart in _RESTARTS_AFTER_EXIT and bool(signalling)
 
     @staticmethod
     def _may_act(call: ScriptCall) -> bool:
@@ -188,6 +201,8 @@ class BalancerScripts:
 
     def _is_broken_by_keepalived(self, call: ScriptCall) -> bool:
         failing = list_pidof_checks(self.statements) if self.balancer.system.breaks_pidof else []
+        if self.balancer.system.has_bash_as_sh is False:
+            failing += list_checks_that_need_bash(self.statements)
         return any(check.line == call.line for check in (*failing, *self.disabled_checks))
 
     def lacks_script(self, call: ScriptCall) -> bool:

@@ -22,7 +22,7 @@ def write_instance(line: str = "") -> str:
         pytest.param(write_instance() + GLOBAL, 0, id="global below the instance"),
         pytest.param(GLOBAL + write_instance("garp_master_refresh 5"), 5, id="overridden"),
         pytest.param(GLOBAL + write_instance("garp_master_refresh 0"), 0, id="turned off"),
-        pytest.param(GLOBAL + write_instance("garp_master_refresh 5s"), 0, id="invalid"),
+        pytest.param(GLOBAL + write_instance("garp_master_refresh 5s"), 5, id="with a unit"),
     ],
 )
 def test_refresh_is_the_instances_own_or_an_earlier_global_one(text, expected):

@@ -11,7 +11,7 @@ import pytest
 from pytest_rmqha.formats.config_file import MemberFiles
 from pytest_rmqha.formats.haproxy.parser import expand_words
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.rules.catalogue import RULES
+from pytest_rmqha.rules.catalogue import RULES, RULES_BY_ID
 from pytest_rmqha.rules.engine.suspects import find_suspects, suspects
 from tests.mutation.blame import THE_LINE, classify_first_suspect
 from tests.mutation.mutants import BY_ID
@@ -554,7 +554,7 @@ def test_only_an_unusually_long_advert_interval_is_suspect(interval: str, is_slo
         ("ss -ltn | grep -q :5672", "only looks for a process, so it passes on a frozen HAProxy"),
         ("nc -w 1 -z 127.0.0.1 5672", "passes on a frozen HAProxy, whose port still accepts connections"),
         ("bash -c '</dev/tcp/127.0.0.1/80'", "passes on a frozen HAProxy, whose port still accepts connections"),
-        ("</dev/tcp/127.0.0.1/80", "passes on a frozen HAProxy, whose port still accepts connections"),
+        ("</dev/tcp/127.0.0.1/80", RULES_BY_ID["keepalived.check-needs-bash"].message),
         (
             "/usr/lib/nagios/plugins/check_tcp -H localhost -p 5672",
             "passes on a frozen HAProxy, whose port still accepts connections",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -15,6 +16,7 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.text.short_paths import find_base
 from pytest_rmqha.model.findings.difference import Difference, group_differences
 from pytest_rmqha.model.findings.loss import Loss, format_confirmation
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.assumptions import describe_assumption
 from pytest_rmqha.report.wording.known_failures import list_new_assumptions
@@ -48,6 +50,9 @@ TITLES = {
     AnnotationLevel.NOTICE: "found a change of behaviour",
 }
 NOT_TESTED = "not tested"
+MAX_PER_GITHUB_LEVEL = 10
+"""GitHub shows this many errors, warnings and notices of a step, and drops the rest silently."""
+MAX_NAMED_OMISSIONS = 20
 REFUSAL_RANK = -1
 """A line that prevented the start comes before every suspect line."""
 
@@ -149,7 +154,7 @@ class _Entry(NamedTuple):
 def build_annotations(assessment: Assessment, checkout: Checkout) -> list[Annotation]:
     """Return one annotation for each suspect or refused line, and a last one for all that was not tested.
 
-    GitHub shows only ten for each step, so failed promises come first, and within a level the most suspect lines.
+    GitHub shows only ten of a level, so the most suspect lines come first.
     """
     groups: dict[_AnnotationKey, list[_Entry]] = {}
     for entry in _list_entries(assessment, checkout):
@@ -317,8 +322,25 @@ def _format_title(key: _AnnotationKey, entries: Sequence[_Entry]) -> str:
 
 
 def format_github(annotations: Sequence[Annotation], _: Checkout) -> str:
-    """Return one workflow command for each annotation."""
-    return "".join(_format_command(annotation) for annotation in annotations)
+    """Return one workflow command for each annotation that GitHub will show."""
+    shown: list[Annotation] = []
+    for level in AnnotationLevel:
+        shown += _limit_for_github([annotation for annotation in annotations if annotation.level is level])
+    return "".join(_format_command(annotation) for annotation in shown)
+
+
+def _limit_for_github(annotations: Sequence[Annotation]) -> list[Annotation]:
+    """Let one annotation name those of a level that GitHub would drop. What was not tested is always shown."""
+    if len(annotations) <= MAX_PER_GITHUB_LEVEL:
+        return list(annotations)
+    untested = [annotation for annotation in annotations if annotation.title == NOT_TESTED]
+    others = [annotation for annotation in annotations if annotation.title != NOT_TESTED]
+    room = MAX_PER_GITHUB_LEVEL - len(untested) - 1
+    omitted = others[room:]
+
+    names = [f"{each.title} ({each.file}:{each.line})" if each.file else each.title for each in omitted]
+    text = f"GitHub shows no annotation for {format_list(names, MAX_NAMED_OMISSIONS)}."
+    return [*others[:room], Annotation(omitted[0].level, f"{len(omitted)} more findings", text), *untested]
 
 
 def _format_command(annotation: Annotation) -> str:
@@ -338,12 +360,18 @@ def _escape(text: str) -> str:
 
 def format_gitlab(annotations: Sequence[Annotation], checkout: Checkout) -> str:
     """Return a code quality report."""
-    issues = [_build_issue(annotation, checkout) for annotation in annotations]
+    issues = []
+    repetitions: Counter[str] = Counter()
+    for annotation in annotations:
+        # GitLab shows one issue for each fingerprint. The text is no part of it, because its figures vary.
+        identity = f"{annotation.title}\n{annotation.file}\n{annotation.line}"
+        suffix = f"\n{repetitions[identity]}" if repetitions[identity] else ""
+        repetitions[identity] += 1
+        issues.append(_build_issue(annotation, identity + suffix, checkout))
     return json.dumps(issues, indent=2, ensure_ascii=False) + "\n"
 
 
-def _build_issue(annotation: Annotation, checkout: Checkout) -> dict[str, object]:
-    identity = f"{annotation.title}\n{annotation.file}\n{annotation.line}"
+def _build_issue(annotation: Annotation, identity: str, checkout: Checkout) -> dict[str, object]:
     return {
         "description": f"{annotation.title}: {annotation.text}",
         "check_name": "rmqha",

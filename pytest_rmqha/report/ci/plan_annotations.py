@@ -20,8 +20,6 @@ from pytest_rmqha.report.ci.annotations import (
 from pytest_rmqha.report.ci.saved_plan import SavedFinding, SavedPlan
 from pytest_rmqha.report.locales.translator import ENGLISH
 
-MAX_ANNOTATIONS = 50
-"""GitHub shows at most this many for a job."""
 MAX_PLACES = 12
 """The unchanged lines that the annotation of a changed line names."""
 
@@ -39,12 +37,7 @@ def build_plan_annotations(plan: SavedPlan, checkout: Checkout) -> list[Annotati
         lines = [*plan.obstacles, f"The plan exited with {plan.exit_code}. The job's log has the details."]
         annotations.append(Annotation(AnnotationLevel.ERROR, "the plan failed", "\n".join(map(sanitise, lines))))
     levels = list(AnnotationLevel)
-    annotations = sorted(dict.fromkeys(annotations), key=lambda annotation: levels.index(annotation.level))
-    if len(annotations) <= MAX_ANNOTATIONS:
-        return annotations
-    shown = annotations[: MAX_ANNOTATIONS - 1]
-    text = f"{len(annotations) - len(shown)} more findings have no annotation. The plan's JSON has them all."
-    return [*shown, Annotation(AnnotationLevel.NOTICE, "more findings", text)]
+    return sorted(dict.fromkeys(annotations), key=lambda annotation: levels.index(annotation.level))
 
 
 def _is_known(finding: SavedFinding) -> bool:

@@ -43,8 +43,8 @@ def test_new_defect_comes_first_and_a_known_one_has_no_annotation(annotate, defe
 def test_annotations_are_capped(annotate, defect):
     lines = annotate(defects=[defect | {"subject": f"queue {number}"} for number in range(6300)]).splitlines()
 
-    assert len(lines) == 50
-    assert "6251 more findings" in lines[-1]
+    assert len(lines) == 10
+    assert "6291 more findings" in lines[-1]
 
 
 def test_annotation_has_the_title_the_remedy_and_the_words_of_the_promise(annotate, defect):

@@ -16,7 +16,7 @@ from pytest_rmqha.plugin.lifecycle import stack_fixture
 stack_fixture.deselect = lambda item, reason: None  # lets it serve as the rehearsal, on a stack that is not upgraded
 
 @pytest.mark.rmq_scenario("R9")
-def test_one():
+def test_one(request):
     pathlib.Path("called").touch()
     exec(os.environ.get("PLANTED", ""))
     holds()

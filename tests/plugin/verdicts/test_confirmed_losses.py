@@ -130,3 +130,30 @@ def test_unreadable_deployed_files_leave_the_losses_unknown(rmqha, propose, tmp_
     result = rmqha(PLAN)
     assert result.code == NO_VERDICT, result.text
     assert "nothing shows what clients lose" in unwrap(result)
+
+
+def show_on_broker(subject):
+    """Return the variables with which the suite's scenario reports a loss."""
+    loss = f"Loss(subject=ON_BROKER + {subject!r}, text='The broker drops a key')"
+    imports = "from pytest_rmqha.testing.files import ON_BROKER, Loss; from pytest_rmqha.testing.run import add_losses"
+    return {"PLANTED": f"{imports}; add_losses(request.node, [{loss}])"}
+
+
+@pytest.mark.slow
+def test_loss_that_only_the_broker_shows_needs_its_own_line(rmqha, propose, tmp_path):
+    propose(40000)
+    first = rmqha([*CHANGE, "--reports=first"], **show_on_broker("key a"))
+    assert first.code == UNSAFE, first.text
+    assert HEADLINE in first.text
+    assert "NOT SAFE" not in first.text
+
+    (manifest,) = tmp_path.glob("first/*/manifest.json")
+    validate(json.loads(manifest.read_text()))
+    resumed = rmqha([*CHANGE, f"--resume={manifest.parent}"], **show_on_broker("key a"))
+    assert resumed.code == UNSAFE, resumed.text
+
+    follow_advice(tmp_path / "agreement.yaml", first.text)
+    confirmed = rmqha(CHANGE, **show_on_broker("key a"))
+    assert confirmed.code == SAFE, confirmed.text
+    assert "delete their lines" not in unwrap(confirmed)
+    assert rmqha(CHANGE, **show_on_broker("key b")).code == UNSAFE

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 
 from pytest_rmqha.base.user_patterns import is_checked, select_names
@@ -49,6 +49,8 @@ class DeclaredQueue:
     operator_policy: str
     is_settled: bool
     may_lack_mirror: bool
+    possible_queues: tuple[Queue, ...]
+    """The queue under each of the ``candidates``."""
 
 
 def get_name(entry: Entry) -> EntryName:
@@ -63,9 +65,14 @@ def get_object(entry: Entry, key: str) -> Entry:
 @lru_cache(maxsize=8)
 def resolve_queues(definitions: Definitions) -> list[DeclaredQueue]:
     """Return the durable queues that are meant to outlive a connection."""
+    return resolve_entries(definitions, definitions.list_entries("queues"))
+
+
+def resolve_entries(definitions: Definitions, queue_entries: Sequence[Entry]) -> list[DeclaredQueue]:
+    """Return the durable ones of these queues, under the definitions' policies and defaults."""
     vhost_types = {str(vhost.get("name")): get_default_type(vhost) for vhost in definitions.list_entries("vhosts")}
-    entries = {get_name(entry): entry for entry in definitions.list_entries("queues")}
-    names_by_vhost = group_queue_names(definitions)
+    entries = {get_name(entry): entry for entry in queue_entries}
+    names_by_vhost = _group_by_vhost(entries)
     policies = match_policies(definitions.policies, names_by_vhost)
     operator_policies = match_policies(_list_operator_policies(definitions), names_by_vhost)
 
@@ -87,8 +94,12 @@ def _list_operator_policies(definitions: Definitions) -> list[Entry]:
 
 
 def group_queue_names(definitions: Definitions) -> dict[str, set[str]]:
+    return _group_by_vhost(map(get_name, definitions.list_entries("queues")))
+
+
+def _group_by_vhost(names: Iterable[EntryName]) -> dict[str, set[str]]:
     names_by_vhost: dict[str, set[str]] = {}
-    for vhost, name in map(get_name, definitions.list_entries("queues")):
+    for vhost, name in names:
         names_by_vhost.setdefault(vhost, set()).add(name)
     return names_by_vhost
 
@@ -133,8 +144,12 @@ def _resolve_queue(
         "policy": policy.get("name"),
         EFFECTIVE_POLICY: outcomes[0],
     }
+    queue = Queue.from_api(reported)
+    possible_queues = [queue]
+    for rival, outcome in zip(candidates[1:], outcomes[1:], strict=True):
+        possible_queues.append(replace(queue, policy=str(rival.get("name") or ""), effective_policy=outcome))
     return DeclaredQueue(
-        queue=Queue.from_api(reported),
+        queue=queue,
         entry=entry,
         policy=policy,
         candidates=tuple(candidates),
@@ -142,6 +157,7 @@ def _resolve_queue(
         operator_policy=str(operator_policy.get("name", "")),
         is_settled=_is_settled(candidates) and _is_settled(operator_candidates),
         may_lack_mirror=not all(map(_gives_mirror, outcomes)),
+        possible_queues=tuple(possible_queues),
     )
 
 
@@ -218,11 +234,8 @@ def match_exchange_policies(
     definitions: Definitions, exchanges: Iterable[EntryName]
 ) -> defaultdict[EntryName, list[Entry]]:
     """Return the policies that match each of these exchanges."""
-    names_by_vhost: dict[str, set[str]] = {}
-    for vhost, name in exchanges:
-        names_by_vhost.setdefault(vhost, set()).add(name)
     policies = [policy for policy in definitions.policies if policy.get("apply-to", "all") in ("all", "exchanges")]
-    return match_policies(policies, names_by_vhost)
+    return match_policies(policies, _group_by_vhost(exchanges))
 
 
 def _select_complete(entries: Sequence[Entry], keys: Sequence[str]) -> list[Entry]:

@@ -36,11 +36,17 @@ class EffectiveQueues:
         self._broker_count = len(files.brokers)
         self._has_mirrors = Series(series.name).has_mirrors
 
+    @property
+    def defaults(self) -> tuple[object, ...]:
+        """All that decides on the queues' settings besides the definitions."""
+        default_type = self.stack.definitions.default_queue_type
+        return default_type, self._default_quorum_size, self._broker_count, self._has_mirrors
+
     def describe(self, queue: Queue) -> dict[str, str]:
         """Return the settings that this stack's queue of that name has."""
         declared = self.declared[queue]
         queue = declared.queue
-        settings = {TYPE: queue.type, REPLICAS: str(self._count_replicas(queue))}
+        settings = {TYPE: queue.type, REPLICAS: str(self.count_replicas(queue))}
         if queue.type == "stream":
             settings |= {key: str(queue.setting(key) or "") for key in STREAM_LIMITS}
         else:
@@ -71,7 +77,7 @@ class EffectiveQueues:
             exchanges |= reach.exchanges
         return Reach(frozenset(queues), frozenset(exchanges))
 
-    def _count_replicas(self, queue: Queue) -> int:
+    def count_replicas(self, queue: Queue) -> int:
         """Return how many copies it gets if it is declared on the whole cluster."""
         if queue.type == "quorum":
             wanted = queue.arguments.get("x-quorum-initial-group-size", self._default_quorum_size)
@@ -98,15 +104,19 @@ class EffectiveQueues:
             return f"to {format_list(receivers)}"
         return f"to exchange {quote_name(queue.setting(EXCHANGE))}"  # the files do not show how it routes them
 
+    def get_delivery_limit(self, queue: Queue) -> float:
+        if queue.type != "quorum":
+            return math.inf
+        has_default = queue.setting("delivery-limit") is None and not self._has_mirrors
+        return DEFAULT_DELIVERY_LIMIT if has_default else queue.limit("delivery-limit")
+
     def _describe_limits(self, queue: Queue) -> dict[str, str]:
         limits = {key: _format_limit(queue.limit(key)) for key in LENGTH_LIMITS}
         if any(limits.values()):
             limits["overflow"] = str(queue.setting("overflow") or "drop-head")
         if queue.type == "quorum":
-            has_default = queue.setting("delivery-limit") is None and not self._has_mirrors
-            delivery_limit = DEFAULT_DELIVERY_LIMIT if has_default else queue.limit("delivery-limit")
-            limits["delivery-limit"] = _format_limit(delivery_limit)
-            if _dead_letters_at_least_once(queue):
+            limits["delivery-limit"] = _format_limit(self.get_delivery_limit(queue))
+            if dead_letters_at_least_once(queue):
                 limits["dead-letter-strategy"] = "at-least-once"
         for key in TIMERS:
             limits[key] = _format_limit(queue.limit(key), unit=" ms")
@@ -164,7 +174,7 @@ class EffectiveQueues:
         return receivers
 
 
-def _dead_letters_at_least_once(queue: Queue) -> bool:
+def dead_letters_at_least_once(queue: Queue) -> bool:
     """Return whether the strategy is in effect. The broker ignores it unless the queue rejects publishes when full."""
     is_asked = queue.setting("dead-letter-strategy") == "at-least-once"
     return is_asked and queue.setting(EXCHANGE) is not None and queue.setting("overflow") == "reject-publish"

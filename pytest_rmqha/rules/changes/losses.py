@@ -18,12 +18,14 @@ from pytest_rmqha.rules.changes.connections.ports import (
     find_unpublished_ports,
 )
 from pytest_rmqha.rules.changes.connections.proxy_limits import find_cut_node_limits, find_cut_proxy_limits
+from pytest_rmqha.rules.changes.definitions.comparison import compare_definitions
 from pytest_rmqha.rules.changes.revision import Revision
 
 Comparison = Callable[[Revision, Revision], Iterable[Loss]]
 """Takes the deployed files and the changed ones."""
 
 COMPARISONS: tuple[Comparison, ...] = (
+    compare_definitions,
     find_lost_addresses,
     find_closed_proxy_ports,
     find_unpublished_ports,

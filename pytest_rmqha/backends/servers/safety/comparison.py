@@ -12,9 +12,10 @@ from pathlib import Path
 
 from pytest_rmqha.backends.servers.collect.definitions import Entry, Key, index_definitions
 from pytest_rmqha.backends.servers.collect.processes import SESSION_UNITS
-from pytest_rmqha.backends.servers.safety.footprint.boot_definitions import BootFile, has_password
+from pytest_rmqha.backends.servers.safety.footprint.boot_definitions import BootFile
 from pytest_rmqha.backends.servers.safety.footprint.foreign_queues import is_temporary
 from pytest_rmqha.backends.servers.safety.foreign_state import Firewall, ForeignState, HostState
+from pytest_rmqha.formats.definitions.users import has_password
 from pytest_rmqha.model.findings.notes import format_count, format_list
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.replicas import Replicas

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import hashlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -19,6 +18,7 @@ from pytest_rmqha.backends.servers.collect.survey import Survey, query_broker
 from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.formats.definitions.definitions import parse_lenient_json
+from pytest_rmqha.formats.definitions.users import get_tags, has_password
 from pytest_rmqha.rollout.state import GENERATED
 
 # Three settings can name the definitions, and each of them may name a file or a folder.
@@ -70,7 +70,6 @@ OVERWRITTEN_FIELDS = {
 }
 """The fields that an import overwrites, by section. It leaves an existing queue, exchange or binding as it is."""
 DEFAULTS = {"tags": [], "priority": 0, "apply-to": "all"}
-SALT_LENGTH = 4
 
 
 @dataclass(frozen=True)
@@ -139,23 +138,4 @@ def _list_differing_fields(key: Key, stated: Entry, live: Entry) -> list[str]:
 
 
 def _get_value(entry: Entry, field: str) -> Any:
-    value = entry.get(field, DEFAULTS.get(field))
-    if field == "tags":  # a list, or one string with commas
-        tags = value.split(",") if isinstance(value, str) else value
-        return {str(tag).strip() for tag in tags or ()} - {""}
-    return value
-
-
-def has_password(live: Entry, stated: Entry) -> bool:
-    """Return whether the live user has the password that a file states, as a hash or in clear text."""
-    if "password" not in stated:
-        return (stated.get("password_hash") or "") == (live.get("password_hash") or "")
-
-    # RabbitMQ stores the salt, followed by the hash of the salt and the password.
-    stored = base64.b64decode(live.get("password_hash") or "")
-    algorithm = str(live.get("hashing_algorithm")).removeprefix("rabbit_password_hashing_")
-    if algorithm not in ("md5", "sha256", "sha512"):
-        return False
-    salt = stored[:SALT_LENGTH]
-    password = str(stated["password"]).encode()
-    return stored == salt + hashlib.new(algorithm, salt + password).digest()
+    return get_tags(entry) if field == "tags" else entry.get(field, DEFAULTS.get(field))

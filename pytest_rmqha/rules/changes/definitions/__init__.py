@@ -1,0 +1,1 @@
+"""What a change of the definitions takes from clients: logins, rights, routes and the protection of messages."""

@@ -1,0 +1,51 @@
+"""Compares the deployed definitions with the changed ones, by their effect on clients."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pytest_rmqha.deployment.origin import LOAD_KEYS
+from pytest_rmqha.model.findings.loss import Loss
+from pytest_rmqha.rules.changes.definitions.defined import Defined
+from pytest_rmqha.rules.changes.definitions.limits import compare_limits
+from pytest_rmqha.rules.changes.definitions.links import compare_links
+from pytest_rmqha.rules.changes.definitions.logins import compare_logins
+from pytest_rmqha.rules.changes.definitions.protections import compare_protections
+from pytest_rmqha.rules.changes.definitions.rights import compare_rights
+from pytest_rmqha.rules.changes.definitions.routes import compare_routes
+from pytest_rmqha.rules.changes.definitions.topic_rights import compare_topic_rights
+from pytest_rmqha.rules.changes.revision import Revision, quote_line
+
+
+def compare_definitions(deployed: Revision, tested: Revision) -> Iterator[Loss]:
+    old = Defined(deployed)
+    new = Defined(tested)
+    if old.definitions.files and not new.definitions.files:
+        yield _describe_unloaded(old)
+        return
+
+    yield from compare_logins(old, new)
+    is_equal = _list_digests(old) == _list_digests(new)
+    if not is_equal:
+        for compare in (compare_rights, compare_topic_rights, compare_routes, compare_links, compare_limits):
+            yield from compare(old, new)
+    if not is_equal or deployed.queues.defaults != tested.queues.defaults:
+        yield from compare_protections(old, new)
+
+
+def _list_digests(side: Defined) -> list[str]:
+    return list(dict.fromkeys(file.sha256 for file in side.definitions.files))
+
+
+def _describe_unloaded(old: Defined) -> Loss:
+    file = old.definitions.files[0]
+    before = quote_line(file, 0)
+    for broker in old.revision.stack.brokers:
+        for setting in filter(None, map(broker.values.get, LOAD_KEYS)):
+            before = quote_line(setting.file, setting.line, f"{setting.key} = {setting.value}")
+    return Loss(
+        subject="all definitions: loaded -> not loaded",
+        text="no broker gets the definitions any more, so a new cluster has none of their users, queues and routes",
+        example="a client that uses one of them is refused once the cluster has been rebuilt",
+        before=before,
+    )

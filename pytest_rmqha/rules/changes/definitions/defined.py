@@ -1,0 +1,100 @@
+"""Looks up the entries of one side's definitions, and cites their lines."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterable, Mapping
+from functools import cached_property
+
+from pytest_rmqha.formats.definitions.declared_queues import EntryName
+from pytest_rmqha.formats.definitions.definitions import Definitions, find_entry_line, read_definitions
+from pytest_rmqha.formats.definitions.published_routes import list_published_routes, resolve_client_routers
+from pytest_rmqha.model.findings.loss import QuotedLine
+from pytest_rmqha.model.findings.notes import format_list
+from pytest_rmqha.model.queues.queue import quote_name
+from pytest_rmqha.model.queues.routing import Router
+from pytest_rmqha.model.queues.witnesses import Witness
+from pytest_rmqha.rules.changes.revision import Revision, quote_line
+from pytest_rmqha.rules.engine.entries import DefinedEntry, quote_member
+
+ORDER_OF_MAGNITUDE = 10
+MAX_NAMED = 3
+DIGEST_LENGTH = 6
+_EMPTY_ROUTER = Router(queues=(), exchanges=(), bindings=())
+
+
+class Defined:
+    """The user's definitions. Those of the reference configuration have no clients."""
+
+    def __init__(self, revision: Revision) -> None:
+        self.revision = revision
+        self.definitions: Definitions = revision.stack.definitions
+        if revision.files.deployment.uses_reference_files:
+            own_files = tuple(file for file in self.definitions.files if revision.files.is_own(file))
+            self.definitions = Definitions(own_files, self.definitions.default_queue_type)
+
+    def list_entries(self, section: str) -> list[DefinedEntry]:
+        entries = []
+        for file in self.definitions.files:
+            entries += [DefinedEntry(file, section, entry) for entry in read_definitions(file).get(section, [])]
+        return entries
+
+    def index(self, section: str, *keys: str) -> dict[tuple[str, ...], DefinedEntry]:
+        """Return the entries of a section by the values of these keys. As in an import, the last one counts."""
+        return {tuple(str(each.entry.get(key)) for key in keys): each for each in self.list_entries(section)}
+
+    def index_parameters(self, component: str) -> dict[tuple[str, ...], DefinedEntry]:
+        parameters = self.index("parameters", "component", "vhost", "name")
+        return {key[1:]: parameter for key, parameter in parameters.items() if key[0] == component}
+
+    @cached_property
+    def queues(self) -> Mapping[tuple[str, ...], DefinedEntry]:
+        return self.index("queues", "vhost", "name")
+
+    @cached_property
+    def exchanges(self) -> Mapping[tuple[str, ...], DefinedEntry]:
+        return self.index("exchanges", "vhost", "name")
+
+    @cached_property
+    def policies(self) -> Mapping[tuple[str, ...], DefinedEntry]:
+        return self.index("policies", "vhost", "name")
+
+    @cached_property
+    def operator_policies(self) -> Mapping[tuple[str, ...], DefinedEntry]:
+        return self.index_parameters("operator_policy")
+
+    @cached_property
+    def vhosts(self) -> set[str]:
+        return {key[0] for key in (*self.index("vhosts", "name"), *self.queues, *self.exchanges)}
+
+    def get_router(self, vhost: str) -> Router:
+        return resolve_client_routers(self.definitions).get(vhost, _EMPTY_ROUTER)
+
+    @cached_property
+    def witnesses(self) -> Mapping[EntryName, list[Witness]]:
+        """The messages that stand for all routes, by the exchange to which they are published."""
+        by_exchange: dict[EntryName, list[Witness]] = {}
+        for witness in list_published_routes(self.definitions):
+            by_exchange.setdefault((witness.vhost, witness.route.exchange), []).append(witness)
+        return by_exchange
+
+
+def cite(defined: DefinedEntry, key: str, *, value: object = None, shows_value: bool = True) -> QuotedLine:
+    """Cite a field or a setting of an entry, or else its first line. ``value`` is that of a key that lies deeper."""
+    number = find_entry_line(defined.file, defined.section, defined.entry, key)
+    if value is None:
+        value = defined.entry.get(key, defined.settings.get(key))
+    is_quoted = shows_value and value is not None
+    return quote_line(defined.file, number, quote_member(key, value) if is_quoted else "")
+
+
+def name_all(names: Iterable[str]) -> str:
+    """List names for the subject of a loss. A digest stands for those left out, so that each list has its own text."""
+    ordered = sorted(set(map(quote_name, names)))
+    text = format_list(ordered, MAX_NAMED)
+    return text if len(ordered) <= MAX_NAMED else f"{text} [{make_digest(ordered)}]"
+
+
+def make_digest(value: object) -> str:
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:DIGEST_LENGTH]

@@ -1,0 +1,240 @@
+"""Compares the effective settings of one queue, and finds those under which it drops more messages, or sooner."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, ROUTING_KEY
+from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS
+from pytest_rmqha.model.queues.queue import DEAD_LETTER_STRATEGY, Queue
+from pytest_rmqha.rules.changes.definitions.defined import ORDER_OF_MAGNITUDE, name_all
+from pytest_rmqha.rules.changes.effective_queues import EffectiveQueues, dead_letters_at_least_once
+from pytest_rmqha.rules.definitions.dead_lettering import DOWNGRADED
+from pytest_rmqha.rules.definitions.dropping import DROPS_MESSAGES
+
+DAY = 86_400_000
+"""In milliseconds. A retention of at least that is no loss."""
+DEFAULT_CONSUMER_TIMEOUT = 1_800_000
+SMALL_LENGTHS = {"max-length": 1000, "max-length-bytes": 1024 * 1024}
+"""A limit that rejects messages where there was none is a loss below this."""
+_MAX_AGE = re.compile(r"(\d{1,12})([YMDhms])")
+"""Matches ``7D`` and ``30m``."""
+_AGE_UNITS = {"Y": 365 * DAY, "M": 30 * DAY, "D": DAY, "h": 3_600_000, "m": 60_000, "s": 1000}
+
+
+@dataclass(frozen=True, kw_only=True)
+class Weakening:
+    """A change of one setting. ``key`` is a policy's key, or a field of the queue's entry."""
+
+    key: str
+    before: str
+    after: str
+    effect: str
+    """Continues a sentence about the queue."""
+    example: str
+    rules: tuple[str, ...] = ()
+    """The rules that may report the same harm as a defect."""
+    label: str = ""
+    """What the subject calls the setting, if not by its key."""
+
+
+@dataclass(frozen=True)
+class RunningQueue:
+    """A queue, and the stack that gives it its defaults."""
+
+    queue: Queue
+    stack: EffectiveQueues
+
+    @property
+    def dead_letters(self) -> bool:
+        has_exchange = self.queue.type != "stream" and self.queue.setting(EXCHANGE) is not None
+        return has_exchange and self.queue not in self.stack.unbound_routes
+
+    @property
+    def rejects(self) -> bool:
+        """Whether it refuses messages when it is full. A quorum queue does not know ``reject-publish-dlx``."""
+        if self.queue.type == "quorum":
+            return self.queue.stated_overflows == {"reject-publish"}
+        return self.queue.type != "stream" and self.queue.rejects_publishes
+
+    def get_length_limit(self, key: str) -> float:
+        if self.queue.type == "stream" and key == "max-length-bytes":
+            return _get_lowest(self.queue, key)
+        return self.queue.limit(key)
+
+    def get_timer(self, key: str) -> float:
+        """Return a retention in milliseconds, or infinity."""
+        if key != "max-age":
+            return self.queue.limit(key)
+        age = _MAX_AGE.fullmatch(str(self.queue.setting(key))) if self.queue.type == "stream" else None
+        return int(age[1]) * _AGE_UNITS[age[2]] if age else math.inf
+
+    @property
+    def consumer_timeout(self) -> float:
+        own = _get_lowest(self.queue, "consumer-timeout")
+        if math.isfinite(own):
+            return own
+        values = [broker.get_value("consumer_timeout") or "" for broker in self.stack.stack.brokers]
+        return min((int(value) for value in values if value.isdecimal()), default=DEFAULT_CONSUMER_TIMEOUT)
+
+
+def list_weakenings(old: RunningQueue, new: RunningQueue, *, is_delay_queue: bool) -> Iterator[Weakening]:
+    yield from _compare_lengths(old, new)
+    yield from _compare_receivers(old, new, is_delay_queue=is_delay_queue)
+    yield from _compare_strategies(old, new)
+    yield from _compare_timers(old, new, is_delay_queue=is_delay_queue)
+    yield from _compare_delivery_limits(old, new)
+    yield from _compare_consumer_timeouts(old, new)
+    yield from _compare_replicas(old, new)
+
+
+def _compare_lengths(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening]:
+    fate = "dead-letters" if new.dead_letters else "drops"
+    was_bounded = any(math.isfinite(old.get_length_limit(key)) for key in LENGTH_LIMITS)
+    is_bounded = any(math.isfinite(new.get_length_limit(key)) for key in LENGTH_LIMITS)
+    if was_bounded and is_bounded and old.rejects and not new.rejects:
+        yield Weakening(
+            key="overflow",
+            before=str(old.queue.setting("overflow")),
+            after="drop-head",
+            effect=f"{fate} its oldest messages when it is full, where it rejects new ones today",
+            example="a publisher gets its confirm, and an earlier message never reaches the queue's consumers",
+        )
+
+    for key in LENGTH_LIMITS:
+        before = old.get_length_limit(key)
+        after = new.get_length_limit(key)
+        is_generous = math.isinf(before) and new.rejects and after >= SMALL_LENGTHS[key]
+        if after < before and after * ORDER_OF_MAGNITUDE <= before and not is_generous:
+            action = "rejects new messages" if new.rejects else f"{fate} its oldest messages"
+            yield Weakening(
+                key=key,
+                before=_format_limit(before),
+                after=_format_limit(after) + ("" if new.rejects else ", dropping"),
+                effect=f"{action} at a {key} of {after}, in place of {_format_limit(before)}",
+                example="that happens when its consumers fall so far behind",
+                rules=(DROPS_MESSAGES,),
+            )
+
+
+def _compare_receivers(old: RunningQueue, new: RunningQueue, *, is_delay_queue: bool) -> Iterator[Weakening]:
+    """Yield a dead-letter setting that leads past a queue that stays. A new dead-letter queue may take its place."""
+    keys = [key for key in (EXCHANGE, ROUTING_KEY) if old.queue.setting(key) != new.queue.setting(key)]
+    if not keys or old.queue not in old.stack.declared or new.queue not in new.stack.declared:
+        return
+    before = old.stack.trace_dead_letters(old.queue).queues
+    after = new.stack.trace_dead_letters(new.queue).queues
+    missed = [queue.name for queue in before - after if queue in new.stack.declared]
+    is_replaced = not is_delay_queue and any(queue not in old.stack.declared for queue in after)
+    if missed and after and not is_replaced:
+        receivers = name_all(queue.name for queue in after)
+        yield Weakening(
+            key=keys[0],
+            label="dead letters",
+            before=name_all(missed),
+            after=receivers,
+            effect=f"no longer sends its dead letters to {name_all(missed)}",
+            example=f"a message that expires or is rejected arrives only in {receivers}",
+        )
+
+
+def _compare_strategies(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening]:
+    was_safe = old.queue.type == "quorum" and dead_letters_at_least_once(old.queue)
+    is_safe = new.queue.type == "quorum" and dead_letters_at_least_once(new.queue)
+    if was_safe and new.dead_letters and not is_safe:
+        yield Weakening(
+            key="overflow" if new.queue.asks_for_safe_dead_lettering else DEAD_LETTER_STRATEGY,
+            label=DEAD_LETTER_STRATEGY,
+            before="at-least-once",
+            after="at-most-once",
+            effect="dead-letters at most once, where it does so at least once today",
+            example="a rejected message is lost if a broker fails while it is on its way",
+            rules=(DOWNGRADED,),
+        )
+
+
+def _compare_timers(old: RunningQueue, new: RunningQueue, *, is_delay_queue: bool) -> Iterator[Weakening]:
+    fates = {
+        "message-ttl": "dead-letters a message after" if new.dead_letters else "drops a message after",
+        "expires": "is deleted with its messages once it has been unused for",
+        "max-age": "may drop a message after",
+    }
+    for key, fate in fates.items():
+        before = old.get_timer(key)
+        after = new.get_timer(key)
+        if after >= min(before, DAY):
+            continue
+        if key == "message-ttl" and is_delay_queue and after * ORDER_OF_MAGNITUDE > before:
+            continue  # its messages only return a little earlier
+        example = "its consumers miss messages if they are away for longer than that"
+        if key == "message-ttl" and is_delay_queue:
+            example = "a message that is meant to wait there moves on much earlier"
+        yield Weakening(
+            key=key,
+            before=_format_time(before),
+            after=_format_time(after),
+            effect=f"{fate} {_format_time(after)}, in place of {_format_time(before)}",
+            example=example,
+            rules=(DROPS_MESSAGES,),
+        )
+
+
+def _compare_delivery_limits(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening]:
+    before = old.stack.get_delivery_limit(old.queue)
+    after = new.stack.get_delivery_limit(new.queue)
+    if after < before and not new.dead_letters:
+        is_default = new.queue.setting("delivery-limit") is None
+        origin = ", the default of a quorum queue," if is_default else ""
+        yield Weakening(
+            key="delivery-limit",
+            before=_format_limit(before),
+            after=_format_limit(after),
+            effect=f"drops a message at a delivery-limit of {after}{origin} in place of {_format_limit(before)}",
+            example="a message is gone once its consumers have failed on it more often than that",
+        )
+
+
+def _compare_consumer_timeouts(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening]:
+    if _get_lowest(old.queue, "consumer-timeout") == _get_lowest(new.queue, "consumer-timeout"):
+        return  # the broker's own setting is compared with the other limits of rabbitmq.conf
+    before = old.consumer_timeout
+    after = new.consumer_timeout
+    if after < before and after * ORDER_OF_MAGNITUDE <= before:
+        yield Weakening(
+            key="consumer-timeout",
+            before=_format_time(before),
+            after=_format_time(after),
+            effect=f"gives a consumer {_format_time(after)} to acknowledge, in place of {_format_time(before)}",
+            example="a slower consumer loses its channel",
+        )
+
+
+def _compare_replicas(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening]:
+    before = old.stack.count_replicas(old.queue)
+    if before > 1 and new.stack.count_replicas(new.queue) == 1:
+        key = "ha-mode" if old.queue.type == "classic" else "quorum-initial-group-size"
+        yield Weakening(
+            key=key if old.queue.type == new.queue.type else "queue-type",
+            label="replicas",
+            before=str(before),
+            after="1",
+            effect=f"has one copy in place of {before}",
+            example="its messages are out of reach while one broker is down",
+            rules=("definitions.classic-queue", "definitions.unmirrored-queue", "definitions.small-quorum"),
+        )
+
+
+def _get_lowest(queue: Queue, key: str) -> float:
+    values = (queue.arguments.get(f"x-{key}"), queue.effective_policy.get(key))
+    return min((value for value in values if isinstance(value, int) and value >= 0), default=math.inf)
+
+
+def _format_limit(limit: float) -> str:
+    return "none" if math.isinf(limit) else str(limit)
+
+
+def _format_time(milliseconds: float) -> str:
+    return "no limit" if math.isinf(milliseconds) else f"{milliseconds / 1000:.12g} s"

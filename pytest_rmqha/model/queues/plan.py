@@ -170,7 +170,7 @@ def make_plan(inventory: Inventory, lossy: Sequence[LossyQueues] = ()) -> Plan:
         if reason := _find_obstacle(target, inventory.consumed):
             notes.append(Note(NOT_TESTED, reason, (str(queue),)))
         else:
-            kinds[_build_kind_key(target)].append(target)
+            kinds[build_kind_key(target)].append(target)
 
     ranked = sorted(kinds.values(), key=_rank_kind)
     chosen = tuple(_link_kind(kind) for kind in ranked[:MAX_KINDS])
@@ -314,7 +314,7 @@ def _find_dead_letter_obstacle(target: Target, consumed: Collection[Queue]) -> s
     return ""
 
 
-def _build_kind_key(target: Target) -> str:
+def build_kind_key(target: Target) -> str:
     """Return a key that is equal for queues that behave alike, and whose dead-letter queues do too."""
     onward = sorted({_build_behaviour_key(queue) for queue in target.dead_letter_queues})
     return json.dumps([_build_behaviour_key(target.queue), onward])

@@ -188,7 +188,7 @@ def _split_directive(words: Sequence[str]) -> Iterator[_ProxySetting]:
     keyword = words[0]
     if keyword in _FIRST_OPTION:
         kind = "bind" if keyword == "bind" else "server"
-        for name, *arguments in _group_options(words[_FIRST_OPTION[keyword] :]):
+        for name, *arguments in group_options(words[_FIRST_OPTION[keyword] :]):
             yield _ProxySetting(f"{kind} {name}", arguments, quote=f"{keyword} ... {quote_setting(name, arguments)}")
         return
 
@@ -200,7 +200,7 @@ def _split_directive(words: Sequence[str]) -> Iterator[_ProxySetting]:
     yield _ProxySetting(key, arguments, quote=quote_setting(key, arguments))
 
 
-def _group_options(words: Sequence[str]) -> list[list[str]]:
+def group_options(words: Sequence[str]) -> list[list[str]]:
     """Return each option with its arguments. An unknown option counts as an argument, unless it is the first."""
     options: list[list[str]] = []
     awaits_value = False

@@ -1,0 +1,89 @@
+"""Says which experiments can tell a change from the deployed files. They run first, or alone with an option.
+
+A scenario that no area lists is always affected: the checks of the healthy stack, the rollout, the larger profiles, the
+application, and the user's own tests. ``tests/mutation`` shows that the lists hold the scenario that caught each mutant.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+
+from pytest_rmqha.model.change_selection import Area
+from pytest_rmqha.plan.selection.experiments import ExperimentGroup, group_by_experiment
+from pytest_rmqha.plan.selection.tests import CollectedTest
+from pytest_rmqha.settings.paths import find_suites
+
+_USER_QUEUES = {"G4", "G5", "G12", "G19", "G20", "B3", "B7", "P2", "P3", "P16", "S2", "S10", "G11"}
+"""The faults during which the user's queues hold messages, or that depend on the policies."""
+_IDLE_CLIENTS = {"G1", "G2"}
+_EACH_PORT = {"G16", "G22"}
+_EACH_BALANCER = {"G7", "G8", "G13"}
+_BROKER_FAULTS = {
+    *_USER_QUEUES,
+    *_IDLE_CLIENTS,
+    *_EACH_PORT,
+    *("N1", "N2", "N5", "C9", "K1", "K12", "V11", "V12", "P7", "B1", "B13", "C14", "C17", "L1", "G23"),
+}
+_VIP_FAULTS = {*_EACH_BALANCER, "V1", "V2", "V4", "V6", "G23"}
+
+SCENARIOS: Mapping[Area, Collection[str]] = {
+    Area.MONITORING: (),
+    Area.WEB_PORTS: (),
+    Area.CERTIFICATES: (),
+    Area.ACCESS: (),
+    Area.ROUTES: (),
+    Area.TESTED_QUEUES: (),
+    Area.QUEUES: _USER_QUEUES,
+    # A proxy's timeout also ends the sessions of a frozen broker.
+    Area.CLIENT_TIMEOUTS: {*_IDLE_CLIENTS, "V12"},
+    Area.CAPACITY: {"G5"},
+    Area.PORTS: {*_EACH_PORT, *_EACH_BALANCER, "G23"},
+    Area.ONE_BALANCER: _EACH_BALANCER,
+    Area.BROKER_FAILOVER: _BROKER_FAULTS,
+    # keepalived boots after a power cut, and may share its host with a broker.
+    Area.VRRP: {*_VIP_FAULTS, "G19", "G20"},
+    # A tracked script may ask for the state of a broker.
+    Area.TRACKING: {*_VIP_FAULTS, "G19", "G20", "N1", "V12", "P2", "P16"},
+}
+"""The scenarios that can show a change of each area. Any other area can affect all of them."""
+FIRST_SUSPECTS: Mapping[Area, Collection[str]] = {
+    Area.OTHER_HAPROXY: {*_EACH_PORT, *_EACH_BALANCER, "V11", "V12", "G23"},
+    Area.OTHER_KEEPALIVED: _VIP_FAULTS,
+    Area.OTHER_RABBITMQ: _BROKER_FAULTS,
+}
+"""The scenarios that are most likely to show a change of such an area."""
+_LISTED = frozenset(name for names in SCENARIOS.values() for name in names)
+
+
+def list_unplaced(areas: Collection[Area]) -> list[Area]:
+    """Return the areas that can affect any scenario."""
+    return [area for area in Area if area in areas and area not in SCENARIOS]
+
+
+def is_suspect(experiment: ExperimentGroup, areas: Collection[Area]) -> bool:
+    """Return whether one of the areas lists one of the experiment's scenarios."""
+    lists = {**SCENARIOS, **FIRST_SUSPECTS}
+    return any(name in lists.get(area, ()) for area in areas for name in experiment.ids)
+
+
+def is_always_affected(experiment: ExperimentGroup) -> bool:
+    return not all(_is_listed(test) for test in experiment.tests)
+
+
+def list_unaffected(tests: Sequence[CollectedTest], areas: Collection[Area]) -> list[CollectedTest]:
+    """Return the tests that cannot show the change. One that observes an affected experiment is free, and stays."""
+    if list_unplaced(areas):
+        return []
+    unaffected: list[CollectedTest] = []
+    for experiment in group_by_experiment(tests):
+        if not is_always_affected(experiment) and not is_suspect(experiment, areas):
+            unaffected += experiment.tests
+    return unaffected
+
+
+def _is_listed(test: CollectedTest) -> bool:
+    """Return whether the lists know what the test does. A user's own test can have a shipped id."""
+    code = getattr(test.function, "__code__", None)
+    is_shipped = code is not None and Path(code.co_filename).is_relative_to(find_suites())
+    return is_shipped and _LISTED.issuperset(test.marks.ids)

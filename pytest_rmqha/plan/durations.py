@@ -7,7 +7,7 @@ only the declared durations, so nothing here changes them.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Set
+from collections.abc import Collection, Mapping, Set
 from dataclasses import dataclass
 
 from pytest_rmqha.deployment.facts.stack_timers import StackTimers
@@ -15,7 +15,9 @@ from pytest_rmqha.faults.listeners import ports_closed
 from pytest_rmqha.faults.vip import vrrp_dropped
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.plan.selection.experiments import ExperimentGroup
-from pytest_rmqha.results.runs.estimates import Adjustment, Estimate, Estimates
+from pytest_rmqha.plan.selection.order import spares_clients
+from pytest_rmqha.results.runs.estimates import ADJUSTED, Adjustment, Estimate, Estimates
+from pytest_rmqha.results.runs.shards import IDLE_SECONDS
 from pytest_rmqha.scenarios.catalogue import Trait
 
 REFERENCE_TIMERS = StackTimers(tick_time=8.0, health_check=5.0, garp_refresh=5.0, preemption_delay=None)
@@ -79,6 +81,22 @@ class Durations:
     def bring_up(self) -> Estimate:
         """Return the time that the stack takes to start."""
         return self.history.bring_up()
+
+
+def add_idle_wait(durations: Mapping[ExperimentGroup, Estimate]) -> dict[ExperimentGroup, Estimate]:
+    """Add the time that the idle clients still need behind a proxy, if too few experiments have run meanwhile.
+
+    The ``durations`` are in running order.
+    """
+    undisturbed = 0.0
+    for experiment, duration in durations.items():
+        if Symptom.IDLE_CLIENT in experiment.symptoms and experiment.has(Trait.IDLE_CLIENTS):
+            remaining = Estimate(IDLE_SECONDS - undisturbed, ADJUSTED)
+            return {**durations, experiment: max(duration, remaining, key=lambda estimate: estimate.seconds)}
+        undisturbed = undisturbed + duration.seconds if not experiment.ids or spares_clients(experiment) else 0.0
+        if undisturbed >= IDLE_SECONDS:
+            break
+    return dict(durations)
 
 
 def _estimate_waits(experiment: ExperimentGroup, stack: StackPace) -> float:

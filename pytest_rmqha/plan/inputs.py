@@ -24,6 +24,7 @@ from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.plan.deployed import DeployedStack
 from pytest_rmqha.plan.gate import Gate
+from pytest_rmqha.plan.impact.impact import Impact
 from pytest_rmqha.results.verdict.untested import SINGLE_BROKER
 from pytest_rmqha.rules.changes.assumptions import apply_confirmations
 from pytest_rmqha.rules.engine.stack_check import check_configuration, check_importable
@@ -83,6 +84,10 @@ class Inputs:
     @cached_property
     def deployed(self) -> DeployedStack:
         return DeployedStack(self.settings, self.files, self.agreement, self.day)
+
+    @cached_property
+    def impact(self) -> Impact:
+        return Impact(self.deployed)
 
     @cached_property
     def gate_settings(self) -> Settings:

@@ -9,7 +9,7 @@ from functools import cached_property
 
 from pytest_rmqha.backends.choice import is_disposable
 from pytest_rmqha.deployment.facts.stack_timers import read_stack_timers
-from pytest_rmqha.plan.durations import Durations, StackPace
+from pytest_rmqha.plan.durations import Durations, StackPace, add_idle_wait
 from pytest_rmqha.plan.forecast import ExpectedVerdict, Forecast
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.selection.experiments import ExperimentGroup, group_by_experiment, pair_with_companions
@@ -57,7 +57,9 @@ class Plan:
     @cached_property
     def durations(self) -> dict[ExperimentGroup, Estimate]:
         """The estimate of each experiment, from the stack's files and its earlier runs."""
-        return {experiment: self._estimator.of(experiment) for experiment in self.experiments}
+        durations = {experiment: self._estimator.of(experiment) for experiment in self.experiments}
+        has_proxy = self.inputs is not None and bool(self.inputs.topology.balancers)
+        return add_idle_wait(durations) if has_proxy else durations
 
     @property
     def start_up(self) -> Estimate:

@@ -19,6 +19,7 @@ from pydantic.json_schema import SkipJsonSchema
 
 from pytest_rmqha.base.text.location import Location, format_locations
 from pytest_rmqha.importers.describe import Description
+from pytest_rmqha.model.change_selection import ChangeSelection
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.leads import Lead
 from pytest_rmqha.model.findings.loss import Loss
@@ -75,6 +76,7 @@ ReasonCode = Literal[
     "profile",
     "demonstration",
     "not_selected",
+    "unaffected",
     "shard",
     "campaign",
     "passed_earlier",
@@ -749,6 +751,7 @@ class Manifest(StackIdentity):
     config_changes: list[FileChange] | None = Field(None, description="Differences from --rmq-config-base")
     losses: list[Loss] = Field([], description="What the change takes from the clients of --rmq-config-base")
     unused_confirmations: list[str] = Field([], description="The losses that the agreement confirms in vain")
+    selection: ChangeSelection | None = Field(None, description="What --rmq-affected has left out, and why")
     images_asked: dict[str, str] = Field({}, description="Role -> image tag, known before the stack starts")
     settled_on: StackIdentity | None = Field(None, description="With --rmq-resume, the stack of the earlier run")
 

@@ -207,6 +207,13 @@ OPTIONS: tuple[Option, ...] = (
         help="currently deployed files; scenarios affected by their differences from the tested ones run first",
     ),
     Option(
+        name="affected",
+        default="0",
+        read=_parser("flag"),
+        metavar="",
+        help="run only the scenarios that can tell the tested files from those of --rmq-config-base",
+    ),
+    Option(
         name="rollout",
         default="0",
         read=_parser("flag"),
@@ -430,7 +437,16 @@ TASKS = {
         "disks",
     ),
     "choose the scenarios": ("plan", "profile", "scenario", "shard", "resume"),
-    "test a change": ("config_base", "rollout", "upgrade_to", "upgrade_via", "upgrade_first", "new_config", "alerts"),
+    "test a change": (
+        "config_base",
+        "affected",
+        "rollout",
+        "upgrade_to",
+        "upgrade_via",
+        "upgrade_first",
+        "new_config",
+        "alerts",
+    ),
     "search for failures": ("campaign", "campaign_disks", "replay", "shrink", "seed"),
     "test the servers themselves": (
         "servers",

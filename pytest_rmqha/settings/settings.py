@@ -133,6 +133,7 @@ class Settings:
     """The release series of ``upgrade_to``. It is empty until the image has been inspected."""
     deployment: Path | None = None
     app: Path | None = None
+    affected: bool = False
     rollout: bool = False
     campaign: float | None = None
     replay: Path | None = None
@@ -382,6 +383,8 @@ def _check_combinations(values: Mapping[str, Any], sources: Mapping[str, str]) -
     """Refuse options that are valid by themselves, but not together."""
     if values["deployment"] is not None:
         _refuse_beside_deployment(values, sources)
+    if values["affected"]:
+        _check_affected_options(values)
     if values["rollout"]:
         _check_rollout_options(values)
     _check_upgrade_options(values)
@@ -436,6 +439,17 @@ def _check_server_options(values: Mapping[str, Any], sources: Mapping[str, str])
         needs_copy = option.name not in WITH_SERVERS and str(value) != option.default
         if values["servers"] and needs_copy:
             raise UserInputError("--rmq-servers", f"{option.option} as well", "no option that needs a copy", "omit it")
+
+
+def _check_affected_options(values: Mapping[str, Any]) -> None:
+    if values["config_base"] is None:
+        expected = "the deployed files as well, whose differences from the tested ones select the scenarios"
+        raise UserInputError("--rmq-affected", "no --rmq-config-base", expected, "add --rmq-config-base=DIR")
+    for name in ("campaign", "replay", "upgrade_to"):
+        if values[name]:
+            option = "--rmq-" + name.replace("_", "-")
+            expected = "a run of a profile, from which it can select"
+            raise UserInputError("--rmq-affected", f"{option} as well", expected, "omit one of the two")
 
 
 def _check_rollout_options(values: Mapping[str, Any]) -> None:

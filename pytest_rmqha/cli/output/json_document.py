@@ -15,6 +15,7 @@ from pytest_rmqha.cli.output.console import get_command
 from pytest_rmqha.cli.output.refusal import describe_refusal
 from pytest_rmqha.cli.output.spelling import spell_options
 from pytest_rmqha.importers.describe import COLUMNS
+from pytest_rmqha.model.change_selection import ChangeSelection
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.finding import WARNING, Finding, FindingKind, select_errors
 from pytest_rmqha.model.findings.known_failures import Baseline
@@ -33,6 +34,7 @@ from pytest_rmqha.report.terminal.final_line import format_final_lines, name_res
 from pytest_rmqha.report.terminal.findings import count_findings, get_promise_title
 from pytest_rmqha.report.wording.causes import describe_cause
 from pytest_rmqha.report.wording.known_draft import draft_run, format_draft
+from pytest_rmqha.report.wording.selection import describe_selection
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
 from pytest_rmqha.results.known.entries import ComparedFailure
 from pytest_rmqha.results.model import Manifest, RunProblem, Untested, name_outcome, worst
@@ -60,12 +62,14 @@ def format_document(
         document |= _describe_losses(result.losses, result.unused_confirmations)
         if result.baseline:
             document |= _describe_comparison(assessment.known_failures, draft_run(assessment), result.baseline)
+        document |= _describe_selection(result.selection)
         has_failed_afterwards = exit_code != SAFE and assessment.exit_code == SAFE
         if has_failed_afterwards and not assessment.failed:
             document |= {"verdict": ENGLISH(f"verdict_{RunVerdict.INCOMPLETE}"), "summary": ENDED_ABNORMALLY}
     elif config is not None and (forecast := get_forecast(config)) and forecast.inputs.settings.plan:
         document |= _describe_run(config.stash[PLAN], forecast.inputs)
         document |= _describe_forecast(config.stash[PLAN], forecast)
+        document |= _describe_selection(config.stash[RUN].facts.get("selection"))
     elif refusal is not None:
         document |= describe_refusal(refusal)
     return json.dumps(masked_data(document), indent=2)
@@ -90,6 +94,12 @@ def _describe_run(plan: Plan, inputs: Inputs) -> Document:
         "seconds": round(plan.seconds),
         "deselected": [{"ids": test.ids, "reason": test.reason} for test in plan.deselected],
     }
+
+
+def _describe_selection(selection: ChangeSelection | None) -> Document:
+    if selection is None:
+        return {}
+    return {"selection": asdict(selection) | {"text": describe_selection(ENGLISH, selection)}}
 
 
 def _describe_forecast(plan: Plan, forecast: Forecast) -> Document:

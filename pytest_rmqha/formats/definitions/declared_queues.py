@@ -216,7 +216,12 @@ def resolve_routers(definitions: Definitions) -> Mapping[str, Router]:
 
 
 def route_to_queues(definitions: Definitions, queues: Sequence[Queue]) -> Mapping[str, Router]:
-    """Return the routing table of each vhost for these queues, without the malformed entries."""
+    """Return the routing table of each vhost for these queues."""
+    return build_routers(build_inventory(definitions, queues))
+
+
+def build_inventory(definitions: Definitions, queues: Sequence[Queue]) -> Inventory:
+    """Return the queues with the exchanges and bindings of the definitions, without the malformed entries."""
     bindings = _select_complete(definitions.list_entries("bindings"), _BINDING_KEYS)
     exchanges = _select_complete(definitions.list_entries("exchanges"), ("vhost", "name", "type"))
     for vhost in {binding["vhost"] for binding in bindings}:
@@ -227,7 +232,7 @@ def route_to_queues(definitions: Definitions, queues: Sequence[Queue]) -> Mappin
         policy: Entry = max(policies[get_name(exchange)], key=get_priority, default={})
         arguments = {**_select_scalars(get_object(policy, "definition")), **get_object(exchange, "arguments")}
         exchanges[index] = {**exchange, "arguments": arguments}
-    return build_routers(Inventory(queues, exchanges, bindings))
+    return Inventory(queues, exchanges, bindings)
 
 
 def match_exchange_policies(

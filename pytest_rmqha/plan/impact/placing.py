@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
+from typing import TypeVar
 
 from pytest_rmqha.model.change_selection import Area
 
+Key = TypeVar("Key")
 Placement = Mapping[str, Collection[Area]]
 """The areas of the settings whose key matches a regular expression. The first match counts."""
 
 
-def list_changed_keys[Key](old: Mapping[Key, object], new: Mapping[Key, object]) -> set[Key]:
+def list_changed_keys(old: Mapping[Key, object], new: Mapping[Key, object]) -> set[Key]:
     """Return the keys that were added, removed or given another value."""
     return {key for key in old.keys() | new.keys() if old.get(key) != new.get(key)}
 

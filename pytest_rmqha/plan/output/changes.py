@@ -7,10 +7,13 @@ from collections.abc import Iterator
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.short_paths import shorten_paths
 from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.model.change_selection import ChangeSelection
 from pytest_rmqha.model.findings.notes import format_count, summarise_notes
 from pytest_rmqha.plan.deployed import EVERYTHING, compare_files
 from pytest_rmqha.plan.inputs import Inputs
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.findings import format_briefly
+from pytest_rmqha.report.wording.selection import describe_selection
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.results.runs.estimates import minutes
 
@@ -19,18 +22,20 @@ MAX_LINES = 20
 MAX_LINE_LENGTH = 200
 
 
-def format_deployed_changes(inputs: Inputs) -> list[str]:
-    """List the files that differ from the deployed ones, and say if their rollout is not tested."""
+def format_deployed_changes(inputs: Inputs, selection: ChangeSelection | None = None) -> list[str]:
+    """List the files that differ from the deployed ones, and say what is left out or not tested."""
     base = inputs.settings.config_base
     if base is None:
         return []
     changes = inputs.deployed.changes
     untested = summarise_notes(inputs.deployed.list_rollout_notes())
+    selected = [describe_selection(ENGLISH, selection)] if selection else []
     if not changes:
-        return untested or [f"the copy's files are the same as in {base}"]
+        return [*(untested or [f"the copy's files are the same as in {base}"]), *selected]
     files = "; ".join(dict.fromkeys(f"{change.name} of {', '.join(change.members)}" for change in changes))
     unreadable = [change.note for change in changes if change.name == EVERYTHING]
-    return [f"changed in {base}: {files}. The affected scenarios run first", *unreadable, *untested]
+    order = "" if selection else ". The affected scenarios run first"
+    return [f"changed in {base}: {files}{order}", *unreadable, *selected, *untested]
 
 
 def format_upgrade_steps(inputs: Inputs) -> Iterator[str]:

@@ -1,7 +1,7 @@
 """Says which experiments can tell a change from the deployed files. They run first, or alone with an option.
 
 A scenario that no area lists is always affected: the checks of the healthy stack, the rollout, the larger profiles, the
-application, and the user's own tests. ``tests/mutation`` shows that the lists hold the scenario that caught each mutant.
+application, and the user's own tests. A test shows that the lists hold the scenario that caught each mutant.
 """
 
 from __future__ import annotations
@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
+from pytest_rmqha.deployment.shipped import suites_folder
 from pytest_rmqha.model.change_selection import Area
 from pytest_rmqha.plan.selection.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.plan.selection.tests import CollectedTest
-from pytest_rmqha.settings.paths import find_suites
 
 _USER_QUEUES = {"G4", "G5", "G12", "G19", "G20", "B3", "B7", "P2", "P3", "P16", "S2", "S10", "G11"}
 """The faults during which the user's queues hold messages, or that depend on the policies."""
@@ -67,7 +67,7 @@ def is_suspect(experiment: ExperimentGroup, areas: Collection[Area]) -> bool:
     return any(name in lists.get(area, ()) for area in areas for name in experiment.ids)
 
 
-def is_always_affected(experiment: ExperimentGroup) -> bool:
+def _is_always_affected(experiment: ExperimentGroup) -> bool:
     return not all(_is_listed(test) for test in experiment.tests)
 
 
@@ -77,7 +77,7 @@ def list_unaffected(tests: Sequence[CollectedTest], areas: Collection[Area]) -> 
         return []
     unaffected: list[CollectedTest] = []
     for experiment in group_by_experiment(tests):
-        if not is_always_affected(experiment) and not is_suspect(experiment, areas):
+        if not _is_always_affected(experiment) and not is_suspect(experiment, areas):
             unaffected += experiment.tests
     return unaffected
 
@@ -85,5 +85,5 @@ def list_unaffected(tests: Sequence[CollectedTest], areas: Collection[Area]) -> 
 def _is_listed(test: CollectedTest) -> bool:
     """Return whether the lists know what the test does. A user's own test can have a shipped id."""
     code = getattr(test.function, "__code__", None)
-    is_shipped = code is not None and Path(code.co_filename).is_relative_to(find_suites())
+    is_shipped = code is not None and Path(code.co_filename).resolve().is_relative_to(suites_folder().resolve())
     return is_shipped and _LISTED.issuperset(test.marks.ids)

@@ -1,7 +1,7 @@
 """Selects the collected scenarios that this session runs.
 
-A test is *deselected* if it does not apply to the stack, was not asked for, belongs to another shard, or has a verdict
-in a resumed run. Reports list each such test with its reason.
+A test is *deselected* if it does not apply to the stack, was not asked for, cannot show the change, belongs to
+another shard, or has a verdict in a resumed run. Reports list each such test with its reason.
 """
 
 from __future__ import annotations
@@ -11,15 +11,17 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.change_selection import Area, ChangeSelection
 from pytest_rmqha.plan.inputs import Inputs
+from pytest_rmqha.plan.selection.affected import list_unaffected, list_unplaced
 from pytest_rmqha.plan.selection.applicability import NO_OBJECTION, Objection, explain_deselection
 from pytest_rmqha.plan.selection.capabilities import Lack
 from pytest_rmqha.plan.selection.sharding import explain_other_shards
 from pytest_rmqha.plan.selection.tests import CollectedTest
 from pytest_rmqha.results.model import Reason
-from pytest_rmqha.results.runs.records import NOT_CHOSEN, Deselected
+from pytest_rmqha.results.runs.records import NOT_CHOSEN, UNAFFECTED, Deselected
 from pytest_rmqha.results.verdict.requests import parse_named_ids
-from pytest_rmqha.scenarios.catalogue import Trait, find_only_id
+from pytest_rmqha.scenarios.catalogue import Trait, find_only_id, place
 from pytest_rmqha.settings.options import PROFILES
 from pytest_rmqha.settings.settings import Settings
 
@@ -34,6 +36,7 @@ class Selection:
     deselected: list[CollectedTest] = field(default_factory=list)
     reasons: list[Deselected] = field(default_factory=list)
     all_shards: tuple[str, ...] = ()
+    by_change: ChangeSelection | None = None
 
     def deselect(self, find_reason: Callable[[CollectedTest], Objection]) -> None:
         """Deselect every test for which ``find_reason`` returns a reason."""
@@ -68,15 +71,30 @@ def select(
         named_ids.add(find_only_id(Trait.PROVEN_DEFECTS))
     selection = Selection(list(tests))
     _deselect_unwanted(selection, named_ids, inputs, user_capabilities)
+    if settings.affected and not named_ids:
+        _deselect_unaffected(selection, inputs)
     selection.all_shards = tuple(test.nodeid for test in selection.selected)
     if settings.shard is not None and selection.selected:
-        elsewhere = explain_other_shards(selection.selected, settings.shard, may_idle=may_idle)
+        elsewhere = explain_other_shards(
+            selection.selected, settings.shard, may_idle=may_idle, is_selected_by_change=settings.affected
+        )
         selection.deselect(lambda test: elsewhere.get(test, NO_OBJECTION))
     if settled:
         selection.deselect(lambda test: settled.get(test.nodeid, NO_OBJECTION))
     if settings.upgrade_first:
         _require_rehearsal(selection)
     return selection
+
+
+def _deselect_unaffected(selection: Selection, inputs: Inputs) -> None:
+    impact = inputs.impact
+    unaffected = set(list_unaffected(selection.selected, impact.areas))
+    selection.deselect(lambda test: UNAFFECTED if test in unaffected else NO_OBJECTION)
+    selection.by_change = ChangeSelection(
+        areas=tuple(list_unplaced(impact.areas) or [area for area in Area if area in impact.areas]),
+        left_out=tuple(sorted({name for test in unaffected for name in test.marks.ids}, key=place)),
+        not_compared=impact.not_compared if unaffected else (),
+    )
 
 
 def _require_rehearsal(selection: Selection) -> None:

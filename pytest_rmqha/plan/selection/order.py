@@ -2,25 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from enum import IntEnum
+from collections.abc import Sequence
 
-from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.plan.inputs import Inputs
+from pytest_rmqha.plan.selection.affected import is_suspect
 from pytest_rmqha.plan.selection.experiments import ExperimentGroup, group_by_experiment, pair_with_companions
 from pytest_rmqha.plan.selection.tests import CollectedTest
-from pytest_rmqha.results.model import FileChange
-from pytest_rmqha.rules.engine.suspects import find_symptoms
 from pytest_rmqha.scenarios.catalogue import AT_THE_END, BALANCERS, WHOLE_CLUSTER, Trait
 
 SHORT_SECONDS = 30.0
 """The limit for a short experiment. Longer ones stay in chapter order."""
 LONG_SERIES_SECONDS = 120.0
 """An idle client needs 90 s, and the first faults of a series may strike its broker."""
-DEFINITION_CHAPTERS = frozenset({0, 2})
-"""The chapters that test the definitions."""
-BROKER_CHAPTERS = frozenset({1, 3, 4, 5})
-"""The chapters that test the brokers."""
 
 
 def sort_for_session(tests: Sequence[CollectedTest], inputs: Inputs, *, is_worker: bool = False) -> list[CollectedTest]:
@@ -52,9 +45,9 @@ def _sort_experiments(
             middle.append(experiment)
 
     middle = _sort_short_first(middle) if worker_number is None else _sort_for_worker(middle, worker_number)
-    if inputs.settings.own_files:
-        # What relates most to the user's change runs first. The sort is stable, so ties keep the order above.
-        middle.sort(key=Relevance(inputs.deployed.changes, inputs.files))
+    if areas := inputs.impact.areas_of_files:
+        # The faults that can show the user's change come before the others. Ties keep the order above.
+        middle.sort(key=lambda experiment: bool(experiment.faults) and not is_suspect(experiment, areas))
 
     ordered: list[CollectedTest] = []
     for experiment in first + middle + last:
@@ -93,14 +86,18 @@ def list_final_restarts(experiments: Sequence[ExperimentGroup]) -> list[Collecte
     for experiment in reversed(experiments):
         if experiment.has(Trait.RESTARTS_CLUSTER):
             final_restarts += experiment.tests
-        spares_clients = _keeps_some_clients(experiment) and not experiment.has(Trait.RESTARTS_CLUSTER)
-        if spares_clients and not _runs_last(experiment):
+        if spares_clients(experiment) and not _runs_last(experiment):
             seconds_in_series += experiment.estimate.seconds
         else:
             seconds_in_series = 0.0
         if seconds_in_series >= LONG_SERIES_SECONDS:
             break
     return final_restarts
+
+
+def spares_clients(experiment: ExperimentGroup) -> bool:
+    """Return whether an idle client can stay connected during the experiment."""
+    return _keeps_some_clients(experiment) and not experiment.has(Trait.RESTARTS_CLUSTER)
 
 
 def _keeps_some_clients(experiment: ExperimentGroup) -> bool:
@@ -140,36 +137,3 @@ def _sort_for_worker(experiments: Sequence[ExperimentGroup], worker_number: int)
     """
     by_chapter = sorted(experiments, key=lambda experiment: experiment.turn, reverse=worker_number % 2 == 0)
     return sorted(by_chapter, key=lambda experiment: bool(experiment.faults))
-
-
-class Closeness(IntEnum):
-    """How closely an experiment relates to a change. The closest run first."""
-
-    TESTS_CHANGED_LINE = 0
-    TESTS_CHANGED_FILE = 1
-    UNRELATED = 2
-
-
-class Relevance:
-    """Ranks experiments by the symptoms that the changed lines can cause, and the chapters of the changed files."""
-
-    def __init__(self, changes: Sequence[FileChange], files: Configuration) -> None:
-        self._symptoms: set[str] = set()
-        self._chapters: set[int] = set()
-        for change in changes:
-            for line in change.lines:
-                self._symptoms.update(find_symptoms(change.name, line[1:]))  # without the leading + or -
-            self._chapters.update(_find_chapters(change, files.balancers))
-
-    def __call__(self, experiment: ExperimentGroup) -> Closeness:
-        if self._symptoms & experiment.symptoms:
-            return Closeness.TESTS_CHANGED_LINE
-        if any(scenario.turn in self._chapters for scenario in experiment.scenarios):
-            return Closeness.TESTS_CHANGED_FILE
-        return Closeness.UNRELATED
-
-
-def _find_chapters(change: FileChange, balancers: Mapping[str, object]) -> frozenset[int]:
-    if set(change.members) & balancers.keys():
-        return frozenset({BALANCERS})
-    return DEFINITION_CHAPTERS if change.name.endswith(".json") else BROKER_CHAPTERS

@@ -16,17 +16,22 @@ from pytest_rmqha.settings.parsers import ShardSelection
 
 
 def explain_other_shards(
-    selected: Sequence[CollectedTest], shard: ShardSelection, *, may_idle: bool
+    selected: Sequence[CollectedTest], shard: ShardSelection, *, may_idle: bool, is_selected_by_change: bool = False
 ) -> dict[CollectedTest, Reason]:
-    """Divide the experiments among the shards, and return a reason for each test that this shard does not run."""
+    """Divide the experiments among the shards, and return a reason for each test that this shard does not run.
+
+    A pipeline has the same shards for any change. If that selects too little, each shard still needs a result.
+    """
     tests = sort_by_chapter(selected)
     experiments = _list_divided_experiments(tests)
-    if len(experiments) < shard.count and not may_idle:
+    if len(experiments) < shard.count and not may_idle and not is_selected_by_change:
         expected = f"at most {format_count(len(experiments), 'shard')}, one per selected experiment"
         raise UserInputError("--rmq-shard", shard, expected, "use fewer shards")
 
-    shard_count = min(shard.count, len(experiments))
+    shard_count = min(shard.count, len(experiments)) if may_idle else shard.count
     shards_by_test = _find_shards_by_test(tests, experiments, shard_count)
+    if not may_idle and not any(shard.index in its_shards for its_shards in shards_by_test.values()):
+        shards_by_test |= {test: [shard.index] for test in tests if test.marks.has(Trait.PROVEN_DEFECTS)}
     return {
         test: shards.why_elsewhere(min(its_shards), shard_count)
         for test, its_shards in shards_by_test.items()

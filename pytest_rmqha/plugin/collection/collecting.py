@@ -311,6 +311,8 @@ def _record_facts(
         facts["shard"] = Shard(settings.shard.index, settings.shard.count, shards.digest(chosen.all_shards))
     if collected.user_scenarios:
         facts["own_scenarios"] = {name: scenario.title for name, scenario in collected.user_scenarios.items()}
+    if chosen.by_change is not None:
+        facts["selection"] = chosen.by_change
     if settings.config_base is not None:
         facts["config_changes"] = [_truncate(change) for change in inputs.deployed.changes]
 

@@ -41,7 +41,8 @@ def describe_tested_stack(config: pytest.Config, selected: Sequence[pytest.Item]
         return []
     inputs = config.stash[INPUTS]
     files = inputs.files
-    deployed_changes = format_deployed_changes(inputs) if ACCEPTED in config.stash else []
+    selection = config.stash[RUN].facts.get("selection")
+    deployed_changes = format_deployed_changes(inputs, selection) if ACCEPTED in config.stash else []
     unmet_requests = _describe_unmet_requests(config, selected)
     if files.own and is_command_output(config) and wants_only_answer(config):
         lines = [*deployed_changes, *unmet_requests]

@@ -20,6 +20,7 @@ from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, is_partial
 from pytest_rmqha.report.wording.known_failures import StandingText, describe_groups, is_unconfirmed, select_details
 from pytest_rmqha.report.wording.losses import LossList, describe_losses, describe_run_losses
 from pytest_rmqha.report.wording.ordinary import list_client_rows
+from pytest_rmqha.report.wording.selection import describe_selection
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
 from pytest_rmqha.results.model import ACCEPTED, FAILED, UNDECIDED, FileChange
@@ -50,6 +51,8 @@ def format_markdown(doc: Document) -> str:
         if draft_run(assessment) and is_partial(manifest):
             paragraphs.append(doc.words("known_partial_draft"))
         paragraphs += _format_other_entries(doc.words, manifest.baseline, assessment.known_failures)
+    if manifest.selection:
+        paragraphs.append(_escape(describe_selection(doc.words, manifest.selection)))
     paragraphs.append(f"## {doc.sign} RabbitMQ: {verdict}")
     paragraphs += [_escape(line) for line in format_final_lines(assessment)]
     paragraphs.append(doc.describe_counts())
@@ -96,6 +99,8 @@ def format_plan_markdown(words: Words, plan: SavedPlan) -> str:
         paragraphs = [*_format_answer(words, answer), words("plan_only_files")]
         paragraphs += _format_draft(words, plan.draft, otherwise="jq -r .draft plan.json")
         paragraphs += _format_other_entries(words, None, items)
+    if plan.selection:
+        paragraphs.append(_escape(describe_selection(words, plan.selection)))
     return "\n\n".join(paragraphs) + "\n"
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 from pydantic import BaseModel, ValidationError
 
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.model.change_selection import ChangeSelection
 from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.findings.known_failures import FailureKey
 from pytest_rmqha.model.findings.loss import Loss
@@ -57,6 +58,7 @@ class SavedPlan(BaseModel):
     new_assumptions: tuple[StoredAsAssumption, ...] = ()
     losses: tuple[Loss, ...] = ()
     unused_confirmations: tuple[str, ...] = ()
+    selection: ChangeSelection | None = None
     verdict: None = None
     """Only a run has one. Its JSON must not be taken for a plan without defects."""
 

@@ -22,6 +22,7 @@ from pytest_rmqha.report.wording.campaign import sum_coverage
 from pytest_rmqha.report.wording.caveats import list_assumptions, list_substitutions
 from pytest_rmqha.report.wording.losses import describe_run_losses
 from pytest_rmqha.report.wording.ordinary import list_client_rows
+from pytest_rmqha.report.wording.selection import describe_selection
 from pytest_rmqha.report.wording.untested import translate_untested
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS
 from pytest_rmqha.results.model import Manifest, StackLayout
@@ -54,6 +55,7 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
         content=content,
         known_failures=known_failures,
         answer_run=answer_run,
+        describe_selection=describe_selection,
         new_assumptions=describe_assumptions(doc.words, known_failures.list_new_assumptions(manifest)),
         losses=describe_run_losses(doc.words, manifest),
         step_heads=STEP_HEADS,

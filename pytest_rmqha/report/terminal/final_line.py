@@ -314,6 +314,7 @@ def _describe_gap(item: OpenItem) -> str:
         OpenReason.MISSING_PART: f"the copy lacks {item.detail}",
         OpenReason.UNMET_REQUEST: f"{_format_ids(item.ids)} was asked for, but did not run ({item.detail})",
         OpenReason.NOT_CHOSEN: _count_promises(item.ids, "deselected on the command line"),
+        OpenReason.UNAFFECTED: _count_promises(item.ids, "left out as unaffected by the change"),
         OpenReason.WITHHELD: _count_promises(item.ids, "left out to protect the servers"),
         OpenReason.NO_DISKS: _count_promises(item.ids, "not run for want of disks") + WAIVE_DISKS,
         OpenReason.NOT_UPGRADED: _count_promises(item.ids, "not tested because the upgrade did not succeed"),

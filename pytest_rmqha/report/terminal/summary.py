@@ -69,6 +69,7 @@ from pytest_rmqha.scenarios.catalogue import CHAPTERS, DEMONSTRATION, place
 DESELECTED = {
     "profile": "by profile",
     "not_selected": "on the command line",
+    "unaffected": "as unaffected by the change",
     "withheld": "to protect the servers",
     "no_disks": "for want of disks",
     "not_upgraded": "because the upgrade did not succeed",

@@ -145,7 +145,9 @@ def draft_run(assessment: Assessment) -> str:
 
 
 def is_partial(manifest: Manifest) -> bool:
-    """Return whether the run, or one of a merge, ended before its last test, as it does with ``-x``."""
+    """Return whether the run, or one of a merge, ended early, as with ``-x``, or left out what is unaffected."""
+    if manifest.selection and manifest.selection.left_out:
+        return True
     return bool(manifest.not_reached) or any(gap.code == "not_reached" for gap in manifest.gaps)
 
 

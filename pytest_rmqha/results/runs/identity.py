@@ -102,6 +102,7 @@ def compare_runs(first: Manifest, other: Manifest) -> list[Aspect]:
         *settings,
         Aspect(digest_name, first.config_digest or None, other.config_digest or None),
         *_compare_masked_text(first, other),
+        Aspect("the selection", _describe_selection(first), _describe_selection(other)),
         _compare_presence("the digest of the code", first.code_sha256 is not None, other.code_sha256 is not None),
         Aspect(DISTRIBUTION, first.versions.get(DISTRIBUTION), other.versions.get(DISTRIBUTION)),
         *compare_stacks(first, other),
@@ -121,6 +122,12 @@ def _compare_masked_text(first: Manifest, other: Manifest) -> list[Aspect]:
     if first.config_digest == other.config_digest and find_changed_inputs(first.keyed_digests, other.keyed_digests):
         return [Aspect("a password or other masked text of the configuration", "one value", "another")]
     return []
+
+
+def _describe_selection(manifest: Manifest) -> str:
+    if manifest.selection is None or not manifest.selection.left_out:
+        return "the whole profile"
+    return f"the profile without {' '.join(manifest.selection.left_out)} (--rmq-affected)"
 
 
 def _compare_presence(what: str, in_first: bool, in_other: bool) -> Aspect:

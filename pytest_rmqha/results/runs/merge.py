@@ -235,9 +235,9 @@ def _check_compatible(manifests: Sequence[Manifest]) -> None:
             raise UserInputError(
                 ASKED_BY,
                 "; ".join(differences),
-                "runs of the same stack, images, programs, configuration, profile, seed, code and version",
-                "give all shards the same --rmq-seed and the same image tags (build a custom image once and pull it "
-                "on the other machines)",
+                "runs of the same stack, images, programs, configuration, profile, selection, seed, code and version",
+                "give all shards the same --rmq-seed, the same deployed files and the same image tags (build a custom "
+                "image once and pull it on the other machines)",
             )
 
 

@@ -9,6 +9,7 @@ from typing import TypedDict
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.importers.describe import Description
+from pytest_rmqha.model.change_selection import ChangeSelection
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.loss import Loss
@@ -18,6 +19,7 @@ from pytest_rmqha.results.model import Deselected, Manifest, Measured, Reason, S
 __all__ = ["NOT_CHOSEN", "Deselected", "Measured", "Run", "ScenarioRecord", "requires_profile"]
 
 NOT_CHOSEN = Reason("not chosen on the command line (-k, -m or --deselect)", "not_selected")
+UNAFFECTED = Reason("cannot tell the change from the deployed files (--rmq-affected)", "unaffected")
 ONLY_SCHEDULES = Reason("a campaign or replay runs instead of the profile", "campaign")
 
 
@@ -42,6 +44,7 @@ class Facts(TypedDict, total=False):
     code_sha256: dict[str, str]
     config_commit: dict[str, object]
     config_changes: list[model.FileChange]
+    selection: ChangeSelection
     losses: list[Loss]
     unused_confirmations: list[str]
     images_asked: dict[str, str]

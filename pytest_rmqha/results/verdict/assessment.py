@@ -96,6 +96,7 @@ class Assessment:
             if has_new(self.known_failures) or self.is_change_unconfirmed or select_unconfirmed(self.manifest.losses):
                 return True
             reasons.discard(OpenReason.UNCONFIRMED)  # the deployed files have vouched for these
+            reasons.discard(OpenReason.UNAFFECTED)
         return not reasons <= SELECTED_BY_USER
 
     @property
@@ -211,6 +212,7 @@ def _choose_exit_code_on_new(
 
     # The comparison decides these two: an entry may explain the one, and the deployed files may vouch for the other.
     reasons = open_reasons - {OpenReason.UNDECIDED, OpenReason.UNCONFIRMED}
+    reasons.discard(OpenReason.UNAFFECTED)  # what cannot tell the change from the deployed files shows nothing new
     if any(item.standing is Standing.UNDECIDED for item in known_failures):
         reasons.add(OpenReason.UNDECIDED)
     if (manifest.baseline and manifest.baseline.unconfirmed) or select_unconfirmed(manifest.losses):

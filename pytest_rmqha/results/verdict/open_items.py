@@ -42,6 +42,7 @@ class OpenReason(StrEnum):
 
     UNMET_REQUEST = "unmet_request"
     NOT_CHOSEN = "not_chosen"
+    UNAFFECTED = "unaffected"
     OTHER_SHARD = "shard"
     PASSED_EARLIER = "elsewhere"
     CAMPAIGN = "campaign"
@@ -64,6 +65,7 @@ class OpenReason(StrEnum):
 
 OPEN_BY_REASON: dict[ReasonCode, OpenReason] = {
     "not_selected": OpenReason.NOT_CHOSEN,
+    "unaffected": OpenReason.UNAFFECTED,
     "shard": OpenReason.OTHER_SHARD,
     "passed_earlier": OpenReason.PASSED_EARLIER,
     "campaign": OpenReason.CAMPAIGN,

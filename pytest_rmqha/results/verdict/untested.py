@@ -24,6 +24,7 @@ TEXTS = {
     # Tests that have not run
     "not_reached": "not reached before the run ended",
     "not_selected": "deselected on the command line",
+    "unaffected": "left out, because the change cannot affect them",
     "not_upgraded": "not run, because the upgrade did not succeed",
     "shard": "in shard {shard}",
     "campaign": "a campaign or replay ran instead of the profile",

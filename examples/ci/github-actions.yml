@@ -1,4 +1,5 @@
-# .github/workflows/rabbitmq.yml: plans the deployment in config/, and then verifies it in three parallel shards.
+# .github/workflows/rabbitmq.yml: plans a pull request for the deployment in config/, and then runs the scenarios that it
+# can affect in three parallel shards. The default branch runs the whole gate.
 name: RabbitMQ
 on:
   pull_request: # no paths filter: the required check of a skipped workflow stays pending
@@ -43,6 +44,33 @@ jobs:
             rmqha images list | awk '{ print $4 }' | xargs docker save --output images.tar
           fi
 
+  gate: # a pull request leaves out scenarios, and relies on this job for them
+    needs: images
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
+        with:
+          python-version: "3.13"
+      - run: pip install --constraint rmqha.lock "$RMQHA"
+      - run: rmqha images list | awk '{ print $4 }' > images.txt
+      - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
+        with:
+          path: images.tar
+          key: rmqha-${{ hashFiles('images.txt') }}
+      - run: if [ -f images.tar ]; then docker load --quiet --input images.tar; fi
+      - run: rmqha verify --fail-on-new --reports=gate
+      - name: summary
+        if: ${{ !cancelled() && hashFiles('gate/*/manifest.json') }}
+        run: rmqha report summary "$(dirname gate/*/manifest.json)" >> "$GITHUB_STEP_SUMMARY"
+      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+        if: ${{ !cancelled() }}
+        with:
+          name: gate-attempt-${{ github.run_attempt }}
+          path: gate
+          include-hidden-files: true
+
   changes:
     if: ${{ github.event_name == 'pull_request' }}
     runs-on: ubuntu-24.04
@@ -79,6 +107,7 @@ jobs:
       - run: rmqha verify --plan --fail-on-new --json > plan.json
         env:
           RMQ_CONFIG_BASE: ${{ hashFiles('deployed/config/**') && 'deployed/config' }}
+          RMQ_AFFECTED: ${{ hashFiles('deployed/config/**') && '1' }}
       - name: annotations and summary
         if: ${{ !cancelled() }}
         run: |
@@ -115,6 +144,8 @@ jobs:
         env:
           RMQ_REPORTS: shards/${{ matrix.shard }}-attempt-${{ github.run_attempt }}
           RMQ_CONFIG_BASE: ${{ hashFiles('deployed/config/**') && 'deployed/config' }}
+          # The whole gate runs if the agreement, rmqha.lock or this workflow differs from its copy in deployed/.
+          RMQ_AFFECTED: ${{ hashFiles('deployed/config/**') && '1' }}
           # With a new image or member, the gate alone decides, and the summary lists the rollout as not tested.
           RMQ_ROLLOUT: ${{ hashFiles('deployed/config/**') && '1' }}
       - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0

@@ -1,5 +1,6 @@
-# .gitlab-ci.yml: plans the deployment in config/, and then verifies it in three parallel shards. Each runner needs a
-# Docker engine that keeps its images, curl, npx, the shell executor, the tag docker-host and concurrent = 1.
+# .gitlab-ci.yml: plans a merge request for the deployment in config/, and then runs the scenarios that it can affect in
+# three parallel shards. The default branch runs the whole gate. Each runner needs a Docker engine that keeps its
+# images, curl, npx, the shell executor, the tag docker-host and concurrent = 1.
 variables:
   # Replace the URL and COMMIT, and copy requirements.lock of that commit to rmqha.lock in your repository.
   RMQHA: git+https://git.example.org/pytest-rmqha@COMMIT
@@ -17,7 +18,7 @@ default:
 workflow:
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
-      changes: [config/**/*, agreement.yaml, rmqha.lock, .gitlab-ci.yml]
+      changes: &inputs [config/**/*, agreement.yaml, rmqha.lock, .gitlab-ci.yml]
     - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
 
 # A merge request lists Code Quality findings only if its target branch has a report to compare with. This one is empty,
@@ -34,15 +35,32 @@ baseline:
     reports:
       codequality: codequality.json
 
+gate: # a merge request leaves out scenarios, and relies on this job for them
+  stage: test
+  rules:
+    - if: $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+      changes: *inputs
+  timeout: 60 minutes
+  script:
+    - rmqha verify --fail-on-new --reports=gate
+  artifacts:
+    when: always
+    paths: [gate]
+    reports:
+      junit: gate/junit.xml
+
 plan: # needs no Docker
   stage: build
   rules: &merge_requests
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
   script:
-    # Fetch the deployed configuration, which shows whether the change has cut a route.
-    - git fetch --quiet --depth=1 origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
-    - mkdir deployed
-    - if git archive FETCH_HEAD "$RMQ_DEPLOYMENT" | tar -x -C deployed; then export RMQ_CONFIG_BASE="deployed/$RMQ_DEPLOYMENT"; fi
+    # Fetch the target branch, which shows what the change takes away and what it can affect. The whole gate runs if
+    # the agreement, rmqha.lock or this file differs from its copy there.
+    - &fetch_deployed |
+      git fetch --quiet --depth=1 origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
+      mkdir deployed
+      git archive FETCH_HEAD | tar -x -C deployed
+      if [ -e "deployed/$RMQ_DEPLOYMENT" ]; then export RMQ_CONFIG_BASE="deployed/$RMQ_DEPLOYMENT" RMQ_AFFECTED=1; fi
     - rmqha verify --plan --fail-on-new --json > plan.json || status=$?
     - rmqha report annotations plan.json --format=gitlab > codequality.json
     - rmqha report summary plan.json | tee summary.md
@@ -76,11 +94,9 @@ verify:
     - &keep_attempts |
       tar -czf attempts.tgz shards
       curl --fail --silent --show-error --header "JOB-TOKEN: $CI_JOB_TOKEN" --upload-file attempts.tgz "$ATTEMPTS"
-    # Fetch the deployed configuration, from which the change is rolled out. With a new image or member, the
-    # gate alone decides, and the summary lists the rollout as not tested.
-    - git fetch --quiet --depth=1 origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
-    - mkdir deployed
-    - if git archive FETCH_HEAD "$RMQ_DEPLOYMENT" | tar -x -C deployed; then export RMQ_CONFIG_BASE="deployed/$RMQ_DEPLOYMENT" RMQ_ROLLOUT=1; fi
+    - *fetch_deployed
+    # With a new image or member, the gate alone decides, and the summary lists the rollout as not tested.
+    - if [ -n "${RMQ_CONFIG_BASE:-}" ]; then export RMQ_ROLLOUT=1; fi
     # With -x, a shard stops at its first new failure.
     - rmqha verify --fail-on-new -x --shard="$CI_NODE_INDEX/$CI_NODE_TOTAL" --reports="shards/$CI_NODE_INDEX-job-$CI_JOB_ID"
   after_script:

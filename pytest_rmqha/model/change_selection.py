@@ -24,6 +24,7 @@ class Area(StrEnum):
     PORTS = auto()
     ONE_BALANCER = auto()
     BROKER_FAILOVER = auto()
+    PARTITIONS = auto()
     VRRP = auto()
     TRACKING = auto()
 

@@ -16,7 +16,8 @@ SETTINGS: Placement = {
     r"loopback_users(\..*)?|default_(user|pass|user_tags\..*|permissions\..*)": [Area.ACCESS],
     r"channel_max(_per_node)?|connection_max|consumer_max_per_channel|max_message_size": [Area.CAPACITY],
     r"consumer_timeout": [Area.QUEUES],
-    r"heartbeat|net_ticktime|cluster_partition_handling(\..*)?": [Area.BROKER_FAILOVER],
+    r"heartbeat": [Area.CLIENT_TIMEOUTS, Area.BROKER_FAILOVER],
+    r"net_ticktime|cluster_partition_handling(\..*)?": [Area.PARTITIONS],
 }
 PLUGINS: Placement = {
     r"rabbitmq_(prometheus|top|(shovel|federation)_prometheus)": [Area.MONITORING],

@@ -36,9 +36,14 @@ class Role(Enum):
     """keepalived or a proxy for AMQP may depend on it."""
     WEB = auto()
     OTHER_TCP = auto()
+    WEB_OF_BROKERS = auto()
+    """Its servers are brokers, so the scenarios judge how soon it marks a failed one DOWN."""
+    OTHER_TCP_OF_BROKERS = auto()
 
 
 _LOGGING = r"log|log-format|log-tag|description|option (tcplog|httplog|dontlognull|dontlog-normal|log-health-checks)"
+_SESSION_TIMERS = r"timeout (client|server|tunnel)|option (tcpka|clitcpka|srvtcpka)"
+_REACTION = r"server.*|health check|(tcp|http)-check|timeout (connect|check)|balance|retries|option redispatch"
 SETTINGS: Mapping[Role, Placement] = {
     Role.PROCESS: {
         r"global (log|log-tag|description|node)": [Area.MONITORING],
@@ -48,16 +53,23 @@ SETTINGS: Mapping[Role, Placement] = {
     },
     Role.AMQP: {
         _LOGGING: [Area.MONITORING],
-        r"timeout (client|server|tunnel)|option (tcpka|clitcpka|srvtcpka)": [Area.CLIENT_TIMEOUTS],
+        _SESSION_TIMERS: [Area.CLIENT_TIMEOUTS],
         r"maxconn|fullconn|server maxconn": [Area.CAPACITY],
         r"bind": [Area.PORTS, Area.CAPACITY],
         r"balance|retries|option redispatch|timeout (connect|check|queue)": [Area.BROKER_FAILOVER],
         r"health check|tcp-check|http-check": [Area.BROKER_FAILOVER],
         r"server (check|port|(fast|down)?inter|rise|fall|on-marked-down|weight|slowstart)": [Area.BROKER_FAILOVER],
     },
-    Role.WATCHED: {_LOGGING: [Area.MONITORING]},
+    Role.WATCHED: {
+        _LOGGING: [Area.MONITORING],
+        _SESSION_TIMERS: [Area.CLIENT_TIMEOUTS],
+        r"maxconn": [Area.CAPACITY],
+        _REACTION: [Area.BROKER_FAILOVER, Area.TRACKING],
+    },
     Role.WEB: {r".*": [Area.WEB_PORTS]},
     Role.OTHER_TCP: {_LOGGING: [Area.MONITORING], r".*": [Area.PORTS]},
+    Role.WEB_OF_BROKERS: {_REACTION: [Area.BROKER_FAILOVER], r".*": [Area.WEB_PORTS]},
+    Role.OTHER_TCP_OF_BROKERS: {_LOGGING: [Area.MONITORING], _REACTION: [Area.BROKER_FAILOVER], r".*": [Area.PORTS]},
 }
 _CHECK_OPTION = re.compile(r"option \w+(chk|-check)")
 """Matches ``option httpchk`` and ``option tcp-check``, of which the last one counts."""
@@ -115,14 +127,18 @@ def _assign_roles(files: Configuration, balancer: str) -> dict[Section, Role]:
     references = "\n".join(_list_references(watched))
     watched |= {section for section in sections if _is_named_in(references, section)}
 
+    unrelated_servers = files.servers_elsewhere(balancer)
     roles = {}
     for section in sections:
+        servers = {name for server in section.servers for name in section.qualify_names(server)}
         if section.kind not in PROXIES:
             roles[section] = Role.PROCESS
         elif section in amqp_sections:
             roles[section] = Role.AMQP
         elif section in watched:
             roles[section] = Role.WATCHED
+        elif servers - unrelated_servers:
+            roles[section] = Role.WEB_OF_BROKERS if section.is_http else Role.OTHER_TCP_OF_BROKERS
         else:
             roles[section] = Role.WEB if section.is_http else Role.OTHER_TCP
     return roles

@@ -41,6 +41,7 @@ SCENARIOS: Mapping[Area, Collection[str]] = {
     Area.PORTS: {*_EACH_PORT, *_EACH_BALANCER, "G23"},
     Area.ONE_BALANCER: _EACH_BALANCER,
     Area.BROKER_FAILOVER: _BROKER_FAULTS,
+    Area.PARTITIONS: _BROKER_FAULTS,
     # keepalived boots after a power cut, and may share its host with a broker.
     Area.VRRP: {*_VIP_FAULTS, "G19", "G20"},
     # A tracked script may ask for the state of a broker.
@@ -48,11 +49,14 @@ SCENARIOS: Mapping[Area, Collection[str]] = {
 }
 """The scenarios that can show a change of each area. Any other area can affect all of them."""
 FIRST_SUSPECTS: Mapping[Area, Collection[str]] = {
+    Area.BROKER_FAILOVER: {"V11", "V12", "P16"},
+    Area.PARTITIONS: {"P2", "P3", "P7", "P16"},
+    Area.TRACKING: _VIP_FAULTS,
     Area.OTHER_HAPROXY: {*_EACH_PORT, *_EACH_BALANCER, "V11", "V12", "G23"},
     Area.OTHER_KEEPALIVED: _VIP_FAULTS,
     Area.OTHER_RABBITMQ: _BROKER_FAULTS,
 }
-"""The scenarios that are most likely to show a change of such an area."""
+"""The scenarios that are most likely to show a change of a wide area."""
 _LISTED = frozenset(name for names in SCENARIOS.values() for name in names)
 
 
@@ -61,14 +65,11 @@ def list_unplaced(areas: Collection[Area]) -> list[Area]:
     return [area for area in Area if area in areas and area not in SCENARIOS]
 
 
-def is_suspect(experiment: ExperimentGroup, areas: Collection[Area]) -> bool:
-    """Return whether one of the areas lists one of the experiment's scenarios."""
-    lists = {**SCENARIOS, **FIRST_SUSPECTS}
-    return any(name in lists.get(area, ()) for area in areas for name in experiment.ids)
-
-
-def _is_always_affected(experiment: ExperimentGroup) -> bool:
-    return not all(_is_listed(test) for test in experiment.tests)
+def rank_by_change(experiment: ExperimentGroup, areas: Collection[Area]) -> tuple[bool, bool]:
+    """Return a sort key for the running order. The checks of the healthy stack stay before the faults."""
+    checks_healthy_stack = not experiment.faults and _LISTED.isdisjoint(experiment.ids)
+    is_first = checks_healthy_stack or _is_in(FIRST_SUSPECTS, experiment, areas)
+    return not is_first, not (is_first or _is_in(SCENARIOS, experiment, areas))
 
 
 def list_unaffected(tests: Sequence[CollectedTest], areas: Collection[Area]) -> list[CollectedTest]:
@@ -77,9 +78,13 @@ def list_unaffected(tests: Sequence[CollectedTest], areas: Collection[Area]) -> 
         return []
     unaffected: list[CollectedTest] = []
     for experiment in group_by_experiment(tests):
-        if not _is_always_affected(experiment) and not is_suspect(experiment, areas):
+        if all(map(_is_listed, experiment.tests)) and not _is_in(SCENARIOS, experiment, areas):
             unaffected += experiment.tests
     return unaffected
+
+
+def _is_in(lists: Mapping[Area, Collection[str]], experiment: ExperimentGroup, areas: Collection[Area]) -> bool:
+    return any(name in lists.get(area, ()) for area in areas for name in experiment.ids)
 
 
 def _is_listed(test: CollectedTest) -> bool:

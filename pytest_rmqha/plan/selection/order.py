@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha.plan.inputs import Inputs
-from pytest_rmqha.plan.selection.affected import is_suspect
+from pytest_rmqha.plan.selection.affected import rank_by_change
 from pytest_rmqha.plan.selection.experiments import ExperimentGroup, group_by_experiment, pair_with_companions
 from pytest_rmqha.plan.selection.tests import CollectedTest
 from pytest_rmqha.scenarios.catalogue import AT_THE_END, BALANCERS, WHOLE_CLUSTER, Trait
@@ -47,7 +47,7 @@ def _sort_experiments(
     middle = _sort_short_first(middle) if worker_number is None else _sort_for_worker(middle, worker_number)
     if areas := inputs.impact.areas_of_files:
         # The faults that can show the user's change come before the others. Ties keep the order above.
-        middle.sort(key=lambda experiment: bool(experiment.faults) and not is_suspect(experiment, areas))
+        middle.sort(key=lambda experiment: rank_by_change(experiment, areas))
 
     ordered: list[CollectedTest] = []
     for experiment in first + middle + last:

@@ -481,6 +481,7 @@ TEXTS: Mapping[str, str] = {
     "area_ports": "TCP ports of the entry point",
     "area_one_balancer": "a difference between the balancers",
     "area_broker_failover": "the reaction to a failed broker",
+    "area_partitions": "the handling of partitions",
     "area_vrrp": "VRRP",
     "area_tracking": "keepalived's priorities or checks",
     "area_other_haproxy": "a setting of HAProxy that may affect any scenario",

@@ -458,6 +458,7 @@ TEXTS: Mapping[str, str] = {
     "area_ports": "入口的 TCP 端口",
     "area_one_balancer": "负载均衡器之间的差异",
     "area_broker_failover": "对节点故障的反应",
+    "area_partitions": "网络分区的处理",
     "area_vrrp": "VRRP",
     "area_tracking": "keepalived 的优先级或检查",
     "area_other_haproxy": "可能影响任何检验的 HAProxy 设置",

@@ -67,7 +67,7 @@ def assert_shards_passed_and_were_published(runner, published):
 
 
 def test_github_caches_the_images_and_verifies_a_pull_request(runner):
-    assert GitHubRun(runner, event="push").run(), runner.format_logs()
+    assert GitHubRun(runner, event="push").run(only=["images"]), runner.format_logs()
     workspace = runner.jobs["images"].workspace
     with tarfile.open(workspace / "images.tar") as archive:
         saved = {tag for image in json.load(archive.extractfile("manifest.json")) for tag in image["RepoTags"]}

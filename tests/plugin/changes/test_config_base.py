@@ -27,6 +27,7 @@ def test_killed(): holds()
 @pytest.mark.rmq_scenario("V4")
 def test_haproxy(): holds()
 """
+SLOWER_VRRP = "vrrp_instance a {\n  advert_int 2\n}\n"
 Change = Callable[[str, str], tuple[str, str]]
 
 
@@ -62,10 +63,9 @@ def test_scenarios_affected_by_the_change_run_first(
 
 
 def test_first_and_last_scenarios_keep_their_positions(session: Session, change: Change) -> None:
-    order = list_planned_ids(
-        session(UNORDERED_SCENARIOS, *change("haproxy.cfg", "defaults\n  timeout client 1s\n"), "--rmq-plan", "-v")
-    )
-    assert order == ["G10", "V4 K1", "V1", "G3", "N2", "B1", "G11", "G1", "N3"]
+    options = change("keepalived.conf", SLOWER_VRRP)
+    order = list_planned_ids(session(UNORDERED_SCENARIOS, *options, "--rmq-plan", "-v"))
+    assert order == ["G10", "G3", "V4 K1", "V1", "N2", "B1", "G11", "G1", "N3"]
 
 
 def test_the_document_shows_the_lines_and_no_password(
@@ -102,7 +102,7 @@ def test_error_in_the_deployed_files_does_not_stop_the_run(
     session: Session, pytester: pytest.Pytester, change: Change
 ) -> None:
     """Otherwise its repair could not be tested."""
-    options = change("haproxy.cfg", "defaults\n")
+    options = change("keepalived.conf", SLOWER_VRRP)
     (pytester.path / "deployed" / "rmq9").mkdir()
     (pytester.path / "deployed" / "keepalive.conf").write_text("a name that nobody reads")
     result = session(MEASURED, *options, "--rmq-plan", "-v")

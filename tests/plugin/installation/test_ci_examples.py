@@ -88,6 +88,8 @@ def make_record(outcome: str) -> dict[str, Any]:
 def assert_failure_is_published(runner: Runner, published: Path) -> None:
     assert {job: code for job, code in runner.exit_codes.items() if code} == {"verdict": 1}, runner.format_logs()
     assert re.search(r"changed in \S*deployed/config: rabbitmq.conf", runner.jobs["verify-1"].log)
+    assert "The change concerns only limits on clients." in runner.jobs["verify-1"].log
+    assert "taken to be unchanged" not in runner.jobs["verify-1"].log
     assert "NOT SAFE" in (published / "verdict.html").read_text()
     given_to_allure = re.findall(r"(\S+)-result\.json", runner.jobs["verdict"].log)
     assert given_to_allure == ["rmqha-verdict", "run-1-1", "run-2-1", "run-3-1"]
@@ -201,6 +203,30 @@ def test_change_to_the_agreement_alone_is_checked(runner: Runner, service: type)
     service(runner).run()
 
     assert (runner.exit_codes["plan"], runner.exit_codes["verdict"]) == (4, 1), runner.format_logs()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("service", [GitHubRun, GitLabRun])
+def test_new_agreement_and_new_pin_select_every_scenario(runner: Runner, service: type) -> None:
+    append_line(runner.repository, "agreement.yaml", "# reviewed")
+    append_line(runner.repository, "rmqha.lock", "pluggy==1.6.0")
+
+    service(runner).run(only=["changes", "plan"])
+
+    selection = json.loads((runner.jobs["plan"].workspace / "plan.json").read_text())["selection"]
+    assert (selection["areas"], selection["left_out"]) == (["agreement", "harness"], [])
+
+
+def test_default_branch_runs_the_whole_gate() -> None:
+    github = yaml.safe_load((EXAMPLES / "github-actions.yml").read_text())
+    gitlab = yaml.safe_load((EXAMPLES / "gitlab-ci.yml").read_text())
+    command = "rmqha verify --fail-on-new --reports=gate"
+
+    assert github["jobs"]["gate"]["needs"] == "images"
+    assert {"run": command} in github["jobs"]["gate"]["steps"]
+    assert gitlab["gate"]["rules"][0]["if"] == "$CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH"
+    assert gitlab["gate"]["script"] == [command]
+    assert "RMQ_AFFECTED" not in github["env"] | gitlab["variables"]
 
 
 def test_gitlab_gives_every_commit_of_the_default_branch_a_report_to_compare_with(tmp_path: Path) -> None:

@@ -103,7 +103,7 @@ class GitHubRun:
         for instance, matrix_values in instances.items():
             if not only or instance in only:
                 results |= self._run_job(self._runner.start_job(instance), definition, values | matrix_values)
-        has_failed = any(self._runner.jobs[instance].exit_code for instance in instances)
+        has_failed = any(self._runner.exit_codes.get(instance) for instance in instances)
         results["result"] = "failure" if has_failed else "success"
 
     def _build_values(self, needs: Collection[str]) -> dict[str, str]:

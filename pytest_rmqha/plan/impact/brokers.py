@@ -36,7 +36,7 @@ def compare_broker(old: Sequence[ConfigFile], new: Sequence[ConfigFile]) -> set[
 def list_parsed_files(broker: Sequence[ConfigFile]) -> list[ConfigFile]:
     """Return the files of which ``compare_broker`` sees every setting. Erlang terms and shell code can hold more."""
     settings = read_settings(broker)
-    doubtful = {problem.file for problem in (*settings.unparsed, *settings.malformed)}
+    doubtful = {problem.file for problem in settings.unparsed} | {line.file for line in settings.malformed}
     in_conf_syntax = [file for file in settings.files if file.name.endswith(".conf") and "env.conf" not in file.name]
     parsed = [file for file in in_conf_syntax if file not in doubtful]
     if read_enabled_plugins(broker):

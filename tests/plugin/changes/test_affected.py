@@ -37,6 +37,7 @@ affected.suites_folder = Path.cwd  # as if they were shipped
 {OWN_SCENARIOS}"""
 AGREEMENT = """
 known_failures:
+  - made_for: {brokers: 3}
   - cause: V4
     owner: ops
     reason: planned

@@ -9,7 +9,7 @@ from datetime import date
 from itertools import product
 from typing import NamedTuple
 
-from pytest_rmqha.agreement.stack_size import count_stack, follow_management_port
+from pytest_rmqha.agreement.stack_size import count_stack, follow_moved_ports
 from pytest_rmqha.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.base.text.short_paths import shorten_paths
 from pytest_rmqha.deployment.configuration import Configuration
@@ -65,7 +65,7 @@ def build_baseline(
     return Baseline(
         day=day.isoformat(),
         entries=terms.known_failures,
-        made_for=follow_management_port(terms.made_for, files),
+        made_for=follow_moved_ports(terms.made_for, files),
         deviations=tuple(map(_to_entry, terms.deviations)),
         defects=tuple(dict.fromkeys(_count_hosts(occurrences, files))),
         size=count_stack(files, balancers),

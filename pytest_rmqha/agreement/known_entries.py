@@ -265,6 +265,7 @@ class LossEntry(Section):
     """Something that a change is meant to take from the clients of the deployed files."""
 
     loss: Text = Field(description="the loss, exactly as the answer names it")
+    closed_port: Count | None = Field(None, description="a port of the balancers that made_for no longer demands")
     expires: Day = Field(description=TERMS["expires"])
 
 

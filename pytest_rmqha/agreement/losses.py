@@ -6,7 +6,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import date, timedelta
 
+from pytest_rmqha.agreement.stack_size import BALANCERS_WITH_PORT, SERVERS_BEHIND_PORT
 from pytest_rmqha.agreement.terms import AgreementTerms
+from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.loss import ON_BROKER, Loss
 
 CONFIRMATION_LIFETIME = timedelta(days=30)
@@ -28,8 +30,22 @@ def confirm_losses(losses: Iterable[Loss], terms: AgreementTerms, day: date) -> 
 def list_unused_confirmations(losses: Sequence[Loss], terms: AgreementTerms) -> tuple[str, ...]:
     """Return the subjects that the agreement confirms, although the change has no such loss.
 
-    The files cannot tell that of a loss that only the broker shows.
+    The files cannot tell that of a loss that only the broker shows. One that closes a port is needed for as long as
+    ``made_for`` counts that port.
     """
-    subjects = {loss.subject for loss in losses}
-    unused = [subject for subject in terms.confirmed_losses if subject not in subjects]
+    needed = {loss.subject for loss in losses}
+    for subject, port in terms.closed_ports.items():
+        if BALANCERS_WITH_PORT.format(port) in terms.made_for:
+            needed.add(subject)
+    unused = [subject for subject in terms.confirmed_losses if subject not in needed]
     return tuple(subject for subject in unused if not subject.startswith(ON_BROKER))
+
+
+def omit_closed_ports(baseline: Baseline, losses: Sequence[Loss], terms: AgreementTerms) -> dict[str, int]:
+    """Return ``made_for`` without the ports that are gone, if a loss reports or confirms that."""
+    ports = {*terms.closed_ports.values(), *(loss.closed_port for loss in losses if loss.closed_port)}
+    omitted = set()
+    for port in ports:
+        if BALANCERS_WITH_PORT.format(port) not in baseline.size:
+            omitted |= {BALANCERS_WITH_PORT.format(port), SERVERS_BEHIND_PORT.format(port)}
+    return {name: count for name, count in baseline.made_for.items() if name not in omitted}

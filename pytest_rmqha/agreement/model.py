@@ -84,6 +84,7 @@ class AgreementFile(Section):
         bound_routes = set()
         confirmations = {}
         confirmed_losses: dict[str, date] = {}
+        closed_ports = {}
         for entry in self.known_failures:
             if isinstance(entry, SizeEntry):
                 made_for = entry.made_for
@@ -93,6 +94,8 @@ class AgreementFile(Section):
                 confirmations.update(dict.fromkeys(entry.confirmed, entry.owner))
             elif isinstance(entry, LossEntry):
                 confirmed_losses[entry.loss] = max(entry.expires, confirmed_losses.get(entry.loss, date.min))
+                if entry.closed_port:
+                    closed_ports[entry.loss] = entry.closed_port
 
         deviations = [entry.to_deviation() for entry in self.deviations if isinstance(entry, DeviationEntry)]
         defects = [entry.to_accepted_defect() for entry in self.deviations if isinstance(entry, DefectEntry)]
@@ -108,6 +111,7 @@ class AgreementFile(Section):
             bound_routes=frozenset(bound_routes),
             confirmations=confirmations,
             confirmed_losses=confirmed_losses,
+            closed_ports=closed_ports,
             accepted_defects=tuple(defects),
         )
 

@@ -9,12 +9,13 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.facts.broker_routes import list_proxy_routes
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.formats.rabbitmq.listeners import management_ports
-from pytest_rmqha.model.client_protocols import ClientProtocol
+from pytest_rmqha.formats.rabbitmq.plugin_listeners import find_prometheus_port
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.whole_deployment import is_users_file
 
 OTHER_BROKER_FILES = ("enabled_plugins", "rabbitmq-env.conf")
 USUAL_MANAGEMENT_PORTS = (15672, 15671)
+USUAL_PROMETHEUS_PORTS = (15692, 15691)
 BALANCERS_WITH_PORT = "balancers with port {}"
 SERVERS_BEHIND_PORT = "servers behind port {}"
 
@@ -35,23 +36,28 @@ def count_stack(files: Configuration, balancers: Sequence[Context]) -> dict[str,
     return {name: count for name, count in counts.items() if count}
 
 
-def follow_management_port(made_for: Mapping[str, int], files: Configuration) -> dict[str, int]:
-    """Return the recorded counts, with those of the management UI under its new port if it has moved.
+def follow_moved_ports(made_for: Mapping[str, int], files: Configuration) -> dict[str, int]:
+    """Return the recorded counts, with those of the management UI and of Prometheus under their new ports.
 
-    The list does not say what a port served, so the UI is recognised by the port that the brokers use for it. No other
+    The list does not say what a port served, so each is recognised by the port that the brokers use for it. No other
     port is followed, because the applications that connect to it would have to move too.
     """
     routes = [route for route in list_proxy_routes(files.topology, files.members) if route.servers]
     served_ports = {route.route.port for route in routes}
-    ui_ports = {route.route.port for route in routes if route.kind and route.kind.protocol is ClientProtocol.MANAGEMENT}
-    new_ports = sorted(port for port in ui_ports if BALANCERS_WITH_PORT.format(port) not in made_for)
-    former_ui_ports = {*USUAL_MANAGEMENT_PORTS, *management_ports(files.brokers.values())} - served_ports
-    old_ports = sorted(port for port in former_ui_ports if BALANCERS_WITH_PORT.format(port) in made_for)
+    brokers = files.brokers.values()
+    ui_ports = {*USUAL_MANAGEMENT_PORTS, *management_ports(brokers)}
+    prometheus_ports = {*USUAL_PROMETHEUS_PORTS, *map(find_prometheus_port, brokers)}
 
     new_names = {}
-    for old_port, new_port in zip(old_ports, new_ports, strict=False):
-        for name in (BALANCERS_WITH_PORT, SERVERS_BEHIND_PORT):
-            new_names[name.format(old_port)] = name.format(new_port)
+    for ports in (ui_ports, prometheus_ports):
+        fronts = {
+            route.route.port for route in routes if any(server.port in ports for server in route.servers.values())
+        }
+        new_ports = sorted(port for port in fronts if BALANCERS_WITH_PORT.format(port) not in made_for)
+        old_ports = sorted(port for port in ports - served_ports if BALANCERS_WITH_PORT.format(port) in made_for)
+        for old_port, new_port in zip(old_ports, new_ports, strict=False):
+            for name in (BALANCERS_WITH_PORT, SERVERS_BEHIND_PORT):
+                new_names[name.format(old_port)] = name.format(new_port)
     return {new_names.get(name, name): count for name, count in made_for.items()}
 
 

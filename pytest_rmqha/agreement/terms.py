@@ -77,6 +77,8 @@ class AgreementTerms:
     """Who has confirmed each assumption, by its name."""
     confirmed_losses: Mapping[str, date] = field(default_factory=dict)
     """The last day on which each loss is confirmed, by its subject."""
+    closed_ports: Mapping[str, int] = field(default_factory=dict)
+    """The balancers' ports that those losses close. They do not expire, because a port stays closed."""
     accepted_defects: tuple[AcceptedDefect, ...] = ()
 
     def accept_defect(self, cause: str, subject: str, day: date) -> Acceptance:

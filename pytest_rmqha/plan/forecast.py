@@ -8,6 +8,7 @@ from functools import cached_property
 
 from pytest_rmqha.agreement.baseline import build_baseline
 from pytest_rmqha.agreement.harms import draft_deviations, is_known_loss, mark_accepted
+from pytest_rmqha.agreement.losses import omit_closed_ports
 from pytest_rmqha.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.agreement.stream_loss import list_unaccepted_streams, omit_accepted_streams
 from pytest_rmqha.backends.choice import get_backend, is_disposable
@@ -127,7 +128,12 @@ class Forecast:
         )
         has_base = inputs.settings.config_base is not None
         new_assumptions = deployed.list_new_assumptions() if has_base else inputs.unconfirmed_inventions
-        return replace(baseline, queue_changes=deployed.list_queue_changes(), new_assumptions=new_assumptions)
+        return replace(
+            baseline,
+            made_for=omit_closed_ports(baseline, deployed.losses, inputs.agreement),
+            queue_changes=deployed.list_queue_changes(),
+            new_assumptions=new_assumptions,
+        )
 
     @cached_property
     def comparison(self) -> list[ComparedFailure]:

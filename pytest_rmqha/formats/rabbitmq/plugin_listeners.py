@@ -11,6 +11,7 @@ from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, BrokerS
 from pytest_rmqha.formats.rabbitmq.listeners import read_listeners
 from pytest_rmqha.model.client_protocols import KINDS_BY_USUAL_PORT, ClientProtocol, ListenerKind
 
+PROMETHEUS_PORT = 15692
 LISTENER_KEY = re.compile(
     r"(?:rabbitmq_)?(?P<plugin>mqtt|stomp|stream|web_mqtt|web_stomp)\."
     r"(?:listeners\.)?(?P<transport>tcp|ssl)"
@@ -38,6 +39,11 @@ def list_messaging_ports(brokers: Iterable[Sequence[ConfigFile]]) -> set[int]:
     for files in brokers:
         kinds.update(read_plugin_listeners(files))
     return {port for port, kind in kinds.items() if kind.protocol is not ClientProtocol.MANAGEMENT}
+
+
+def find_prometheus_port(files: Sequence[ConfigFile]) -> int:
+    port = read_settings(files).get_value("prometheus.tcp.port") or ""
+    return int(port) if port.isdecimal() else PROMETHEUS_PORT
 
 
 def find_plugin_setting(settings: BrokerSettings, protocol: ClientProtocol, name: str) -> BrokerSetting | None:

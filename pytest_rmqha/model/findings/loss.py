@@ -48,6 +48,8 @@ class Loss:
     """The deployed line that grants it. There is none if a default does."""
     after: QuotedLine | None = None
     """The new line that takes it away. There is none if the deployed line was only removed."""
+    closed_port: int | None = None
+    """The balancers' port that closes. The agreement's ``made_for`` then need not find it any more."""
     needs_confirmation: bool = True
     """False if it is only listed, as a statistics port that moves is."""
     is_certain: bool = True
@@ -68,4 +70,6 @@ def select_failing(losses: Iterable[Loss]) -> list[Loss]:
 
 def format_confirmation(loss: Loss) -> str:
     """Return the line of ``known_failures`` that confirms the loss. A JSON string is valid YAML."""
-    return f"  - {{{LOSS}: {json.dumps(loss.subject, ensure_ascii=False)}, expires: {loss.expires}}}"
+    subject = json.dumps(loss.subject, ensure_ascii=False)
+    port = f" closed_port: {loss.closed_port}," if loss.closed_port else ""
+    return f"  - {{{LOSS}: {subject},{port} expires: {loss.expires}}}"

@@ -157,3 +157,29 @@ def test_loss_that_only_the_broker_shows_needs_its_own_line(rmqha, propose, tmp_
     assert confirmed.code == SAFE, confirmed.text
     assert "delete their lines" not in unwrap(confirmed)
     assert rmqha(CHANGE, **show_on_broker("key b")).code == UNSAFE
+
+
+@pytest.mark.slow
+def test_one_line_closes_a_port_that_the_list_was_made_for(rmqha, tmp_path):
+    slow_check = (HAPROXY, "inter 1s", "inter 60s")  # only a draft with a known failure records the ports
+    metrics = "listen metrics\n    bind :{}\n    server mq1 mq1:15692\n"
+    second_port = (HAPROXY, "bind :5672", "bind :5672\n    bind :5673")
+    write_pair(tmp_path / "deployed", [slow_check, second_port, (HAPROXY, "", metrics.format(15692))])
+    draft = read_json(rmqha(["verify", "deployed", "--plan", "--fail-on-new", "--json"]))["draft"]
+    assert "balancers with port 5673: 2" in draft
+    (tmp_path / "agreement.yaml").write_text(draft.replace("TODO", "ops"))
+
+    changes = [slow_check, (HAPROXY, "", metrics.format(9419))]
+    write_pair(tmp_path / "config", changes)
+    first = rmqha(PLAN)
+    assert HEADLINE in first.text
+    assert "needs no confirmation: On every balancer, port 15692 closes." in unwrap(first)
+    follow_advice(tmp_path / "agreement.yaml", first.text)
+    assert rmqha(PLAN).code == SAFE
+
+    # Neither the default branch nor the next pull request misses the port.
+    assert rmqha([*RUN, "--plan"]).code == SAFE
+    write_pair(tmp_path / "deployed", changes)
+    later = rmqha(PLAN)
+    assert later.code == SAFE
+    assert "delete their lines" not in unwrap(later)

@@ -8,14 +8,12 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.config_file import get_member
 from pytest_rmqha.formats.haproxy.binds import read_binds
 from pytest_rmqha.formats.nginx.nginx_routes import read_nginx_routes
-from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK, management_ports
+from pytest_rmqha.formats.rabbitmq.plugin_listeners import find_prometheus_port
 from pytest_rmqha.model.findings.loss import Loss, QuotedLine
 from pytest_rmqha.rules.changes.connections.entrances import list_proxy_entrances, map_listeners, quote_own_line
 from pytest_rmqha.rules.changes.connections.hosts import compare_brokers, compare_proxies
 from pytest_rmqha.rules.changes.revision import Revision
-
-PROMETHEUS_PORT = "15692"
 
 
 def find_closed_other_ports(deployed: Revision, tested: Revision) -> Iterator[Loss]:
@@ -52,8 +50,7 @@ def _map_proxy_ports(files: Configuration, service: str) -> dict[int, QuotedLine
 def _name_broker_ports(files: Configuration, service: str) -> list[str]:
     member = files.members[service]
     names = [f"the management port {port}" for port in management_ports([member])]
-    prometheus_port = read_settings(member).get_value("prometheus.tcp.port") or PROMETHEUS_PORT
-    return [*names, f"the Prometheus port {prometheus_port}"]
+    return [*names, f"the Prometheus port {find_prometheus_port(member)}"]
 
 
 def _describe(name: str, line: QuotedLine | None) -> Loss:

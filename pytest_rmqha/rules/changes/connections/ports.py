@@ -58,7 +58,9 @@ def find_closed_proxy_ports(deployed: Revision, tested: Revision) -> Iterator[Lo
                 place = f"port {entrance.port} of {address}" if address else f"port {entrance.port}"
                 loss = _compare_entrance(entrance, place, _select_reachable(successors, address))
                 if loss and address not in lost_vips:
-                    yield replace(loss, after=loss.after or _find_moved_line(entrance, remaining, deployed.files, old))
+                    after = loss.after or _find_moved_line(entrance, remaining, deployed.files, old)
+                    is_port_gone = all(other.port != entrance.port for other in remaining)
+                    yield replace(loss, after=after, closed_port=entrance.port if is_port_gone else None)
 
         local_ports = {entrance.port for entrance in (*remaining, *list_local_entrances(tested.files, new))}
         for entrance in list_local_entrances(deployed.files, old):

@@ -1,6 +1,7 @@
 """``rmqha fix`` from its arguments to its patches. A function that writes a manifest stands in for each run."""
 
 import json
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -361,3 +362,26 @@ def test_next_steps_name_an_exported_folder_as_the_user_did(tmp_path, monkeypatc
     main(["fix", *naming, "--version", "3.12"])
 
     assert f"  rmqha verify {' '.join(naming)} --version" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_pull_request_of_the_patch_passes_with_its_confirmations(tmp_path, monkeypatch, script_runs, capsys):
+    monkeypatch.chdir(tmp_path)
+    folder = copy_example(TYPICAL_PAIR, tmp_path)
+    with (folder / "rabbitmq.conf").open("a") as settings:
+        settings.write("heartbeat = 580\n")
+    shutil.copytree(folder, "deployed")
+    script_runs(lambda text: {"G9": "rabbitmq.heartbeat-slow"} if "heartbeat = 580" in text else {})
+    main(["fix", "stack", "--write", "--json"])
+    confirmations = json.loads(capsys.readouterr().out)["confirmations"]
+
+    def plan(*options):
+        command = [sys.executable, "-m", "pytest_rmqha.cli", "verify", "stack", "--plan", "--fail-on-new", "--json"]
+        return json.loads(subprocess.run([*command, *options], check=False, capture_output=True).stdout)
+
+    known = plan()["draft"] or "known_failures:\n"
+    Path("agreement.yaml").write_text((known + "\n".join(confirmations)).replace("TODO", "ops"))
+    change = plan("--agreement=agreement.yaml", "--config-base=deployed")
+    assert change["exit_code"] == 0
+    assert [loss["subject"] for loss in change["losses"]] == ["heartbeat: 580 s -> 20 s, on every broker"]
+    assert any(assumption["confirmed_by"] for assumption in change["new_assumptions"])

@@ -44,6 +44,8 @@ class EventKind(StrEnum):
     """A balancer has taken or released a VIP."""
     BACKEND = "backend"
     """HAProxy has changed the state of a server."""
+    CHECK = "check"
+    """keepalived has logged a new result of a ``vrrp_script``."""
     CLIENT = "client"
     WAIT_BEGIN = "wait.begin"
     WAIT_END = "wait.end"

@@ -76,7 +76,13 @@ def lease(
     stack.leases += 1
     vhost = VHOST_PREFIX + PUNCTUATION.sub("-", name)[:MAX_NAME_IN_VHOST]
     _prepare(stack, name, vhost)
-    started = stack.timeline.add(EventKind.SCENARIO_BEGIN, name, single_copies=find_single_copies(stack)).at
+    started = stack.timeline.add(
+        EventKind.SCENARIO_BEGIN,
+        name,
+        single_copies=find_single_copies(stack),
+        vip=stack.topology.vip or "",
+        brokers={broker.service: broker.address for broker in stack.topology.brokers},
+    ).at
     stage = Stage(
         name=name,
         stack=stack,

@@ -35,6 +35,7 @@ def to_check(verdict: Verdict) -> Check:
         blames_machine=verdict.blames_machine,
         excused_value=_to_number(verdict.excused_value),
         is_worst_case=verdict.is_worst_case,
+        symptoms=tuple(map(str, verdict.symptoms)),
     )
 
 

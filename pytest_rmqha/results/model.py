@@ -22,6 +22,7 @@ from pytest_rmqha.importers.describe import Description
 from pytest_rmqha.model.change_selection import ChangeSelection
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.leads import Lead
+from pytest_rmqha.model.findings.links import BrokenLink
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.severity import Severity
@@ -133,6 +134,10 @@ class Check:
     """Whether ``value`` is computed for the worst moment of a fault, and not measured."""
     is_lower_limit: bool = False
     """Whether ``value`` is a wait that a repair ended before the stack's timers had run out."""
+    symptoms: tuple[str, ...] = ()
+    """The symptoms that were diagnosed."""
+    broken_link: BrokenLink | None = None
+    """The link that failed to absorb the fault, or None if the failure concerns no link."""
 
     @property
     def name(self) -> str:
@@ -195,6 +200,10 @@ class Error:
     """The kind of failure, if known failures must tell it from the others of its ``check``."""
     further_subjects: tuple[str, ...] = ()
     """The same for each of ``further_errors``."""
+    symptoms: tuple[str, ...] = ()
+    """The symptoms that were diagnosed."""
+    broken_link: BrokenLink | None = None
+    """The link that failed to absorb the fault, or None if the failure concerns no link."""
 
     @property
     def summary(self) -> str:
@@ -456,6 +465,7 @@ class RunProblem:
     """Whether the run cut that wait short."""
     is_worst_case: bool = False
     """Whether the check has failed for a time that was computed for the worst moment of a fault, and not measured."""
+    broken_link: BrokenLink | None = None
 
     @property
     def is_undecided_part(self) -> bool:

@@ -152,6 +152,8 @@ def _report_loss(
         rule = find_replication_rule(queue, stage.stack.series)
         if rule == UNMIRRORED_QUEUE and not has_survivors:
             rule = ""
+        if queue.type == "quorum" and not rule:  # its declaration is sound
+            continue
         advice = FIND_SETTING if queue.type == "quorum" else REMEDY
         if queue in unsynced:
             rule = UNSYNCED_STREAM

@@ -5,6 +5,7 @@ import pytest
 from pytest_rmqha.testing import (
     COLD_START,
     Cluster,
+    EventKind,
     Symptom,
     build_checkers,
     check,
@@ -85,6 +86,8 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
         wait = watch_waiting(first, started_at, rmq_stage.series)
         if wait.waited:
             note_held(rmq_stage, wait.lasted)
+        if wait.has_stopped_waiting:  # the check below is not reached if the cluster then fails to recover
+            rmq_stage.timeline.add(EventKind.NOTE, first.service, "did not wait for its peers", stopped_waiting=True)
 
         started_at = start_timed(*last)
         solo_start = watch_last_stopped(last[0], started_at, rmq_stage.series)

@@ -8,5 +8,5 @@ from pytest_rmqha.formats.config_file import BALANCER_TARGETS, BROKER_TARGETS, C
 
 
 def make_config_file(name: str, text: str) -> ConfigFile:
-    target = {**BROKER_TARGETS, **BALANCER_TARGETS}[name]
+    target = {**BROKER_TARGETS, **BALANCER_TARGETS}.get(name, f"/etc/keepalived/{name}")
     return ConfigFile(name, Path("/mine") / name, target, text.encode(), 0o644, folder=Path("/"))

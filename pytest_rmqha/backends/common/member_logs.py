@@ -1,4 +1,4 @@
-"""Reads the members' logs for unexpected lines, lost peers and leader changes."""
+"""Reads the members' logs for unexpected lines, lost peers, leader changes and the results of checks."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from pytest_rmqha.checkers.audit.logs import BrokerBugs, find_known_bugs, find_u
 from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.stack.readiness import SCRIPT_RESULT
 
 WHOLE_SECONDS_LENGTH = len("2026-01-31T23:59:59")
 AFTER_EVERY_TIME_STAMP = "9"  # time stamps are compared as text
@@ -64,13 +65,13 @@ class MemberLogs:
     def unexplained(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
         """Return a message for each member that has logged unexpected lines, after the error of a broker that crashed.
 
-        The brokers' logs are kept in ``audited``, for a following ``record_changes`` with the same ``since``.
+        The logs are kept in ``audited``, for a following ``record_changes`` with the same ``since``.
         """
         brokers = [broker.service for broker in self.topology.brokers]
         balancers = [balancer.service for balancer in self.topology.balancers]
         logs = self._read(brokers + balancers, since)
         self.audited.clear()
-        self.audited[since] = {service: logs[service] for service in brokers}
+        self.audited[since] = logs
 
         messages = []
         for service, log in logs.items():
@@ -88,12 +89,15 @@ class MemberLogs:
         return tuple(BrokerBugs(service, bugs) for service, bugs in known_bugs.items() if bugs)
 
     def record_changes(self, since: float, vhost: str) -> None:
-        """Add the peer changes, and the leader changes in ``vhost``, from the brokers' logs to the timeline."""
+        """Add the peer changes, the leader changes in ``vhost`` and the results of checks to the timeline."""
+        balancers = [balancer.service for balancer in self.topology.balancers] if self.topology.vip else []
+        brokers = [broker.service for broker in self.topology.brokers]
         leaders: list[LeaderChange] = []
-        logs = self.audited.pop(since, None)
-        if not logs:
-            logs = self._read([broker.service for broker in self.topology.brokers], since)
-        for service, log in logs.items():
+        logs = self.audited.pop(since, None) or self._read(brokers + balancers, since)
+        for service in balancers:
+            self._record_checks(service, logs[service])
+        for service in brokers:
+            log = logs[service]
             for at, peer, state in peer_changes(log):
                 self.timeline.add(
                     EventKind.PEER, f"{service}/{peer}", state, self.engine.clock.from_utc(at), state=state
@@ -101,6 +105,15 @@ class MemberLogs:
             leaders += leader_changes(log)
         for change in deduplicate_changes(leaders, vhost):
             self.timeline.add(EventKind.LEADER, change.queue, change.node, self.engine.clock.from_utc(change.at))
+
+    def _record_checks(self, balancer: str, log: str) -> None:
+        for line in log.splitlines():
+            result = SCRIPT_RESULT.search(line)
+            stamp = TIME_STAMP.match(line)
+            if result and stamp:
+                at = self.engine.clock.from_utc(_parse_time(stamp))
+                text = line[result.start() :].strip()
+                self.timeline.add(EventKind.CHECK, balancer, text, at, name=result[1], passed=result[2] == "succeeded")
 
     def _read(self, services: Sequence[str], start: float, end: float | None = None) -> Mapping[str, str]:
         """Return the log of each service. They are read in parallel, since every experiment waits for them."""

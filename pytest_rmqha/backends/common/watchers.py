@@ -103,13 +103,14 @@ def _read_backend_states(balancer: Balancer) -> Mapping[str, str]:
 
 
 def _describe_backend_state(balancer: Balancer, subject: str, state: str) -> Mapping[str, str]:
-    """Return why a server is DOWN, without a further request."""
-    if state != "DOWN" or not isinstance(balancer.page, KeepsLastReading):
+    """Return a server's address, and why it is DOWN, without a further request."""
+    if state not in ("UP", "DOWN") or not isinstance(balancer.page, KeepsLastReading):
         return {}
     try:
-        return balancer.page.last_reading.describe_check(subject.removeprefix(f"{balancer}/"))
+        check = balancer.page.last_reading.describe_check(subject.removeprefix(f"{balancer}/"))
     except (ToolFailed, KeyError):
         return {}
+    return check if state == "DOWN" else {"address": check["address"]}
 
 
 def _read_vip_state(vip: Vip, balancer: Balancer) -> Mapping[str, str]:

@@ -217,6 +217,7 @@ def _describe_cause(manifest: Manifest, cause: Cause) -> Document:
         "title": text.title,
         "lines": cause.positions,
         "ids": cause.ids,
+        "links": [{"link": broken.link, **asdict(broken)} for broken in cause.broken_links],
         "seen": text.seen,
         "computed": text.computed,
         "state": text.state,

@@ -16,6 +16,7 @@ from pytest_rmqha.report.terminal.findings import format_briefly
 from pytest_rmqha.report.wording.selection import describe_selection
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.results.runs.estimates import minutes
+from pytest_rmqha.results.runs.saved_config import name_file
 
 MAX_LINES = 20
 """The changed lines that are shown for each file, without ``-v``."""
@@ -32,7 +33,7 @@ def format_deployed_changes(inputs: Inputs, selection: ChangeSelection | None = 
     selected = [describe_selection(ENGLISH, selection)] if selection else []
     if not changes:
         return [*(untested or [f"the copy's files are the same as in {base}"]), *selected]
-    files = "; ".join(dict.fromkeys(f"{change.name} of {', '.join(change.members)}" for change in changes))
+    files = "; ".join(dict.fromkeys(name_file(change.name, change.members) for change in changes))
     unreadable = [change.note for change in changes if change.name == EVERYTHING]
     order = "" if selection else ". The affected scenarios run first"
     return [f"changed in {base}: {files}{order}", *unreadable, *selected, *untested]
@@ -62,7 +63,7 @@ def format_new_config(inputs: Inputs, *, verbose: bool) -> list[str]:
 
 def _format_change(change: FileChange, *, verbose: bool) -> Iterator[str]:
     state = f"{change.what}; {change.note}" if change.note else change.what
-    yield f"  {change.name} of {', '.join(change.members)} ({state})"
+    yield f"  {name_file(change.name, change.members)} ({state})"
     excerpt = change.lines if verbose else change.lines[:MAX_LINES]
     for line in excerpt:
         yield f"    {truncate(clean(line), MAX_LINE_LENGTH)}"

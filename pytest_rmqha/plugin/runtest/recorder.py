@@ -74,7 +74,6 @@ class Phases:
     """Whether the test function ran within ``require_verdict``."""
     reported_verdict: Verdict | None = None
     """The verdict for which ``error`` was raised, if it says nothing else."""
-    error_symptoms: tuple[str, ...] = ()
     divergence: Divergence | None = None
     """It is found after the verdicts were recorded, when the logs of a failed test are searched."""
 
@@ -82,15 +81,8 @@ class Phases:
         if self.error is not None:
             return
         self.error = to_error(error)
-        if isinstance(error, DiagnosedError):
-            self.error_symptoms = tuple(error.symptoms)
         if isinstance(error, DiagnosedError) and error.verdicts and not error.known_defects:
             self.reported_verdict = error.verdicts[0]
-
-    def list_symptoms(self) -> list[tuple[str, ...]]:
-        """Return the symptoms of each failed check, and those of the error."""
-        of_checks = [verdict.symptoms for verdict in self.verdicts if verdict.outcome is Outcome.BROKEN]
-        return [*of_checks, self.error_symptoms]
 
     def describe_error(self) -> Error | None:
         """Return the error. A shared experiment may have raised it for a verdict that this test has not recorded."""
@@ -122,6 +114,7 @@ def to_error(error: BaseException) -> Error:
         further_locations=tuple(map(_get_locations, get_further_errors(error).values())),
         is_failed_recovery=error.is_failed_recovery,
         subject=error.subject,
+        symptoms=tuple(map(str, error.symptoms)),
         further_subjects=tuple(map(_get_subject, get_further_errors(error).values())),
     )
 
@@ -304,9 +297,9 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
     if record.outcome == FAILED and OBSERVED in item.stash:
         record = replace(record, observed=item.stash[OBSERVED].abnormal_state)
     if record.outcome == FAILED and record.kind == PROMISE:
-        from pytest_rmqha.plugin.runtest.leads import collect_leads  # slow to import, and only a failure needs it
+        from pytest_rmqha.plugin.runtest.leads import add_links_and_leads  # slow to import, and seldom needed
 
-        record = replace(record, leads=collect_leads(item, record, phases.list_symptoms()))
+        record = add_links_and_leads(item, record)
     faults = item.config.stash[RUN].facts.get("outages", {}).get(record.measured.experiment, ())
     return mark_test(record, mark_faults(faults, [record]))
 

@@ -15,6 +15,7 @@ from pytest_rmqha.results.compare.outcomes import NOT_RUN, Result
 from pytest_rmqha.results.compare.times import RULE
 from pytest_rmqha.results.model import ACCEPTED, FAILED, NO_RECOVERY, PASSED, UNDECIDED
 from pytest_rmqha.results.runs.identity import MAX_NAMED_FILES
+from pytest_rmqha.results.runs.saved_config import name_file
 from pytest_rmqha.scenarios.catalogue import DEMONSTRATION
 
 MAX_DIFF_LINES = 20
@@ -143,9 +144,8 @@ def _list_setup(comparison: Comparison) -> Iterator[str]:
 
 def _list_files(comparison: Comparison) -> Iterator[str]:
     for file in comparison.files:
-        members = ", ".join(file.members)
         description = file.note or file.what
-        yield f"{file.name} of {members}: {description}"
+        yield f"{name_file(file.name, file.members)}: {description}"
         for line in file.lines[:MAX_DIFF_LINES]:
             yield f"    {line}"
         if len(file.lines) > MAX_DIFF_LINES:

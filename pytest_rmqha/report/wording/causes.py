@@ -11,6 +11,7 @@ from pytest_rmqha.base.text.clauses import keep_first_clauses
 from pytest_rmqha.base.text.location import MAX_SHOWN
 from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.model.findings.leads import Lead
+from pytest_rmqha.model.findings.links import BrokenLink
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.releases.scenarios import describe_test
 from pytest_rmqha.report.locales.translator import Words
@@ -39,6 +40,8 @@ class CauseText:
     seen: list[str]
     state: list[str]
     fix: str
+    links: list[str] = field(default_factory=list)
+    """Where it broke."""
     leads: list[str] = field(default_factory=list)
     computed: list[str] = field(default_factory=list)
     """The failures for a time that follows from the timers, at the worst moment of a fault. No client has seen it."""
@@ -47,6 +50,7 @@ class CauseText:
     def rows(self) -> list[tuple[str, list[str]]]:
         """The key of each label that has texts, with those texts."""
         rows = {
+            "label_link": self.links,
             "label_seen": self.seen,
             "label_computed": self.computed,
             "label_state": self.state,
@@ -59,10 +63,12 @@ class CauseText:
 def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
     lines = _quote_lines(words, cause)
     omitted = len(lines) - MAX_SHOWN
+    title = _find_title(words, manifest, cause)
     return CauseText(
-        title=_find_title(words, manifest, cause),
+        title=title,
         lines=lines[:MAX_SHOWN],
         more_lines=words.count("n_more_lines", omitted) if omitted > 0 else "",
+        links=[_describe_link(words, broken, title) for broken in _select_links(cause)],
         seen=list(dict.fromkeys(_list_seen(words, manifest, _omit_worst_cases(cause)))),
         computed=list(dict.fromkeys(_list_computed(words, cause))),
         state=list(cause.observed),
@@ -85,13 +91,43 @@ def omit_folder(manifest: Manifest, message: str) -> str:
 
 
 def _describe_lead(words: Words, lead: Lead) -> str:
-    return words(f"lead_{lead.basis}", position=lead.position, text=lead.text, reference=lead.reference)
+    return words(f"lead_{lead.basis}", position=lead.position, text=lead.text, partner=lead.partner)
+
+
+def _select_links(cause: Cause) -> list[BrokenLink]:
+    """Return the links under which something happened to the clients. A mere risk has broken nothing yet."""
+    if all(problem.severity is Severity.RISK for problem in cause.own_evidence):
+        return []
+    return replace(cause, problems=tuple(cause.own_evidence)).broken_links
+
+
+def _describe_link(words: Words, broken: BrokenLink, title: str) -> str:
+    observation = _state_observation(words, broken)
+    if broken.link is None:
+        return observation
+    text = words(f"link_{broken.link}")
+    if observation != title:
+        text = words("broken_link", link=text, observation=observation)
+    if not broken.reason:
+        return text
+    program = "keepalived" if broken.failed_checks else "HAProxy"
+    return words("link_with_reason", text=text, program=program, reason=broken.reason)
+
+
+def _state_observation(words: Words, broken: BrokenLink) -> str:
+    if broken.seconds is None:
+        return words(f"broke_{broken.mode}")
+    hosts = words.format_list(broken.hosts, MAX_SHOWN)
+    return words(f"broke_{broken.mode}_for", hosts=hosts, subject=broken.subject, time=words.seconds(broken.seconds))
 
 
 def _find_title(words: Words, manifest: Manifest, cause: Cause) -> str:
     if cause.rule:
         title, _ = words.cause(cause.rule)
         return title
+    links = [broken for broken in cause.broken_links if broken.link]
+    if links and cause.kind is CauseKind.FAILURE:
+        return _state_observation(words, links[0])
     worst = cause.problems[0]
     promise = name_scenario(words, manifest, worst.ids[0], worst.nodeid) if worst.ids else ""
     if cause.breaks_promise:
@@ -147,12 +183,15 @@ def _quote_lines(words: Words, cause: Cause) -> list[QuotedLine]:
 
 def _omit_worst_cases(cause: Cause) -> Cause:
     """Return the cause with only the problems that were observed."""
+    return _keep_problems(cause, [problem for problem in cause.problems if not problem.is_worst_case])
+
+
+def _keep_problems(cause: Cause, kept: Sequence[RunProblem]) -> Cause:
     effects = []
     for effect in cause.effects:
-        if problems := tuple(problem for problem in effect.problems if not problem.is_worst_case):
+        if problems := tuple(problem for problem in effect.problems if problem in kept):
             effects.append(replace(effect, problems=problems))
-    observed = tuple(problem for problem in cause.problems if not problem.is_worst_case)
-    return replace(cause, problems=observed, effects=tuple(effects))
+    return replace(cause, problems=tuple(kept), effects=tuple(effects))
 
 
 def _list_computed(words: Words, cause: Cause) -> list[str]:
@@ -169,7 +208,10 @@ def _list_seen(words: Words, manifest: Manifest, cause: Cause) -> list[str]:
 
     if cause.problems[0].name == NO_DEFECT_IS_PROVEN:
         return [_add_ids(words, words("proven_by_files"), cause.ids)]
+    if not cause.own_evidence:
+        return [_add_ids(words, words("hidden_by_missing_down_mark"), cause.ids)]
     if cause.rule:
+        cause = _keep_problems(cause, cause.own_evidence)
         losses = [effect for effect in cause.effects if effect.lost]
         harms = [_describe_harm(words, manifest, effect) for effect in losses or [cause.clearest_effect]]
         return [_add_ids(words, words("semicolon").join(harms), cause.ids)]

@@ -33,7 +33,24 @@ def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manif
     If the manifest has no outages, they are read from the ledgers in the run's ``folder``.
     """
     is_legacy = data.get("format", 1) in legacy.FORMATS  # format 1 had no number
-    manifest = legacy.upgrade(data, folder) if is_legacy else Manifest.model_validate(data)
+    manifest = legacy.upgrade(data, folder) if is_legacy else Manifest.model_validate(_drop_former_leads(data))
     for step in STEPS:
         manifest = step(manifest)
     return repairs.mark_run(manifest)
+
+
+def _drop_former_leads(data: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Leave out the leads that were differences from the reference. They have no link, and mostly misled."""
+    kept = dict(data)
+    for key in ("scenarios", "displaced"):
+        if isinstance(data.get(key), list):
+            kept[key] = [_without_former_leads(record) for record in data[key]]
+    return kept
+
+
+def _without_former_leads(record: Any) -> Any:
+    if not isinstance(record, dict) or not isinstance(record.get("leads"), list):
+        return record
+    return record | {
+        "leads": [lead for lead in record["leads"] if not (isinstance(lead, dict) and "reference" in lead)]
+    }

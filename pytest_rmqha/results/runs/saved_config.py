@@ -57,3 +57,10 @@ def read_saved_text(folder: Path, member: str, name: str) -> str | None:
         return (folder / FOLDER / member / name).read_text(encoding="utf-8", errors="replace")
     except OSError:
         return None
+
+
+def name_file(name: str, members: Sequence[str]) -> str:
+    """Name a file with the members that have it. Imported definitions belong to none."""
+    if list(members) == [IMPORTED]:
+        return f"the imported {name}"
+    return f"{name} of {', '.join(members)}"

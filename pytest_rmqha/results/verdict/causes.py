@@ -3,10 +3,10 @@
 A finding belongs to the cause of its rule. Causes that break the same promise are one step, and are listed together,
 because one change alone may not repair it.
 
-A problem belongs to each cause that its diagnosis names, but a failed start has only one. An outage without a diagnosis
-joins the cause that explains the same fault. Other such problems share an item if they share their experiment or their
-first lead, and otherwise get one of their own, so none is dropped. If a check has failed for the queues of several
-causes, each cause has its share of them.
+A problem belongs to each cause that its diagnosis names at its broken link, but a failed start has only one. An outage
+without a diagnosis joins the cause that explains the same fault at the same link.
+Other such problems share an item if they share their experiment or their first lead, and otherwise get one of their
+own, so none is dropped. If a check has failed for the queues of several causes, each cause has its share.
 
 Causes only order the reports: no verdict depends on them.
 """
@@ -24,11 +24,13 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.finding import START, Finding, FindingKind, sort_worst_first
 from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN
 from pytest_rmqha.model.findings.leads import MAX_LEADS, Lead
+from pytest_rmqha.model.findings.links import BrokenLink, FailureMode, Link
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.known.entries import find_cause
 from pytest_rmqha.results.model import FAILED, WAIT_CHECKS, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
+from pytest_rmqha.rules.leads.rule_links import can_break, needs_down_mark
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
 
 
@@ -87,7 +89,7 @@ class Cause:
     observed: tuple[str, ...] = ()
     """Unless a rule fully explains it: the state of the stack at the failure, and what the hosts reported."""
     leads: tuple[Lead, ...] = ()
-    """If no remedy is known: the settings that are worth a look. Unlike ``locations``, they are not blamed."""
+    """If no remedy for a line is known: the lines that govern its links. They are not blamed."""
     partners: tuple[str, ...] = ()
     """The rules of the other causes in its ``step``."""
 
@@ -98,6 +100,23 @@ class Cause:
     @property
     def positions(self) -> list[str]:
         return list(dict.fromkeys(location.position for location in self.locations))
+
+    @property
+    def broken_links(self) -> list[BrokenLink]:
+        """The best observation of each link that has failed, or else the statement that the run cannot tell."""
+        observed = [problem.broken_link for problem in self.problems if problem.broken_link]
+        by_link: dict[Link, BrokenLink] = {}
+        for broken in observed:
+            if broken.link and (broken.link not in by_link or _adds_details(broken, by_link[broken.link])):
+                by_link[broken.link] = broken
+        return list(by_link.values()) or observed[:1]
+
+    @property
+    def own_evidence(self) -> list[RunProblem]:
+        """The problems that can show this defect. Sessions cannot outlast a DOWN mark that was never set."""
+        if not needs_down_mark(self.rule):
+            return list(self.problems)
+        return [problem for problem in self.problems if _get_mode(problem) is not FailureMode.PROXY_KEPT_BROKER]
 
     @property
     def claim(self) -> FindingKind | None:
@@ -137,6 +156,14 @@ class Cause:
     @property
     def breaks_promise(self) -> bool:
         return self.kind not in (CauseKind.UNDECIDED, CauseKind.DEMONSTRATION)
+
+
+def _adds_details(broken: BrokenLink, earlier: BrokenLink) -> bool:
+    return earlier.seconds is None and broken.seconds is not None
+
+
+def _get_mode(problem: RunProblem) -> FailureMode:
+    return problem.broken_link.mode if problem.broken_link else FailureMode.UNKNOWN
 
 
 class _Identity(NamedTuple):
@@ -194,6 +221,7 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem]) -> list[C
         unexplained = own_problems
         if identity.rule and not manifest.cluster:  # servers can have defects that their files do not show
             unexplained = [problem for problem in own_problems if _needs_observations(problem, records)]
+        is_advice_without_line = identity.kind is CauseKind.FAILURE and not locations_by_cause[identity]
         cause = Cause(
             kind=identity.kind,
             rule=identity.rule,
@@ -202,7 +230,7 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem]) -> list[C
             problems=tuple(own_problems),
             effects=tuple(_list_effects(own_problems, shares_by_cause.get(identity, {}), records, manifest)),
             observed=_list_observations(unexplained, records),
-            leads=_merge_leads(own_problems, records) if _takes_leads(identity) else (),
+            leads=_merge_leads(own_problems, records) if _takes_leads(identity) or is_advice_without_line else (),
         )
         causes.append(cause)
     return _join_steps(sorted(causes, key=_rank))
@@ -268,17 +296,18 @@ def _name_subjects(identity: _Identity, locations: Sequence[Location], manifest:
 def _join_consequences(
     attributions: Sequence[tuple[RunProblem, _Attribution]], records: Mapping[str, ScenarioRecord], manifest: Manifest
 ) -> Iterator[tuple[RunProblem, _Attribution]]:
-    """Give an outage that has no remedy to the worst cause that has one under the same fault."""
-    explanations: dict[str, _Identity] = {}
+    """Give an outage that has no remedy to the worst cause that has one under the same fault, at the same link."""
+    explanations: dict[tuple[str, Link | None], _Identity] = {}
     for problem, attribution in attributions:
         experiment = _name_experiment(problem, records)
         for identity in attribution:
             is_explanation = identity.kind in (CauseKind.RULE, CauseKind.FAILURE) and bool(identity.fix)
             if is_explanation and manifest.outages.get(experiment):
-                explanations.setdefault(experiment, identity)
+                explanations.setdefault((experiment, _get_mode(problem).link), identity)
+                explanations.setdefault((experiment, None), identity)
 
     for problem, attribution in attributions:
-        explanation = explanations.get(_name_experiment(problem, records))
+        explanation = explanations.get((_name_experiment(problem, records), _get_mode(problem).link))
         is_unexplained = all(identity.kind is CauseKind.FAILURE and not identity.fix for identity in attribution)
         if explanation and is_unexplained and problem.severity is Severity.OUTAGE:
             yield problem, {explanation: []}
@@ -308,7 +337,8 @@ def _join_by_first_lead(
 
 def _get_leads(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> tuple[Lead, ...]:
     record = records.get(problem.nodeid)
-    return record.leads if record else ()
+    leads = record.leads if record else ()
+    return tuple(lead for lead in leads if lead.link is _get_mode(problem).link)
 
 
 def _merge_leads(problems: Sequence[RunProblem], records: Mapping[str, ScenarioRecord]) -> tuple[Lead, ...]:
@@ -335,9 +365,12 @@ def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> _A
         return {_Identity(kind, fix=problem.fix or " ".join(fixes), detail=reason): list(problem.locations)}
 
     own_item = _Identity(kind, fix=problem.fix, detail="" if problem.fix else _name_experiment(problem, records))
+    link = _get_mode(problem).link if kind is CauseKind.FAILURE else None
     causes: _Attribution = {}
     for location in problem.locations:
         rule = RULES_BY_ID.get(location.rule)
+        if link and _is_of_other_link(location, link):
+            continue
         if rule and kind is not CauseKind.REFUSAL:
             identity = _Identity(CauseKind.RULE, rule=rule.cause, fix=rule.fix)
         elif location.fix and not problem.fix:
@@ -348,6 +381,13 @@ def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> _A
     if kind is CauseKind.NO_START and len(causes) > 1:  # one failure, with several suspects
         return {_Identity(kind, fix=next(iter(causes)).fix): list(problem.locations)}
     return causes or {own_item: []}
+
+
+def _is_of_other_link(location: Location, link: Link) -> bool:
+    if rule := RULES_BY_ID.get(location.rule):
+        return not can_break(rule, link)
+    is_in_definitions = bool(location.subject)
+    return is_in_definitions and link not in (Link.LEADER, Link.DISK)
 
 
 def _find_first_error(problem: RunProblem, record: ScenarioRecord | None) -> str:

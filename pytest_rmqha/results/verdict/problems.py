@@ -62,6 +62,7 @@ def _to_problem(rated: RatedProblem) -> RunProblem:
         findings=reported.findings,
         fix=reported.fix if isinstance(reported, Check) else "",
         risks_loss=rated.risks_loss,
+        broken_link=reported.broken_link,
     )
     if isinstance(reported, Check) and reported.outcome == FAILED:
         return _add_harm(problem, reported)

@@ -1,1 +1,1 @@
-"""Finds the leads of a failure that no rule explains: the settings in which a stack differs from the reference."""
+"""Finds the lines that govern a broken link, for a failure that no rule explains."""

@@ -1,118 +1,186 @@
-"""Compares the settings of two stacks, and ranks the differences by how likely they are to explain a failure.
-
-A difference scores by how unusual it is, times how closely it is related to the failure's symptoms. The weights are
-estimates that only order the leads: no verdict, edit or known failure depends on them.
-"""
+"""Orders the lines that govern a broken link. No verdict, edit or known failure depends on them."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.formats.config_file import ConfigFile, get_member
 from pytest_rmqha.model.findings.leads import MAX_LEADS, Lead, LeadBasis
-from pytest_rmqha.rules.leads.settings import ComparedSetting, Scope
-from pytest_rmqha.rules.leads.topics import TOPICS, Topic
-from pytest_rmqha.rules.leads.vocabulary import USUAL, Component
+from pytest_rmqha.model.findings.links import BrokenLink, FailureMode, Link
+from pytest_rmqha.rules.leads.governing import COMPONENTS, GOVERNORS, Governor
+from pytest_rmqha.rules.leads.settings import ComparedSetting, Scope, list_settings
+from pytest_rmqha.rules.leads.trails import Stop, follow_address, follow_checks
+from pytest_rmqha.rules.leads.vocabulary import IRRELEVANT, Component
+from pytest_rmqha.rules.text.differences import compare
 
 MAX_QUOTE = 120
-# How unusual a difference is.
-UNKNOWN_SETTING = 4.0
-OTHER_VALUE = 3.0
-OTHER_USUAL_VALUE = 2.0
-USUAL_SETTING = 1.0
-MISSING_SETTING = 1.0
-
-NAMED_IN_MESSAGE = 4.0
-"""The factor for a setting whose key is in the failure's own message, as in the error of a broker that crashed."""
 MIN_NAMED_KEY = 10
 """A shorter key, such as "timeout", is in many messages by chance."""
-MIN_SHARE_OF_BEST = 0.15
-"""A difference that scores less than this share of the best one would only fill the list."""
-
-_COMPARED_SCOPES: Mapping[Scope, tuple[Scope, ...]] = {
-    Scope.PROGRAM: (Scope.PROGRAM,),
-    Scope.DEFAULTS: (Scope.DEFAULTS, Scope.AMQP),
-    Scope.AMQP: (Scope.DEFAULTS, Scope.AMQP),
-    Scope.OTHER_PROXY: (Scope.DEFAULTS, Scope.OTHER_PROXY),
-}
-"""For each scope, those in which the other stack's setting does the same job."""
 
 
 @dataclass(frozen=True)
-class FailureSigns:
-    """The symptoms of each check that has failed, and all that the checks and the hosts have reported."""
+class StackFiles:
+    """The files in which to look. ``projects`` are the Compose files of the brokers."""
 
-    symptoms_of_checks: Sequence[Sequence[str]]
-    text: str = ""
+    members: Mapping[str, Sequence[ConfigFile]]
+    definitions: Sequence[ConfigFile] = ()
+    projects: Sequence[ConfigFile] = ()
 
+    @classmethod
+    def of(cls, files: Configuration) -> StackFiles:
+        containers = files.deployment.containers
+        projects = [containers[broker].line.file for broker in files.brokers if broker in containers]
+        return cls(files.members, files.definitions, list(dict.fromkeys(projects)))
 
-class _Difference(NamedTuple):
-    setting: ComparedSetting
-    """The stack's own setting or, if it lacks one, that of the other stack."""
-    basis: LeadBasis
-    counterpart: ComparedSetting | None = None
+    @cached_property
+    def settings(self) -> list[ComparedSetting]:
+        return list_settings(self.members, self.definitions, self.projects)
 
-
-def find_leads(
-    failure: FailureSigns,
-    settings: Sequence[ComparedSetting],
-    reference: Sequence[ComparedSetting],
-    deployed: Sequence[ComparedSetting] | None = None,
-) -> tuple[Lead, ...]:
-    """Return the likeliest differences from the reference, after what has changed since the ``deployed`` files."""
-    topics = _weigh_topics(failure)
-    changes = [] if deployed is None else list(_list_changes(settings, deployed))
-    changes.sort(key=lambda change: _score(change, topics, failure), reverse=True)
-
-    scores = {}
-    for difference in _compare(settings, reference):
-        if difference.basis != "missing" or _is_missed(difference.setting, topics):
-            scores[difference] = _score(difference, topics, failure)
-    threshold = MIN_SHARE_OF_BEST * max(scores.values(), default=0.0)
-    differences = [difference for difference, score in scores.items() if score > threshold]
-    differences.sort(key=scores.__getitem__, reverse=True)
-
-    distinct = _omit_repetitions([*changes, *differences])
-    return tuple(_to_lead(difference, settings) for difference in distinct[:MAX_LEADS])
+    @cached_property
+    def partners_by_line(self) -> Mapping[tuple[str, str], str]:
+        """For each host and position of a line that its partner does not have, the name of that partner."""
+        partners = {}
+        for host, files in self.members.items():
+            is_broker = get_member(files).is_broker
+            peers = [peer for peer, its_files in self.members.items() if get_member(its_files).is_broker == is_broker]
+            peers.remove(host)
+            for partner in peers[:1]:
+                for difference in compare(self.members, host, partner):
+                    if not difference.is_missing:
+                        partners[host, difference.location.position] = partner
+        return partners
 
 
-def _weigh_topics(failure: FailureSigns) -> dict[Topic, float]:
-    """Give each kind of check one vote, which its symptoms share. Without any symptom, all topics are equal."""
-    votes: dict[Topic, float] = {}
-    for symptoms in dict.fromkeys(map(tuple, failure.symptoms_of_checks)):
-        for topic in TOPICS:
-            if shared := set(symptoms).intersection(topic.symptoms):
-                votes[topic] = votes.get(topic, 0.0) + len(shared) / len(symptoms)
-    return votes or dict.fromkeys(TOPICS, 1.0)
+def find_leads(broken: BrokenLink, text: str, stack: StackFiles, deployed: StackFiles | None = None) -> list[Lead]:
+    """Return the likeliest lines first. ``text`` is all that the failed checks and the hosts have reported.
+
+    If the link is unknown, only a change since the ``deployed`` files, or a setting in ``text``, is a lead.
+    """
+    search = _Search(broken, text, stack)
+    candidates = [
+        *search.list_differences(),
+        *(search.list_changes(deployed) if deployed else ()),
+        *search.list_named(),
+        *search.follow_trail(),
+        *search.list_governing(),
+    ]
+    leads: list[Lead] = []
+    for lead in candidates:
+        if len(leads) < MAX_LEADS and not any(_repeats(lead, earlier) for earlier in leads):
+            leads.append(replace(lead, link=broken.link))
+    return leads
 
 
-def _is_missed(setting: ComparedSetting, topics: Iterable[Topic]) -> bool:
-    """Return whether it can matter that a stack lacks this setting. Most lack much of the reference, harmlessly."""
-    return setting.scope is not Scope.OTHER_PROXY and any(topic.names(setting) for topic in topics)
+def _repeats(lead: Lead, earlier: Lead) -> bool:
+    """Return whether it is the same line, or the same setting of another host, server or section."""
+    is_same_line = lead.line is not None and lead.position == earlier.position
+    is_other_side = lead.basis == earlier.basis == "partner" and lead.partner != earlier.partner  # either may be wrong
+    return is_same_line or (lead.text == earlier.text and not is_other_side)
 
 
-def _compare(settings: Sequence[ComparedSetting], others: Sequence[ComparedSetting]) -> Iterator[_Difference]:
-    """Yield how the settings differ from the others. Nothing is missing from a program that the stack does not have."""
-    others_by_key = _index(others)
+class _Search:
+    def __init__(self, broken: BrokenLink, text: str, stack: StackFiles) -> None:
+        self._broken = broken
+        self._text = text
+        self._words = set(text.replace(",", " ").split())
+        self._stack = stack
+        self._governors = GOVERNORS[broken.mode]
+        self._components = COMPONENTS[broken.link] if broken.link else tuple(Component)
+        self._settings = sorted(stack.settings, key=self._rank)
+
+    def _rank(self, setting: ComparedSetting) -> tuple[bool, bool]:
+        """Prefer the hosts that were seen to fail, and a section's own setting to the default that it overrides."""
+        return setting.host not in self._broken.hosts, setting.scope is not Scope.AMQP
+
+    def _governs(self, setting: ComparedSetting) -> bool:
+        return any(governor.matches(setting) for governor in self._governors)
+
+    def _may_matter(self, setting: ComparedSetting) -> bool:
+        irrelevant = IRRELEVANT.get(setting.program)
+        is_irrelevant = irrelevant is not None and irrelevant.fullmatch(setting.key)
+        return self._governs(setting) or (setting.program in self._components and not is_irrelevant)
+
+    def list_differences(self) -> Iterator[Lead]:
+        """Yield what sets a host apart. Unless one was seen to behave differently, only a governing setting counts."""
+        is_one_host = len(self._broken.hosts) == 1
+        for setting in sorted(self._settings, key=lambda setting: not self._governs(setting)):
+            if self._governs(setting) or (is_one_host and self._may_matter(setting)):
+                position = setting.file.position(setting.line)
+                if partner := self._stack.partners_by_line.get((setting.host, position)):
+                    yield replace(_to_lead(setting, "partner"), partner=partner)
+
+    def list_changes(self, deployed: StackFiles) -> Iterator[Lead]:
+        """Yield the link's settings that were added, changed or removed, the governing ones first."""
+        changes = [change for change in _compare(self._settings, deployed.settings) if self._may_matter(change[0])]
+        for setting, basis in sorted(changes, key=lambda change: not self._governs(change[0])):
+            if basis == "changed":
+                yield _to_lead(setting, basis)
+            else:
+                yield _report_absence(self._find_main_file(setting.program) or setting.file, setting.quote, basis)
+
+    def list_named(self) -> Iterator[Lead]:
+        for setting in self._settings:
+            is_named = len(setting.key) >= MIN_NAMED_KEY and setting.key in self._text
+            if is_named and not setting.queue and self._may_matter(setting):
+                yield _to_lead(setting, "named")
+
+    def follow_trail(self) -> Iterator[Lead]:
+        broken = self._broken
+        members = self._stack.members
+        for host in [host for host in broken.hosts if host in members] or members:
+            if broken.mode is FailureMode.PROXY_OTHER_ADDRESS:
+                yield from map(_to_lead_of_stop, follow_address(members[host], broken.subject))
+            elif broken.link is Link.VIP and (broken.failed_checks or self._may_have_failed_check()):
+                yield from map(_to_lead_of_stop, follow_checks(members[host], broken.failed_checks))
+
+    def _may_have_failed_check(self) -> bool:
+        """Return whether a check can be the reason, although no log shows one. keepalived may log elsewhere."""
+        return self._broken.mode in (FailureMode.VIP_UNHELD, FailureMode.VIP_MOVED_AGAIN)
+
+    def list_governing(self) -> Iterator[Lead]:
+        """Yield what the link lacks, and then what it has."""
+        on_path = [setting for setting in self._settings if self._is_on_path(setting)]
+        present: list[Lead] = []
+        for governor in self._governors:
+            settings = [setting for setting in on_path if governor.matches(setting)]
+            if not settings:
+                yield from self._report_unset(governor)
+            elif not governor.is_switch:
+                present += [_to_lead(setting, "governs") for setting in _keep_first_of_each_key(settings)]
+        yield from present
+
+    def _is_on_path(self, setting: ComparedSetting) -> bool:
+        """Return False for a section that the clients do not use, and for a queue that the failure does not name."""
+        return setting.scope is not Scope.OTHER_PROXY and (not setting.queue or setting.queue in self._words)
+
+    def _report_unset(self, governor: Governor) -> Iterator[Lead]:
+        if governor.if_unset and (file := self._find_main_file(governor.program)):
+            yield _report_absence(file, governor.if_unset, "unset")
+
+    def _find_main_file(self, program: Component) -> ConfigFile | None:
+        """Return the file with most of the program's settings."""
+        files = Counter(setting.file for setting in self._settings if setting.program is program)
+        return files.most_common(1)[0][0] if files else None
+
+
+def _keep_first_of_each_key(settings: Sequence[ComparedSetting]) -> list[ComparedSetting]:
+    """Keep one of the servers or list entries that have a setting, but each policy and each queue."""
+    first: dict[str, ComparedSetting] = {}
     for setting in settings:
-        counterparts = _find_counterparts(setting, others_by_key)
-        if not counterparts:
-            yield _Difference(setting, "extra")
-        elif all(other.value != setting.value for other in counterparts):
-            yield _Difference(setting, "differs", counterparts[0])
-
-    own_by_key = _index(settings)
-    programs = {setting.program for setting in settings}
-    for other in others:
-        if other.program in programs and not _find_counterparts(other, own_by_key):
-            yield _Difference(other, "missing")
+        key = setting.key.rstrip("0123456789") if setting.host else setting.text
+        first.setdefault(key, setting)
+    return list(first.values())
 
 
-def _list_changes(settings: Sequence[ComparedSetting], deployed: Sequence[ComparedSetting]) -> Iterator[_Difference]:
+def _compare(
+    settings: Sequence[ComparedSetting], deployed: Sequence[ComparedSetting]
+) -> Iterator[tuple[ComparedSetting, LeadBasis]]:
     """Yield the settings that were added, changed or removed. A change to one host or one policy counts too."""
     old_counts = Counter(map(_identify_on_host, deployed))
     new_counts = Counter(map(_identify_on_host, settings))
@@ -121,71 +189,29 @@ def _list_changes(settings: Sequence[ComparedSetting], deployed: Sequence[Compar
     changed_keys = set()
     # Of several lines with one value, those whose text is new are the ones that have changed.
     for setting in sorted(settings, key=lambda setting: (_identify_on_host(setting), setting.text) in old_lines):
-        if _identify_on_host(setting) in added:
+        if added[_identify_on_host(setting)] > 0:
+            added[_identify_on_host(setting)] -= 1
             changed_keys.add((setting.program, setting.key))
-            yield _Difference(setting, "changed")
+            yield setting, "changed"
 
     removed = old_counts - new_counts
     for setting in deployed:
         if _identify_on_host(setting) in removed and (setting.program, setting.key) not in changed_keys:
-            yield _Difference(setting, "removed")
+            yield setting, "removed"
 
 
 def _identify_on_host(setting: ComparedSetting) -> tuple[str, Scope, str, str]:
     return setting.host, setting.scope, setting.key, setting.value
 
 
-def _index(settings: Sequence[ComparedSetting]) -> dict[tuple[Component, str], list[ComparedSetting]]:
-    by_key: dict[tuple[Component, str], list[ComparedSetting]] = {}
-    for setting in settings:
-        by_key.setdefault((setting.program, setting.key), []).append(setting)
-    return by_key
+def _to_lead(setting: ComparedSetting, basis: LeadBasis) -> Lead:
+    return _to_lead_of_stop(Stop(setting.file, setting.line, setting.quote, basis))
 
 
-def _find_counterparts(
-    setting: ComparedSetting, by_key: Mapping[tuple[Component, str], Sequence[ComparedSetting]]
-) -> list[ComparedSetting]:
-    same_key = by_key.get((setting.program, setting.key), ())
-    return [other for other in same_key if other.scope in _COMPARED_SCOPES[setting.scope]]
+def _to_lead_of_stop(stop: Stop) -> Lead:
+    file, line = stop.file.place(stop.line)
+    return Lead(file=file.shown_path, line=line or None, text=truncate(clean(stop.quote), MAX_QUOTE), basis=stop.basis)
 
 
-def _score(difference: _Difference, topics: Mapping[Topic, float], failure: FailureSigns) -> float:
-    setting = difference.setting
-    relevance = sum(votes * topic.weigh(setting) for topic, votes in topics.items())
-    if len(setting.key) >= MIN_NAMED_KEY and setting.key in failure.text:
-        relevance *= NAMED_IN_MESSAGE
-    return relevance * _rate_rarity(difference)
-
-
-def _rate_rarity(difference: _Difference) -> float:
-    if difference.basis == "missing":
-        return MISSING_SETTING
-    is_usual = bool(USUAL[difference.setting.program].fullmatch(difference.setting.key))
-    if difference.basis == "differs":
-        return OTHER_USUAL_VALUE if is_usual else OTHER_VALUE
-    return USUAL_SETTING if is_usual else UNKNOWN_SETTING
-
-
-def _omit_repetitions(differences: Sequence[_Difference]) -> list[_Difference]:
-    """Keep the first of the hosts, servers or policies that have the same setting."""
-    first_by_key: dict[tuple[Component, str], _Difference] = {}
-    for difference in differences:
-        first_by_key.setdefault((difference.setting.program, difference.setting.key), difference)
-    return list(first_by_key.values())
-
-
-def _to_lead(difference: _Difference, settings: Sequence[ComparedSetting]) -> Lead:
-    setting = difference.setting
-    text = _quote(setting)
-    if difference.basis in ("missing", "removed"):
-        own_files = (own.file for own in settings if own.program is setting.program)
-        file, _ = next(own_files, setting.file).place(0)
-        return Lead(file=file.shown_path, text=text, basis=difference.basis)
-
-    file, line = setting.file.place(setting.line)
-    reference = _quote(difference.counterpart) if difference.counterpart else ""
-    return Lead(file=file.shown_path, line=line or None, text=text, basis=difference.basis, reference=reference)
-
-
-def _quote(setting: ComparedSetting) -> str:
-    return truncate(clean(setting.quote), MAX_QUOTE)
+def _report_absence(file: ConfigFile, quote: str, basis: LeadBasis) -> Lead:
+    return _to_lead_of_stop(Stop(file, 0, quote, basis))

@@ -1,4 +1,4 @@
-"""Reads the settings of each program in one form, so that two stacks can be compared whatever their layout."""
+"""Reads the settings of each program in one form, whatever the layout of its files."""
 
 from __future__ import annotations
 
@@ -9,33 +9,32 @@ from dataclasses import dataclass, replace
 from enum import StrEnum, auto
 from typing import NamedTuple
 
-from pytest_rmqha.deployment.shipped import compose_folder
-from pytest_rmqha.formats.config_file import (
-    BALANCER_TARGETS,
-    BROKER_TARGETS,
-    ConfigFile,
-    find_haproxy_config,
-    get_member,
-    read_file,
-)
-from pytest_rmqha.formats.definitions.definitions import find_entry_line, iter_policies
+from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config, get_member
+from pytest_rmqha.formats.definitions.definitions import find_entry_line, iter_policies, read_definitions
 from pytest_rmqha.formats.haproxy import parser as haproxy
 from pytest_rmqha.formats.keepalived import parser as keepalived
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.formats.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.rules.leads.quoting import OMITTED, is_quantity, quote_setting, quote_value
 from pytest_rmqha.rules.leads.vocabulary import (
-    COMPARED_BY_PRESENCE,
-    IRRELEVANT,
     OPTION_WITH_VALUE,
     OPTION_WITHOUT_VALUE,
     Component,
 )
 
-_ADDRESS = re.compile(r"\b\d+(?:\.\d+){3}\b")  # "198.18.0.11"
+_BROKER_COMMAND = re.compile(
+    r"force_?(?:load|boot)|\b(?:force_)?reset\b|forget_cluster_node|join_cluster"
+    r"|\brm -\w+|tmpfs|MNESIA_\w*(?:DIR|BASE)",
+    re.IGNORECASE,
+)
+"""Matches what changes a broker's data or membership, such as "force_load" in ``touch $DIR/force_load``."""
+_BALANCER_COMMAND = re.compile(
+    r"\b(?:curl|wget|socat|nc|ncat|killall|pkill|pgrep|pidof|kill|ps|ss|systemctl|service)\b"
+)
+"""Matches a command that asks or stops a program, such as "pidof" in ``pidof haproxy || exit 1``."""
 _FIRST_OPTION = {"bind": 2, "default-server": 1, "server": 3, "server-template": 4}
 """The index of the first option, for the lines of HAProxy that have several."""
-_KEYWORD_GROUPS = ("option", "timeout", "stats", "tcp-check", "http-check", "tcp-request", "http-request")
+_KEYWORD_GROUPS = ("option", "timeout", "stats", "monitor", "tcp-check", "http-check", "tcp-request", "http-request")
 """The first words of HAProxy's keywords that have two."""
 _ADDRESS_BLOCKS = ("virtual_ipaddress", "unicast_peer", "static_ipaddress", "notification_email", "group")
 
@@ -63,7 +62,9 @@ class ComparedSetting:
     """What tells it from the same setting elsewhere on its host, such as its line."""
     quote: str
     host: str = ""
-    """Empty for a policy."""
+    """Empty for the definitions and for a Compose file."""
+    queue: str = ""
+    """The queue that has it as an argument."""
 
 
 class _ProxySetting(NamedTuple):
@@ -73,33 +74,42 @@ class _ProxySetting(NamedTuple):
 
 
 def list_settings(
-    members: Mapping[str, Sequence[ConfigFile]], definitions: Iterable[ConfigFile]
+    members: Mapping[str, Sequence[ConfigFile]], definitions: Iterable[ConfigFile], projects: Iterable[ConfigFile] = ()
 ) -> list[ComparedSetting]:
-    """Return the settings of a stack that can matter to a failure. Each host has its own."""
+    """Return the settings of a stack. Each host has its own. ``projects`` are the Compose files of its brokers."""
     ports = amqp_ports(members.values())
     settings: list[ComparedSetting] = []
     for host, files in members.items():
-        of_host = [*_read_rabbitmq(files), *_read_haproxy(files, ports), *_read_keepalived(files)]
+        of_host = [
+            *_read_rabbitmq(files),
+            *_read_haproxy(files, ports),
+            *_read_keepalived(files),
+            *_read_scripts(files),
+        ]
         settings += [replace(setting, host=host) for setting in of_host]
     for file in definitions:
-        settings += _read_policies(file)
-    return [setting for setting in settings if not IRRELEVANT[setting.program].fullmatch(setting.key)]
+        settings += [*_read_policies(file), *_read_queues(file)]
+    for file in projects:
+        settings += _read_commands(file, Component.BROKER_SCRIPTS, _BROKER_COMMAND)
+    return settings
 
 
-def list_reference_settings(series: str) -> list[ComparedSetting]:
-    """Return the settings of the reference, with the files of this folder of ``compose/lines``."""
-    broker = [_read_reference_file(name, series) for name in ("rabbitmq.conf", "advanced.config")]
-    balancer = [_read_reference_file(name, series) for name in ("haproxy.cfg", "lb1/keepalived.conf")]
-    definitions = _read_reference_file("definitions.json", series)
-    return list_settings({"broker": broker, "balancer": balancer}, [definitions])
+def _read_scripts(files: Sequence[ConfigFile]) -> Iterator[ComparedSetting]:
+    is_broker = get_member(files).is_broker
+    for file in files:
+        if is_broker and (file.is_script or file.name.endswith("-env.conf")):
+            yield from _read_commands(file, Component.BROKER_SCRIPTS, _BROKER_COMMAND)
+        elif file.is_script:
+            yield from _read_commands(file, Component.BALANCER_SCRIPTS, _BALANCER_COMMAND)
 
 
-def _read_reference_file(name: str, series: str) -> ConfigFile:
-    path = compose_folder() / "lines" / series / name
-    if not path.is_file():
-        path = compose_folder() / "reference" / name
-    targets = {**BROKER_TARGETS, **BALANCER_TARGETS}
-    return read_file(path, targets[path.name])
+def _read_commands(file: ConfigFile, program: Component, commands: re.Pattern[str]) -> Iterator[ComparedSetting]:
+    """Yield the lines with one of these commands. Only the command is quoted."""
+    for number, text in file.bare_lines:
+        if command := commands.search(text):
+            quote = f"{OMITTED} {command[0]} {OMITTED}"
+            key = command[0].lower()
+            yield ComparedSetting(program=program, key=key, value=text, file=file, line=number, text=text, quote=quote)
 
 
 def _read_rabbitmq(files: Sequence[ConfigFile]) -> Iterator[ComparedSetting]:
@@ -127,8 +137,8 @@ def _quote_broker_setting(setting: BrokerSetting) -> str:
 
 def _read_policies(file: ConfigFile) -> Iterator[ComparedSetting]:
     for section, entry, policy in iter_policies(file):
-        line = find_entry_line(file, section, entry)
-        for key, value in policy["definition"].items():
+        selectors = {key: policy[key] for key in ("pattern", "apply-to", "vhost") if key in policy}
+        for key, value in {**policy["definition"], **selectors}.items():
             written = json.dumps(value, ensure_ascii=False)
             place = f"in the policy {policy.get('name')}"
             yield ComparedSetting(
@@ -136,9 +146,33 @@ def _read_policies(file: ConfigFile) -> Iterator[ComparedSetting]:
                 key=key,
                 value=written,
                 file=file,
-                line=line,
+                line=find_entry_line(file, section, entry, key if key in selectors else "name"),
                 text=f"{key} {place}",
                 quote=f'"{key}": {_quote_json(key, written)} {place}',
+            )
+
+
+def _read_queues(file: ConfigFile) -> Iterator[ComparedSetting]:
+    """Yield the arguments of the queues, and the flags with which a queue does not last."""
+    for queue in read_definitions(file).get("queues", ()):
+        arguments = queue.get("arguments")
+        values = dict(arguments) if isinstance(arguments, Mapping) else {}
+        if queue.get("durable") is False:
+            values["durable"] = False
+        if queue.get("auto_delete") is True:
+            values["auto_delete"] = True
+        for key, value in values.items():
+            written = json.dumps(value, ensure_ascii=False)
+            place = f"of the queue {queue.get('name')}"
+            yield ComparedSetting(
+                program=Component.QUEUES,
+                key=key,
+                value=written,
+                file=file,
+                line=find_entry_line(file, "queues", queue),
+                text=f"{key} {place}",
+                quote=f'"{key}": {_quote_json(key, written)} {place}',
+                queue=str(queue.get("name")),
             )
 
 
@@ -165,7 +199,7 @@ def _read_haproxy(files: Sequence[ConfigFile], ports: Sequence[int]) -> Iterator
                     program=Component.HAPROXY,
                     scope=scope,
                     key=key,
-                    value=_normalise(Component.HAPROXY, key, map(_normalise_duration, words)),
+                    value=" ".join(map(_normalise_duration, words)),
                     file=file,
                     line=line.number,
                     text=written,
@@ -188,6 +222,8 @@ def _split_directive(words: Sequence[str]) -> Iterator[_ProxySetting]:
     keyword = words[0]
     if keyword in _FIRST_OPTION:
         kind = "bind" if keyword == "bind" else "server"
+        if address := words[1 : _FIRST_OPTION[keyword]]:
+            yield _ProxySetting(keyword, address, quote=f"{keyword} {OMITTED}")
         for name, *arguments in group_options(words[_FIRST_OPTION[keyword] :]):
             yield _ProxySetting(f"{kind} {name}", arguments, quote=f"{keyword} ... {quote_setting(name, arguments)}")
         return
@@ -225,17 +261,17 @@ def _read_keepalived(files: Sequence[ConfigFile]) -> Iterator[ComparedSetting]:
     loaded = keepalived.read(files, get_member(files).host)
     for statement in loaded.statements:
         innermost = statement.block[-1] if statement.block else ""
-        if innermost.startswith(_ADDRESS_BLOCKS):
-            continue
         key = statement.keyword.removeprefix("vrrp_")  # global_defs has an instance's defaults under this prefix
         quote = _quote_statement(statement)
-        if innermost.startswith(("track_", "virtual_r")):  # its entries begin with a name or an address
+        if innermost.startswith(
+            ("track_", "virtual_r", *_ADDRESS_BLOCKS)
+        ):  # its entries begin with a name or an address
             key = innermost
             quote = quote_setting(innermost, [OMITTED])
         yield ComparedSetting(
             program=Component.KEEPALIVED,
             key=key,
-            value=_normalise(Component.KEEPALIVED, key, statement.words[1:]),
+            value=" ".join(statement.words),
             file=statement.line.file,
             line=statement.line.number,
             text=statement.line.text,
@@ -249,10 +285,3 @@ def _quote_statement(statement: keepalived.Statement) -> str:
     if first_word != statement.keyword:
         return quote_setting(first_word, [OMITTED])
     return quote_setting(statement.keyword, statement.words[1:])
-
-
-def _normalise(program: Component, key: str, arguments: Iterable[str]) -> str:
-    """Return the part of a value that does not depend on a site's names and addresses."""
-    if COMPARED_BY_PRESENCE[program].fullmatch(key):
-        return ""
-    return _ADDRESS.sub("ADDRESS", " ".join(arguments))

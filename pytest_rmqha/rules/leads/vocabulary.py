@@ -1,7 +1,6 @@
-"""Says which settings cannot matter to a failure, and which are so usual that they seldom do.
+"""Names the components of a stack, the settings that seldom matter to a failure, and HAProxy's options.
 
-A setting that is in neither list counts as unusual, so the lists need not be complete. Each pattern matches a whole
-``ComparedSetting.key``.
+Each pattern matches a whole ``ComparedSetting.key``.
 """
 
 from __future__ import annotations
@@ -12,12 +11,15 @@ from enum import StrEnum, auto
 
 
 class Component(StrEnum):
-    """A program, or the policies, which have their own file."""
+    """A program, a part of the definitions, or a kind of script."""
 
     RABBITMQ = auto()
     POLICIES = auto()
     HAPROXY = auto()
     KEEPALIVED = auto()
+    QUEUES = auto()
+    BROKER_SCRIPTS = auto()
+    BALANCER_SCRIPTS = auto()
 
 
 def _compile(*alternatives: str) -> re.Pattern[str]:
@@ -47,13 +49,7 @@ IRRELEVANT: Mapping[Component, re.Pattern[str]] = {
         r"smtp_\w+|notification_\w+|log_\w+|debug|(script_)?user|enable_script_security|\w*process_names?",
     ),
 }
-"""Names, addresses, paths, secrets and logging."""
-
-COMPARED_BY_PRESENCE: Mapping[Component, re.Pattern[str]] = {
-    Component.HAPROXY: _compile(r"(tcp|http)-check send|stats auth|use_backend|acl|server (track|addr|resolvers)"),
-    Component.KEEPALIVED: _compile(r"script|notify\w*"),
-}
-"""Settings whose values are names, paths or logins, which differ in every stack."""
+"""Names, addresses, paths, secrets and logging. A change to one is a lead only if it governs the failure."""
 
 OPTION_WITHOUT_VALUE = _compile(
     r"(no-)?(check|backup|ssl|agent-check|check-ssl|tfo|send-proxy(-v2(-ssl(-cn)?)?)?|tls-tickets|ssl-reuse)",
@@ -69,20 +65,3 @@ OPTION_WITH_VALUE = _compile(
     r"ciphers|ciphersuites|curves|ssl-(min|max)-ver",
 )
 """These two have the options of HAProxy's ``server`` and ``bind``. Any other word there may be a secret."""
-
-USUAL: Mapping[Component, re.Pattern[str]] = {
-    Component.RABBITMQ: _compile(
-        r"(.*\.)?ssl(_options)?\..*|tcp_listen_options\..*|auth_(mechanisms|backends)\..*|loopback_users.*",
-        r"anonymous_login_user|default_queue_type|cluster_partition_handling|queue_(master|leader)_locator",
-        r"vm_memory_high_watermark\..*|disk_free_limit\..*|channel_max|max_message_size|consumer_timeout",
-        r"collect_statistics_interval|prometheus\..*|cluster_formation\.target_cluster_size_hint|proxy_protocol",
-    ),
-    Component.POLICIES: _compile(r"ha-(mode|params|sync-mode)|message-ttl|max-length(-bytes)?|max-age|delivery-limit"),
-    Component.HAPROXY: _compile(
-        r"mode|maxconn|balance|retries|nbthread|timeout .*|(tune\.)?ssl[.-].*|acl|use_backend|monitor|stick(-table)?",
-        r"option (tcpka|clitcpka|srvtcpka|httpchk|tcp-check|redispatch)|(http|tcp)-check .*",
-        r"server (check|port|inter|fastinter|downinter|rise|fall|weight|ssl|verify|send-proxy.*)|bind (ssl|alpn)",
-    ),
-    Component.KEEPALIVED: _compile(r"state|version|script|interval|timeout|rise|fall|weight|init_fail|notify\w*"),
-}
-"""Settings that most stacks have, whether or not the reference does."""

@@ -30,6 +30,7 @@ from typing import TypeVar
 from pytest_rmqha.testing import (
     NOT_TESTED,
     Budget,
+    EventKind,
     HarnessError,
     History,
     Node,
@@ -525,6 +526,8 @@ def _await_leaders(
             early_end=early_end,
         )
     note_early_end(stage, early_end, what)
+    if leaderless := [str(queue) for queue in queues if queue not in led_after]:
+        stage.timeline.add(EventKind.NOTE, stage.name, "found queues without a leader", leaderless=leaderless)
     return {queue: led_after.get(queue) for queue in queues}
 
 

@@ -140,7 +140,7 @@ def test_summary_document_and_allure_give_both_waits_and_call_them_bounds(run, t
     environment = (tmp_path / "allure" / "environment.properties").read_text()
     allure = json.loads((tmp_path / "allure" / RESULT_FILE).read_text())["descriptionHtml"]
     for report in (summary, first_page, allure):
-        assert "with default settings would have waited at most 14 s instead of 1.0 s" in report
+        assert "with default settings would have waited at most 14 s, a bound that follows" in report
     for report in (summary, document, environment):
         assert "its delivery would have taken at most 65 s" in report
     assert "1.0 s  <= 14.0 s  passed" in summary

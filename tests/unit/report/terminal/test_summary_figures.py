@@ -66,7 +66,7 @@ def test_bound_names_its_test_and_its_source_and_is_followed_by_a_longer_measure
 
     assert clients.startswith(
         "in one test (V1: keepalived stopped on the VIP holder), those with default settings would have waited at most "
-        "48 s instead of 1.1 s; that bound follows from the heartbeat. "
+        "48 s, a bound that follows from the heartbeat. Those that reconnect at once waited 1.1 s. "
         "In another test (V6: VRRP blocked between the balancers), they waited 80.2 s. "
     )
     assert delay.endswith("its delivery would have taken at most 185 s; that bound follows from the heartbeat")

@@ -11,14 +11,15 @@ from dataclasses import asdict
 
 import pytest
 
+from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
 from pytest_rmqha.rules.leads import ranking
-from pytest_rmqha.rules.leads.settings import list_settings
 from tests.support.member_files import make_config_file
 
 SEEDS = range(3)
 AROUND = {
     "haproxy.cfg": "global\n    maxconn 100\nlisten amqp\n    bind :5672\n    server mq1 mq1:5672\n    LINE\n",
     "keepalived.conf": "vrrp_instance VI_1 {\n    state BACKUP\n    LINE\n}\n",
+    "check.sh": "#!/bin/sh\nLINE\n",
     "rabbitmq.conf": "heartbeat = 20\nLINE\n",
     "advanced.config": "[{kernel, [{net_ticktime, 10}]}, {some_plugin, [LINE]}].\n",
     "rabbitmq-env.conf": 'SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 10 LINE"\n',
@@ -38,6 +39,7 @@ LINES = {
         "tcp-check expect string SECRET",
         "option httpchk GET /health?key=SECRET",
         "stats auth admin:SECRET",
+        "monitor fail if { path /SECRET }",
         "lua-load /etc/haproxy/login.lua timeout SECRET",
         "dynamic-cookie-key SECRET",
         "server mq2 mq2:5672 check agent-check agent-send SECRET inter 2s",
@@ -55,6 +57,7 @@ LINES = {
         "track_script {\n SECRET weight 2\n }",
         "$KEY=SECRET\n UNKNOWN $KEY",
     ],
+    "check.sh": ["curl -u admin:SECRET http://127.0.0.1:8405/SECRET"],
     "rabbitmq.conf": [
         "UNKNOWN = SECRET",
         "UNKNOWN.pin = SECRET",
@@ -96,22 +99,19 @@ def make_secrets(chance):
 def read(name, line):
     file = make_config_file(name, AROUND[name].replace("LINE", line))
     if name == "definitions.json":
-        return list_settings({}, [file])
-    return list_settings({"host": [file]}, [])
+        return ranking.StackFiles({}, [file])
+    return ranking.StackFiles({"host": [file]})
 
 
 def find_leads_of_each_basis(name, line, other_line):
-    """Return the leads with the line in the stack, in the reference and in the deployed files."""
+    """Return the leads with the line in the stack and in the deployed files, and the quote of every setting."""
     with_line = read(name, line)
-    others = [read(name, other_line), read(name, "")]
-    failure = ranking.FailureSigns([])
+    unknown = BrokenLink(FailureMode.UNKNOWN)
     leads = []
-    for other in others:
-        leads += ranking.find_leads(failure, with_line, reference=other)
-        leads += ranking.find_leads(failure, other, reference=with_line)
-        leads += ranking.find_leads(failure, with_line, reference=with_line, deployed=other)
-        leads += ranking.find_leads(failure, other, reference=other, deployed=with_line)
-    return leads
+    for other in (read(name, other_line), read(name, "")):
+        leads += ranking.find_leads(unknown, "", with_line, deployed=other)
+        leads += ranking.find_leads(unknown, "", other, deployed=with_line)
+    return [*map(asdict, leads), *(setting.quote for setting in with_line.settings)]
 
 
 @pytest.mark.parametrize(("name", "template"), CASES)
@@ -123,4 +123,4 @@ def test_no_lead_has_the_secret(name, template):
             leads = find_leads_of_each_basis(name, line.replace("SECRET", secret), line.replace("SECRET", "other"))
 
             assert leads
-            assert secret not in json.dumps([asdict(lead) for lead in leads])
+            assert secret not in json.dumps(leads)

@@ -1,0 +1,226 @@
+"""Names the broken link of each failure of a test. It knows no configuration file and no rule.
+
+Some checks watch one link, and so name it. A wait or a loss can be due to any link. It gets the one that the timeline
+shows failing for long enough, or that another check of the same experiment saw fail. Otherwise it stays unknown.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import cast
+
+from pytest_rmqha.base.timeline import EventKind
+from pytest_rmqha.checkers.availability.ordinary import HANG_FIX
+from pytest_rmqha.checkers.availability.ordinary_waits import WAIT_FIX
+from pytest_rmqha.faults.fault import FaultKind
+from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
+from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.model.findings.verdict import RECOVERS
+from pytest_rmqha.results.links.states import Observations, has_split_only_the_vip, list_failed_periods
+from pytest_rmqha.results.model import CONNECTION_CHECKS, FAILED, Check, Error, ScenarioRecord
+from pytest_rmqha.results.verdict.ranking import RatedProblem
+
+MIN_SHARE_OF_WAIT = 0.5
+"""A link explains a wait only if it failed for this share of it."""
+SHORTEST_PERIOD = 2.0
+"""In seconds. A shorter failure of a link is a part of any failover."""
+
+_MODES_OF_CHECKS: Mapping[str, FailureMode] = {
+    "the_vip_is_taken_over": FailureMode.VIP_NOT_MOVED,
+    "one_holder_outside_transitions": FailureMode.VIP_SHARED,
+    "the_return_interrupts_nobody": FailureMode.VIP_MOVED_AGAIN,
+    "the_vip_stays": FailureMode.VIP_MOVED_AGAIN,
+    "clients_know_the_holder": FailureMode.VIP_NOT_FOUND,
+    "clients_are_served_without_the_proxy": FailureMode.PROXY_DOWN,
+    "connections_through_the_vip": FailureMode.PROXY_NOT_PASSING,
+    "a_killed_broker_is_marked_down": FailureMode.PROXY_KEPT_BROKER,
+    "a_frozen_broker_is_marked_down": FailureMode.PROXY_KEPT_BROKER,
+    "its_clients_move": FailureMode.PROXY_KEPT_SESSIONS,
+    "connections_are_spread": FailureMode.PROXY_UNUSED_BROKER,
+    "idle_client_survives": FailureMode.PROXY_DROPPED_CLIENTS,
+    "an_isolated_broker_pauses": FailureMode.BROKER_NOT_PAUSED,
+    "disconnected_pair_pauses": FailureMode.BROKER_NOT_PAUSED,
+    "what_a_minority_confirms_survives": FailureMode.BROKER_NOT_PAUSED,
+    "the_first_stopped_waits": FailureMode.BROKER_DID_NOT_WAIT,
+    "silent_client_is_noticed": FailureMode.BROKER_KEPT_CLIENT,
+    "each_queue_gets_a_new_leader": FailureMode.LEADER_MISSING,
+    "each_queue_has_its_replicas": FailureMode.LEADER_FEW_REPLICAS,
+    "in_sync_after_the_return": FailureMode.LEADER_NOT_SYNCHRONISED,
+}
+"""The checks that watch one link."""
+_MODES_OF_SYMPTOMS: Mapping[str, FailureMode] = {
+    Symptom.HELD_ONCE: FailureMode.VIP_SHARED,
+    Symptom.NOT_MARKED_UP: FailureMode.PROXY_UNUSED_BROKER,
+    Symptom.MEMORY: FailureMode.BROKER_BLOCKED,
+    Symptom.DISK: FailureMode.BROKER_BLOCKED,
+    Symptom.HEALED: FailureMode.BROKER_STAYED_SPLIT,
+    Symptom.CLUSTER_FORMATION: FailureMode.BROKER_NOT_JOINED,
+    Symptom.LISTENING: FailureMode.BROKER_REFUSED,
+    Symptom.REPLICAS: FailureMode.LEADER_FEW_REPLICAS,
+    Symptom.SYNCHRONISED: FailureMode.LEADER_NOT_SYNCHRONISED,
+}
+"""What the check of steady state reports."""
+_RECOVERY_CHECKS = (RECOVERS, "whole_again")
+_CONNECTING_CHECKS = CONNECTION_CHECKS | {"survivors_accept_clients", "new_clients_are_served"}
+
+_BLOCKS_EVERY_CLIENT = (
+    FailureMode.BROKER_REFUSED,
+    FailureMode.PROXY_NO_SERVER,
+    FailureMode.VIP_UNHELD,
+    FailureMode.VIP_NOT_MOVED,
+    FailureMode.PROXY_OTHER_ADDRESS,
+    FailureMode.VIP_SHARED,
+)
+"""In the order of cause and effect: a balancer may give up the VIP because it has no server."""
+_BLOCKS_MESSAGES = (FailureMode.BROKER_BLOCKED, FailureMode.LEADER_MISSING)
+_DELAYS_CLIENTS = (
+    FailureMode.VIP_NOT_FOUND,
+    FailureMode.VIP_NOT_MOVED,
+    FailureMode.BROKER_NOT_PAUSED,
+    FailureMode.PROXY_KEPT_BROKER,
+    FailureMode.PROXY_KEPT_SESSIONS,
+)
+_SPLITS_CLUSTER = (FailureMode.BROKER_DID_NOT_WAIT, FailureMode.BROKER_NOT_PAUSED, FailureMode.BROKER_STAYED_SPLIT)
+_WAITS_FOR_BROKERS = frozenset({Symptom.PARTITION, Symptom.WRONG_PAUSE, Symptom.SLOW_PAUSE, Symptom.SILENT_PEER})
+"""With one of these, a broker can stay UP because the brokers are late to react, and not HAProxy."""
+_UNKNOWN = BrokenLink(FailureMode.UNKNOWN)
+
+
+def add_broken_links(
+    record: ScenarioRecord, observations: Observations | None, others: Sequence[ScenarioRecord] = ()
+) -> ScenarioRecord:
+    """Return a failed test's record with its broken links. ``others`` are the records of the run's other tests."""
+    experiment = record.measured.experiment
+    siblings = [other for other in others if experiment and other.measured.experiment == experiment]
+    finder = _LinkFinder(record, observations, siblings)
+
+    checks = []
+    for check in record.checks:
+        checks.append(_add_link(check, finder.find(check)) if check.outcome == FAILED else check)
+    error = record.exception
+    if error and not error.repeats_check:
+        error = replace(error, broken_link=finder.find(error))
+    return replace(record, checks=tuple(checks), exception=error)
+
+
+def _add_link(check: Check, broken: BrokenLink | None) -> Check:
+    """Return the check with its link. No change to a client helps while the stack serves none."""
+    if check.fix in (HANG_FIX, WAIT_FIX) and broken and broken.mode in _BLOCKS_EVERY_CLIENT:
+        return replace(check, broken_link=broken, fix="")
+    return replace(check, broken_link=broken)
+
+
+def _read_watched_mode(problem: Check | Error) -> FailureMode | None:
+    """Return the failure that a check has seen for itself, if it watches one link."""
+    name = problem.name if isinstance(problem, Check) else problem.check
+    if name == "its_clients_move" and Symptom.FROZEN_BROKER in problem.symptoms:  # it was not marked DOWN
+        return FailureMode.PROXY_KEPT_BROKER
+    if name == "the_vip_moves_once" and problem.symptoms:
+        return FailureMode.VIP_MOVED_AGAIN if Symptom.RETURN in problem.symptoms else FailureMode.VIP_NOT_MOVED
+    if name in _MODES_OF_CHECKS:
+        return _MODES_OF_CHECKS[name]
+    if name in _RECOVERY_CHECKS or isinstance(problem, Error):
+        modes = {_MODES_OF_SYMPTOMS.get(symptom) for symptom in problem.symptoms}
+        return modes.pop() if len(modes) == 1 else None
+    return None
+
+
+class _LinkFinder:
+    def __init__(
+        self, record: ScenarioRecord, observations: Observations | None, siblings: Sequence[ScenarioRecord]
+    ) -> None:
+        self._record = record
+        self._observations = observations
+        self._periods = list_failed_periods(observations) if observations else []
+        checks = [check for test in (record, *siblings) for check in test.checks if check.outcome == FAILED]
+        self._watched_modes = {_read_watched_mode(check) for check in checks}
+        if observations and any(event.data.get("stopped_waiting") for event in observations.own_events):
+            self._watched_modes.add(FailureMode.BROKER_DID_NOT_WAIT)
+
+    def find(self, problem: Check | Error) -> BrokenLink | None:
+        """Return None for a failure that is neither an outage nor a loss, and that concerns no single link."""
+        if mode := _read_watched_mode(problem):
+            return self._add_details(mode, problem)
+        severity = RatedProblem(self._record, problem).severity
+        if severity is Severity.LOSS:
+            return self._explain_loss()
+        is_connecting = isinstance(problem, Check) and problem.name in _CONNECTING_CHECKS
+        if not self._has_faults or not (severity is Severity.OUTAGE or is_connecting):
+            return None
+        if self._record.campaign:  # a period may belong to another of its faults
+            return _UNKNOWN
+        if isinstance(problem, Error) and problem.is_failed_recovery:  # no period of the fault explains that
+            return self._find_split_cluster() or _UNKNOWN
+        return self._explain_wait(problem, is_connecting=is_connecting)
+
+    @property
+    def _has_faults(self) -> bool:
+        events = self._observations.own_events if self._observations else ()
+        return any(event.kind == EventKind.FAULT_INJECTED for event in events)
+
+    def _find_period(self, modes: Sequence[FailureMode], problem: Check | Error) -> BrokenLink | None:
+        """Return the longest period of the first of these modes that has lasted long enough."""
+        shortest = max(MIN_SHARE_OF_WAIT * self._measure_wait(problem), SHORTEST_PERIOD)
+        for mode in modes:
+            for period in self._periods:
+                if period.mode is mode and period.seconds and period.seconds >= shortest:
+                    return replace(period, seconds=round(period.seconds, 1))
+        return None
+
+    def _measure_wait(self, problem: Check | Error) -> float:
+        """Return the seconds that need an explanation. A check that gave up knows only its limit."""
+        if isinstance(problem, Check) and problem.unit == "s":
+            if problem.value is not None and math.isfinite(problem.value):
+                return problem.value
+            if problem.limit:
+                return problem.limit
+        return self._record.measured.outage or math.inf
+
+    def _add_details(self, mode: FailureMode, problem: Check | Error) -> BrokenLink:
+        modes = [mode]
+        if mode in (FailureMode.VIP_NOT_MOVED, FailureMode.VIP_SHARED):  # their checks also fail without a holder
+            modes.append(FailureMode.VIP_UNHELD)
+        if mode is FailureMode.PROXY_NOT_PASSING:
+            modes = list(_BLOCKS_EVERY_CLIENT)
+        period = self._find_period(modes, problem)
+        if period is None and isinstance(problem, Check) and mode is FailureMode.VIP_SHARED:
+            period = next((period for period in self._periods if period.mode in modes), _UNKNOWN)
+        return period or BrokenLink(mode)
+
+    def _explain_wait(self, problem: Check | Error, *, is_connecting: bool) -> BrokenLink:
+        if period := self._find_period(_BLOCKS_EVERY_CLIENT, problem):
+            return period
+        if not is_connecting:
+            if period := self._find_period(_BLOCKS_MESSAGES, problem):
+                return period
+            if FailureMode.LEADER_MISSING in self._watched_modes:
+                return BrokenLink(FailureMode.LEADER_MISSING)
+        for mode in _DELAYS_CLIENTS:
+            if mode in self._watched_modes:
+                return self._add_details(mode, problem)
+        period = self._find_period([FailureMode.PROXY_KEPT_BROKER], problem)
+        if period and _WAITS_FOR_BROKERS.isdisjoint(problem.symptoms):
+            return period
+        if self._observations and has_split_only_the_vip(self._observations):
+            return BrokenLink(FailureMode.VIP_NOT_FOUND)
+        return _UNKNOWN
+
+    def _find_split_cluster(self) -> BrokenLink | None:
+        return next((BrokenLink(mode) for mode in _SPLITS_CLUSTER if mode in self._watched_modes), None)
+
+    def _explain_loss(self) -> BrokenLink | None:
+        if split := self._find_split_cluster():
+            return split
+        if self._observations is None:
+            return None
+        if self._record.campaign:
+            return _UNKNOWN
+        events = self._observations.own_events
+        if any(event.data.get("stops_cluster") for event in events):
+            has_recovered = any(event.kind == EventKind.FAULT_GONE for event in events)
+            return BrokenLink(FailureMode.DISK_LOST_DATA) if has_recovered else _UNKNOWN
+        is_partitioned = any(FaultKind.LINKS in cast("Sequence[str]", event.data.get("kinds", ())) for event in events)
+        return _UNKNOWN if is_partitioned else BrokenLink(FailureMode.LEADER_LOST_MESSAGES)

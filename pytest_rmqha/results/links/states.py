@@ -1,0 +1,267 @@
+"""Replays an experiment's timeline, and lists the periods in which a link was not doing its job.
+
+A period is only a candidate: every failover has a short one. What a watcher could not read counts for nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from itertools import pairwise
+from typing import cast
+
+from pytest_rmqha.base.timeline import UNANSWERED, Event, EventKind
+from pytest_rmqha.client.events import ClientEventKind
+from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
+from pytest_rmqha.results.metrics.events import carries_load, get_proxy, is_client_event
+from pytest_rmqha.workload.fault_intervals import find_fault_intervals
+
+CONNECTION_REFUSED = "Layer4 connection problem"
+"""HAProxy's result for a check that could not connect."""
+
+
+@dataclass(frozen=True)
+class Observations:
+    """The timeline up to the end of one experiment. Earlier events give the states at its start."""
+
+    events: Sequence[Event]
+    experiment: str
+    began: float
+
+    @cached_property
+    def own_events(self) -> list[Event]:
+        return [event for event in self.events if event.at >= self.began]
+
+    @cached_property
+    def vip(self) -> str:
+        """The VIP that the clients use, or ""."""
+        return str(self._start.get("vip", ""))
+
+    @cached_property
+    def brokers(self) -> Mapping[str, str]:
+        """The address of each broker, by its service."""
+        return cast("Mapping[str, str]", self._start.get("brokers", {}))
+
+    @property
+    def _start(self) -> Mapping[str, object]:
+        return next((event.data for event in self.own_events if event.kind == EventKind.SCENARIO_BEGIN), {})
+
+
+def _list_victims(event: Event) -> list[str]:
+    """Return the members that an injection strikes. Both ends of a cut link are among them."""
+    if event.kind != EventKind.FAULT_INJECTED:
+        return []
+    targets = cast("Sequence[str]", event.data.get("targets", ()))
+    return [member for target in targets for member in target.split("→")]
+
+
+@dataclass(frozen=True)
+class _Server:
+    """A server of HAProxy that leads to a broker."""
+
+    balancer: str
+    section: str
+    broker: str
+    state: str
+    address: str
+    check: str
+
+
+@dataclass
+class _Stack:
+    """The state of the stack at one moment."""
+
+    observations: Observations
+    vip_states: dict[str, Event] = field(default_factory=dict)
+    servers: dict[str, _Server] = field(default_factory=dict)
+    failing_checks: dict[tuple[str, str], str] = field(default_factory=dict)
+    """keepalived's line, by the balancer and the name of the check."""
+    victims_by_fault: dict[str, list[str]] = field(default_factory=dict)
+    """Of each fault that has not been repaired."""
+    recovering: dict[str, list[str]] = field(default_factory=dict)
+    """The same until the recovery was confirmed."""
+    blocked_clients: set[str] = field(default_factory=set)
+    marked_down: set[tuple[str, str]] = field(default_factory=set)
+    """The balancers and brokers since the last injection. A broker that is UP again has returned."""
+    first_holders: list[str] = field(default_factory=list)
+    """Who held the VIP before the first fault, when the clients were served."""
+
+    def apply(self, event: Event) -> None:
+        if event.kind == EventKind.VIP and event.subject == self.observations.vip:
+            self.vip_states[str(event.data.get("member"))] = event
+        elif event.kind == EventKind.BACKEND and carries_load(event.subject):
+            self._apply_server_state(event)
+        elif event.at >= self.observations.began:
+            self._apply_own_event(event)
+
+    def _apply_own_event(self, event: Event) -> None:
+        if event.kind == EventKind.CHECK:
+            key = (event.subject, str(event.data["name"]))
+            self.failing_checks.pop(key, None)
+            if not event.data["passed"]:
+                self.failing_checks[key] = event.text
+        elif event.kind == EventKind.FAULT_INJECTED:
+            self.first_holders = self.first_holders or self.holders
+            self.marked_down.clear()
+            self.victims_by_fault[event.subject] = _list_victims(event)
+            self.recovering[event.subject] = _list_victims(event)
+        elif event.kind == EventKind.FAULT_HEALED:
+            self.victims_by_fault.pop(event.subject, None)
+        elif event.kind == EventKind.FAULT_GONE:
+            self.recovering.pop(event.subject, None)
+        elif is_client_event(event, ClientEventKind.BLOCKED):
+            self.blocked_clients.add(event.subject)
+        elif is_client_event(event, ClientEventKind.UNBLOCKED, ClientEventKind.DISCONNECTED):
+            self.blocked_clients.discard(event.subject)
+
+    def _apply_server_state(self, event: Event) -> None:
+        earlier = self.servers.get(event.subject)
+        address = str(event.data.get("address") or (earlier.address if earlier else ""))
+        name = event.subject.rpartition("/")[2]
+        host = address.rpartition(":")[0].strip("[]")
+        for broker, broker_address in self.observations.brokers.items():
+            if name == broker or (host and host == broker_address):
+                self.servers[event.subject] = _Server(
+                    balancer=event.subject.partition("/")[0],
+                    section=get_proxy(event.subject),
+                    broker=broker,
+                    state=event.text,
+                    address=address,
+                    check=str(event.data.get("check", "")),
+                )
+                if event.text == "DOWN":
+                    self.marked_down.add((self.servers[event.subject].balancer, broker))
+                return
+
+    @property
+    def victims(self) -> set[str]:
+        return {victim for victims in self.victims_by_fault.values() for victim in victims}
+
+    @property
+    def unrecovered(self) -> set[str]:
+        return {victim for victims in self.recovering.values() for victim in victims}
+
+    @property
+    def holders(self) -> list[str]:
+        return sorted(member for member, event in self.vip_states.items() if event.data.get("held"))
+
+    def list_failures(self) -> Iterator[BrokenLink]:
+        yield from self._list_vip_failures()
+        # Without a holder, the proxies may show why the VIP was given up.
+        for balancer in self.holders or sorted({server.balancer for server in self.servers.values()}):
+            yield from self._list_proxy_failures(balancer)
+        if self.blocked_clients:
+            yield BrokenLink(FailureMode.BROKER_BLOCKED)
+
+    def _list_vip_failures(self) -> Iterator[BrokenLink]:
+        spared = sorted(self.vip_states.keys() - self.unrecovered)
+        if not spared:  # nobody could have held it
+            return
+        vip = self.observations.vip
+        holders = self.holders
+        if len(holders) > 1:
+            if self.victims.isdisjoint(holders):
+                yield BrokenLink(FailureMode.VIP_SHARED, tuple(holders), vip)
+        elif holders:
+            if holders[0] in self.victims and self._is_silent(holders[0]):
+                yield self._add_failing_checks(BrokenLink(FailureMode.VIP_NOT_MOVED, tuple(holders), vip))
+        elif all(self.vip_states[member].text != UNANSWERED for member in spared):
+            yield self._add_failing_checks(BrokenLink(FailureMode.VIP_UNHELD, tuple(spared), vip))
+
+    def _is_silent(self, balancer: str) -> bool:
+        states = {server.state for server in self.servers.values() if server.balancer == balancer}
+        return states == {UNANSWERED}
+
+    def _add_failing_checks(self, failure: BrokenLink) -> BrokenLink:
+        lines = {name: line for (host, name), line in sorted(self.failing_checks.items()) if host in failure.hosts}
+        return replace(failure, reason="; ".join(lines.values()), failed_checks=tuple(lines))
+
+    def _list_proxy_failures(self, balancer: str) -> Iterator[BrokenLink]:
+        if balancer in self.unrecovered:
+            return
+        servers = [server for server in self.servers.values() if server.balancer == balancer]
+        spared = [server for server in servers if server.broker not in self.unrecovered]
+        if spared and all(server.state == "DOWN" for server in servers):
+            yield _explain_no_server(balancer, spared)
+
+        if self.observations.vip and balancer not in self.holders:
+            return
+        running = [server for server in servers if server.state == "UP"]
+        for server in running:
+            if self._has_other_address(server):
+                yield BrokenLink(FailureMode.PROXY_OTHER_ADDRESS, (balancer,), server.address)
+        if spared:
+            for broker in sorted({server.broker for server in running} & self.victims):
+                if (balancer, broker) not in self.marked_down:
+                    yield BrokenLink(FailureMode.PROXY_KEPT_BROKER, (balancer,), broker)
+
+    def _has_other_address(self, server: _Server) -> bool:
+        """Return whether the balancer that served the clients at first has this broker at another port.
+
+        The host may differ for a good reason, as when each balancer reaches its own broker on the loopback.
+        """
+        host = server.address.rpartition(":")[0]
+        working = set()
+        for other in self.servers.values():
+            is_counterpart = other.section == server.section and other.address.rpartition(":")[0] == host
+            if is_counterpart and other.balancer in self.first_holders:
+                working.add(other.address)
+        return bool(host and working) and server.address not in working
+
+
+def _explain_no_server(balancer: str, spared: Sequence[_Server]) -> BrokenLink:
+    """Blame the brokers if those that the fault had spared accept no connection, and otherwise the health check."""
+    results = sorted({server.check for server in spared if server.check})
+    if results == [CONNECTION_REFUSED]:
+        brokers = sorted({server.broker for server in spared})
+        return BrokenLink(FailureMode.BROKER_REFUSED, tuple(brokers), reason=CONNECTION_REFUSED)
+    return BrokenLink(FailureMode.PROXY_NO_SERVER, (balancer,), reason="; ".join(results))
+
+
+def list_failed_periods(observations: Observations) -> list[BrokenLink]:
+    """Return each uninterrupted period in which a link failed, the longest first."""
+    periods = [*_replay(observations), *_list_leaderless_periods(observations)]
+    return sorted(periods, key=lambda period: period.seconds or 0.0, reverse=True)
+
+
+def has_split_only_the_vip(observations: Observations) -> bool:
+    """Return whether two balancers held the VIP at once, while no broker and no proxy was disturbed."""
+    for event in observations.own_events:
+        if event.kind == EventKind.BACKEND or observations.brokers.keys() & _list_victims(event):
+            return False
+    stack = _Stack(observations)
+    for event in observations.events:
+        stack.apply(event)
+        if event.at >= observations.began and len(stack.holders) > 1:
+            return True
+    return False
+
+
+def _replay(observations: Observations) -> Iterator[BrokenLink]:
+    stack = _Stack(observations)
+    ongoing: dict[tuple[FailureMode, str], BrokenLink] = {}
+    for event, following in pairwise(observations.events):
+        stack.apply(event)
+        if event.at < observations.began:
+            continue
+        current = {}
+        for failure in stack.list_failures():
+            # Who takes part can change during an outage: a victim that has recovered may refuse the VIP too.
+            key = (failure.mode, failure.subject)
+            earlier = ongoing.get(key, failure)
+            best = earlier if earlier.reason or not failure.reason else failure
+            current[key] = replace(best, seconds=(earlier.seconds or 0.0) + following.at - event.at)
+        yield from (period for key, period in ongoing.items() if key not in current)
+        ongoing = current
+    yield from ongoing.values()
+
+
+def _list_leaderless_periods(observations: Observations) -> Iterator[BrokenLink]:
+    """Yield the queues that the experiment found without a leader, for as long as their broker was down."""
+    events = observations.own_events
+    for fault in find_fault_intervals(events, observations.began, events[-1].at if events else 0.0):
+        for event in events:
+            is_own = event.subject == observations.experiment and fault.injected <= event.at <= fault.healed
+            if is_own and (queues := cast("Sequence[str]", event.data.get("leaderless", ()))):
+                yield BrokenLink(FailureMode.LEADER_MISSING, subject=queues[0], seconds=fault.gone - fault.injected)

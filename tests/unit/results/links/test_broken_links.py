@@ -1,0 +1,146 @@
+"""A failure names the link that the run saw fail, and no link if the observations do not decide."""
+
+from dataclasses import replace
+from datetime import UTC, datetime
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.backends.common.member_logs import MemberLogs
+from pytest_rmqha.base.timeline import Event, Timeline
+from pytest_rmqha.checkers.availability.ordinary import HANG_FIX
+from pytest_rmqha.model.findings.links import FailureMode
+from pytest_rmqha.results.links.finding import add_broken_links
+from pytest_rmqha.results.links.states import Observations
+from pytest_rmqha.results.model import Check
+from tests.support.summaries import make_failed_record
+
+VIP = "198.18.0.9"
+BROKERS = {"mq1": "198.18.0.1", "mq2": "198.18.0.2", "mq3": "198.18.0.3"}
+STALL = Check("publishing_stalls_for_at_most(15 s)", "failed", "waited", value=30.0, unit="s", limit=15.0)
+LOSS = Check("nothing_confirmed_is_lost", "failed", "lost", value=5, unit="messages", limit=0, total=9)
+
+
+def vip(at, member, state):
+    return Event(at, "vip", VIP, state, {"member": member, "held": state == "held"})
+
+
+def servers(at, balancer, state, brokers=BROKERS, port=5672, **data):
+    events = []
+    for broker in brokers:
+        address = {} if state == "unanswered" else {"address": f"{BROKERS[broker]}:{port}"}
+        events.append(Event(at, "backend", f"{balancer}/amqp/node-{broker}", state, {**address, **data}))
+    return events
+
+
+def fault(*targets, kind="broker", **seen):
+    return [
+        Event(10, "fault.injected", "the fault", data={"targets": targets, "kinds": (kind,)}),
+        Event(10.5, "fault.seen", "the fault", data=seen),
+        Event(40, "fault.healed", "the fault"),
+        Event(45, "fault.gone", "the fault"),
+    ]
+
+
+def examine(*events, check=STALL, siblings=(), standby_port=5672):
+    """Return the check with its link. Before these events, lb1 holds the VIP and every server is UP."""
+    start = [vip(0, "lb1", "held"), vip(0, "lb2", "not held")]
+    start += servers(0, "lb1", "UP") + servers(0, "lb2", "UP", port=standby_port)
+    start += [Event(5, "scenario.begin", "test", data={"vip": VIP, "brokers": BROKERS}), Event(50, "note", "end")]
+    observations = Observations(sorted([*start, *events], key=lambda event: event.at), "test", began=5)
+    others = [make_failed_record("G4", Check(name, "failed", "failed"), play="test") for name in siblings]
+    return add_broken_links(make_failed_record("G5", check, play="test"), observations, others).checks[0]
+
+
+def find(*events, **options):
+    return examine(*events, **options).broken_link
+
+
+BROKER_KILLED = [*fault("mq1"), *servers(12, "lb1", "DOWN", ["mq1"])]
+BOOTED_ALONE = Event(42, "note", "mq1", data={"stopped_waiting": True})
+HOLDER_KILLED = [*fault("lb1", kind="host"), vip(10.1, "lb1", "unanswered"), *servers(11, "lb1", "unanswered")]
+
+
+def test_unheld_vip_quotes_the_check_that_keepalived_logged():
+    timeline = Timeline()
+    log = "2026-01-01T00:00:13.000000001Z Thu Jan  1: VRRP_Script(chk) failed (exited with status 22)\n"
+    engine = Mock(**{"logs.return_value": log, "clock.to_utc.return_value": datetime.now(UTC)})
+    engine.clock.from_utc = lambda at: at.second
+    MemberLogs(Mock(brokers=[], balancers=[Mock(service="lb1")]), engine, timeline).record_changes(0, "/")
+
+    broken = find(*BROKER_KILLED, *timeline.events, vip(14, "lb1", "not held"), vip(44, "lb1", "held"))
+
+    assert (broken.mode, broken.seconds, broken.failed_checks) == (FailureMode.VIP_UNHELD, 30, ("chk",))
+    assert broken.reason == "VRRP_Script(chk) failed (exited with status 22)"
+
+
+@pytest.mark.parametrize(
+    ("result", "mode"),
+    [("Layer7 wrong status", FailureMode.PROXY_NO_SERVER), ("Layer4 connection problem", FailureMode.BROKER_REFUSED)],
+)
+def test_vip_that_is_given_up_for_want_of_servers_is_not_the_link(result, mode):
+    all_down = servers(13, "lb1", "DOWN", check=result) + servers(13, "lb2", "DOWN", check=result)
+
+    broken = find(*BROKER_KILLED, *all_down, vip(15, "lb1", "not held"))
+
+    assert (broken.mode, broken.reason) == (mode, result)
+
+
+def test_vip_that_stays_with_a_dead_proxy_is_the_link():
+    assert find(*fault("lb1", kind="haproxy"), *servers(11, "lb1", "unanswered")).mode is FailureMode.VIP_NOT_MOVED
+
+
+def test_standby_with_another_port_is_the_link_and_the_clients_are_not_blamed():
+    check = examine(*HOLDER_KILLED, vip(13, "lb2", "held"), standby_port=5673, check=replace(STALL, fix=HANG_FIX))
+
+    broken = check.broken_link
+    assert (broken.mode, broken.hosts, broken.subject) == (FailureMode.PROXY_OTHER_ADDRESS, ("lb2",), "198.18.0.1:5673")
+    assert not check.fix
+
+
+def test_queue_without_a_leader_precedes_a_slow_health_check():
+    leaderless = Event(20, "note", "test", data={"leaderless": ["queue orders"]})
+
+    assert find(*fault("mq1")).mode is FailureMode.PROXY_KEPT_BROKER
+    assert find(*fault("mq1"), leaderless).mode is FailureMode.LEADER_MISSING
+    assert find(*fault("mq1"), siblings=["each_queue_gets_a_new_leader"]).mode is FailureMode.LEADER_MISSING
+
+
+@pytest.mark.parametrize(
+    "events",
+    [
+        pytest.param([*HOLDER_KILLED, vip(13, "lb2", "held")], id="a quick failover"),
+        pytest.param([*HOLDER_KILLED, vip(11, "lb2", "unanswered")], id="a standby that cannot be read"),
+        pytest.param([*BROKER_KILLED, *servers(15, "lb1", "UP", ["mq1"])], id="a broker that has restarted"),
+        pytest.param([*fault(*BROKERS), *servers(12, "lb1", "DOWN")], id="a fault of all brokers"),
+        pytest.param([*fault(*BROKERS, "lb1", "lb2"), vip(11, "lb1", "not held")], id="a fault of all hosts"),
+    ],
+)
+def test_neither_the_fault_nor_a_short_failover_is_the_link(events):
+    assert find(*events).mode is FailureMode.UNKNOWN
+
+
+def test_standby_with_another_port_explains_nothing_while_it_is_idle():
+    assert find(*BROKER_KILLED, standby_port=5673).mode is FailureMode.UNKNOWN
+
+
+def test_proxy_is_not_blamed_where_the_brokers_may_be_late_to_pause():
+    check = replace(STALL, symptoms=("partition", "dead broker"))
+
+    assert find(*fault("mq1", kind="links"), check=check).mode is FailureMode.UNKNOWN
+
+
+@pytest.mark.parametrize(
+    ("events", "siblings", "mode"),
+    [
+        (fault(*BROKERS, stops_cluster=True), [], FailureMode.DISK_LOST_DATA),
+        (fault(*BROKERS, stops_cluster=True), ["the_first_stopped_waits"], FailureMode.BROKER_DID_NOT_WAIT),
+        ([*fault(*BROKERS, stops_cluster=True), BOOTED_ALONE], [], FailureMode.BROKER_DID_NOT_WAIT),
+        (fault(*BROKERS, stops_cluster=True)[:-1], [], FailureMode.UNKNOWN),
+        (fault("mq1"), [], FailureMode.LEADER_LOST_MESSAGES),
+        (fault("mq1", kind="links"), [], FailureMode.UNKNOWN),
+        (fault("mq1", kind="links"), ["an_isolated_broker_pauses"], FailureMode.BROKER_NOT_PAUSED),
+    ],
+)
+def test_link_of_a_loss(events, siblings, mode):
+    assert find(*events, check=LOSS, siblings=siblings).mode is mode

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import PurePosixPath
 
 # Text in which a comment sign has no effect. An unterminated string extends to the end of the line.
@@ -38,6 +38,7 @@ def is_cuttlefish(name: str) -> bool:
     return path.suffix == ".conf" and path.name != "rabbitmq-env.conf" and is_broker_file
 
 
+@lru_cache(maxsize=256)  # it is asked for each line
 def get_comment_stripper(name: str) -> Callable[[str], str]:
     """Return the function that strips comments from a line of this file. JSON has no comments."""
     path = PurePosixPath(name)

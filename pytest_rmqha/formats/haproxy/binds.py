@@ -325,7 +325,9 @@ class Listener(NamedTuple):
 def find_listener(host: str, port: int, sections: Sequence[Section]) -> Listener | None:
     """Return the listener that accepts the clients of an address. One that names the host precedes a wildcard."""
     listeners_by_host: dict[str, Listener] = {}
-    for bind in list_bind_lines(sections):
+    binds_by_port = _index_ports(index_sections(sections))
+    candidates = [*binds_by_port.get(port, ()), *binds_by_port.get(None, ())]
+    for bind in sorted(candidates, key=lambda bind: bind.line):
         ports = parse_port_range(bind.address)
         bound_host = bind.address.rpartition(":")[0]
         is_reachable = host.startswith(LOOPBACK) or not bound_host.startswith(LOOPBACK)
@@ -335,6 +337,16 @@ def find_listener(host: str, port: int, sections: Sequence[Section]) -> Listener
         if candidate in listeners_by_host:
             return listeners_by_host[candidate]
     return None
+
+
+@derived_once
+def _index_ports(sections: Sections) -> Mapping[int | None, Sequence[BindLine]]:
+    """Return the binds by their port. Those of a range of ports are under None."""
+    by_port: dict[int | None, list[BindLine]] = {}
+    for bind in list_bind_lines(sections):
+        if ports := parse_port_range(bind.address):
+            by_port.setdefault(ports.first if ports.first == ports.last else None, []).append(bind)
+    return by_port
 
 
 def find_inner_listener(server: str, sections: Sequence[Section], visited: Visited = ()) -> Listener | None:

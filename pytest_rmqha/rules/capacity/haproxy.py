@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import (
     Listener,
@@ -19,7 +20,9 @@ from pytest_rmqha.formats.haproxy.parser import (
     BackendServer,
     Directive,
     Section,
+    Sections,
     find_option_value,
+    index_sections,
     iter_condition_depths,
     select_backends,
 )
@@ -59,9 +62,7 @@ class HaproxyLimits:
 
     def _read_global(self, passes: int) -> Limit:
         """Return the limit of the process. A client counts once for each listener of a chain that it passes."""
-        for section in self.sections:
-            if section.kind != "global":
-                continue
+        for section in index_sections(self.sections).select_kind("global"):
             for directive in section.find_all("maxconn"):
                 limit = self._read_value(directive, "maxconn")
                 if isinstance(limit, LimitLine):  # HAProxy ignores any further one
@@ -88,7 +89,8 @@ class HaproxyLimits:
         return Chain((self._read_value(bind, "maxconn"), own_limit, Choice(tuple(backends))))
 
     def _list_backends(self, listener: Listener) -> list[Section]:
-        client = ClientTraits(port=listener.port, may_send_names=True, usable_servers=self._usable_servers)
+        usable_servers = self._usable_servers if _counts_servers(index_sections(self.sections)) else {}
+        client = ClientTraits(port=listener.port, may_send_names=True, usable_servers=usable_servers)
         backends = select_backends(name_serving_backends(listener.section, client), self.sections)
         amqp_backends = [backend for backend in backends if backend in self.amqp_sections]
         return amqp_backends or backends
@@ -172,6 +174,12 @@ class HaproxyLimits:
     def _conditional_lines(self) -> set[int]:
         """The numbers of the lines between ``.if`` and ``.endif``."""
         return {line.number for line, depth in iter_condition_depths(self.sections) if depth > 0}
+
+
+@derived_once
+def _counts_servers(sections: Sections) -> bool:
+    """Return whether any condition may ask for the number of usable servers."""
+    return any("nbsrv" in " ".join(line.words) for section in sections for line in section.lines)
 
 
 def _list_distinct_failures(slots: Sequence[_Slot]) -> list[str]:

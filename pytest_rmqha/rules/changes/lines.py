@@ -51,7 +51,7 @@ def _compare_lines(old: ConfigFile, new: ConfigFile) -> Iterator[tuple[CitedLine
         if kind == "equal":
             continue
         symptoms: set[str] = set()
-        for text in old_lines[old_start:old_end] + new_lines[start:end]:
+        for text in (*old_lines[old_start:old_end], *new_lines[start:end]):
             symptoms.update(find_symptoms(new.name, text))
         source, number = new.place(min(start + 1, len(new_lines)))
         yield CitedLine(str(source.origin), number), symptoms

@@ -1,0 +1,38 @@
+"""The rules' work grows in proportion to the benchmark's stacks. It is counted in calls, and not timed."""
+
+import cProfile
+
+import pytest
+
+from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.rules.catalogue import ALL_RULES
+from pytest_rmqha.rules.engine.stack_check import match_configuration
+from scripts.bench import scale
+from scripts.bench.shapes import SHAPES, write_folder
+
+
+def count_calls(shape, count, parent):
+    folder = parent / str(count)
+    write_folder(folder, SHAPES[shape].generate(count))
+    with cProfile.Profile() as profile:
+        assert match_configuration(ALL_RULES, Configuration.of_deployment(load_deployment(folder)), Series("4.2"))
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shape", ["proxies", "acls"])
+def test_further_sections_add_equal_work(shape, tmp_path):
+    count_calls(shape, 1, tmp_path)  # fills the caches of the process
+
+    small, medium, large = (count_calls(shape, count, tmp_path) for count in (10, 30, 50))
+
+    assert large - medium < 1.03 * (medium - small)
+
+
+@pytest.mark.parametrize(("exponent", "is_kept"), [(0.9, True), (2, False)])
+def test_target_is_missed_if_the_time_grows_faster_than_the_input(exponent, is_kept, monkeypatch):
+    monkeypatch.setattr(scale, "measure_seconds", lambda _shape, count, _command: 2 + count**exponent / 50)
+
+    assert scale.measure_growth("proxies", "plan").kept is is_kept

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, ROUTING_KEY
-from pytest_rmqha.formats.definitions.declared_queues import DeclaredQueue, get_name, get_object
+from pytest_rmqha.formats.definitions.declared_queues import DeclaredQueue, EntryName, get_name, get_object
 from pytest_rmqha.formats.definitions.definitions import Entry
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.severity import Severity
@@ -15,7 +15,7 @@ from pytest_rmqha.model.queues.queue import DEAD_LETTER_STRATEGY, Queue, quote_n
 from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
-from pytest_rmqha.rules.engine.entries import find_policy_doubt, list_defined
+from pytest_rmqha.rules.engine.entries import DefinedEntry, find_policy_doubt, list_defined
 from pytest_rmqha.rules.engine.examples import Example, FileTexts, definitions_json, queue_json
 from pytest_rmqha.rules.engine.rule import Certainty, Place, always, finder_rule
 
@@ -51,11 +51,26 @@ def find_downgraded_dead_lettering(context: Context) -> Iterator[Place]:
             is_argument = f"x-{DEAD_LETTER_STRATEGY}" in queue.arguments  # which takes precedence over a policy
             if is_argument != (source.section == "queues"):
                 continue
-            if queue.asks_for_safe_dead_lettering and "reject-publish" not in queue.stated_overflows:
+            if queue.asks_for_safe_dead_lettering and queue.stated_overflows != {"reject-publish"}:
                 key = f"x-{DEAD_LETTER_STRATEGY}" if is_argument else DEAD_LETTER_STRATEGY
                 detail = f"{queue} can lose dead letters when a broker fails: {FALLS_BACK}"
-                place = source.place(key, detail, depends_on=find_policy_doubt(declared, context))
-                yield replace(place, subject=str(queue))
+                doubt = find_policy_doubt(declared, context)
+                if "reject-publish" in queue.stated_overflows:
+                    doubt = "whether this release prefers the overflow setting of the argument, or that of the policy"
+                yield replace(source.place(key, detail, depends_on=doubt), subject=str(queue))
+        if source.section == "policies" and _downgrades_undeclared_queues(source, context):
+            detail = f"a quorum queue under {source.subject} can lose dead letters when a broker fails: {FALLS_BACK}"
+            yield source.place(DEAD_LETTER_STRATEGY, detail, depends_on="the queues that applications declare")
+
+
+def _downgrades_undeclared_queues(policy: DefinedEntry, context: Context) -> bool:
+    """Return whether the policy asks in vain, in a vhost whose queues the definitions do not show."""
+    is_asked = policy.settings.get(DEAD_LETTER_STRATEGY) == "at-least-once"
+    if not is_asked or policy.settings.get("overflow") == "reject-publish":
+        return False
+    vhost, _name = get_name(policy.entry)
+    router = context.stack.routers.get(vhost)
+    return router is None or not router.queues
 
 
 def _build_two_policies(cap: dict[str, object]) -> FileTexts:
@@ -86,10 +101,14 @@ def _build_two_policies(cap: dict[str, object]) -> FileTexts:
 )
 def find_hidden_dead_lettering(context: Context) -> Iterator[Place]:
     """Yield the applied policy. It is a defect if a length limit then drops messages, and otherwise a risk."""
+    queues_by_policy: dict[EntryName, list[tuple[DeclaredQueue, Queue]]] = {}
+    for declared in context.stack.queues:
+        for queue in declared.possible_queues:
+            queues_by_policy.setdefault((queue.vhost, queue.policy), []).append((declared, queue))
+
     for source in list_defined(context, "policies"):
-        for declared in source.list_queues(context):
-            queue = declared.queue
-            hidden = _find_hidden_policy(declared, context)
+        for declared, queue in queues_by_policy.get(get_name(source.entry), []):
+            hidden = _find_hidden_policy(queue, declared, context)
             if hidden is None:
                 continue
             doubt = find_policy_doubt(declared, context)
@@ -99,17 +118,17 @@ def find_hidden_dead_lettering(context: Context) -> Iterator[Place]:
                 effect = "drops the messages that are rejected or expire"
                 doubt = doubt or "whether its messages are ever rejected or expire"
             _vhost, hidden_name = get_name(hidden)
-            policies = f"the policy {quote_name(queue.policy)} outranks {quote_name(hidden_name)}"
+            relation = "may be chosen over" if hidden in declared.candidates else "outranks"
+            policies = f"the policy {quote_name(queue.policy)} {relation} {quote_name(hidden_name)}"
             detail = f"{policies}, so {queue} has no dead-letter exchange, and {effect}"
             yield replace(source.place("name", detail, depends_on=doubt), subject=str(queue))
 
 
-def _find_hidden_policy(declared: DeclaredQueue, context: Context) -> Entry | None:
-    """Return an outranked policy that would give the queue the dead-letter exchange which it lacks."""
-    queue = declared.queue
+def _find_hidden_policy(queue: Queue, declared: DeclaredQueue, context: Context) -> Entry | None:
+    """Return a policy of the same or a lower priority that has the dead-letter exchange which the queue lacks."""
     if queue.type == "stream" or queue.setting(EXCHANGE) is not None:
         return None
-    for policy in declared.outranked:
+    for policy in (*declared.candidates, *declared.outranked):
         definition = get_object(policy, "definition")
         if EXCHANGE in definition and not _receives_dead_letters(queue, definition, context):
             return policy

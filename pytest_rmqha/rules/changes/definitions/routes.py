@@ -16,7 +16,7 @@ from pytest_rmqha.formats.definitions.definitions import Entry, get_priority
 from pytest_rmqha.model.findings.loss import Loss, QuotedLine
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.queue import describe, quote_name
-from pytest_rmqha.model.queues.routing import BUILT_IN, UNBOUND_KEY, Route, Router, list_required_headers
+from pytest_rmqha.model.queues.routing import BUILT_IN, UNBOUND_KEY, Route, Router
 from pytest_rmqha.model.queues.witnesses import Witness
 from pytest_rmqha.rules.changes.definitions.broker_fed import find_dead_letter_exchanges
 from pytest_rmqha.rules.changes.definitions.defined import Defined, cite, name_all
@@ -214,7 +214,7 @@ class _Wording:
             subject=f"route from {source} to {step.kind} {quote_name(step.destination)}: {step.selector} -> {now}",
             text=f"messages that {source} routes by the binding {step.selector} no longer all reach {queues}",
             example=example,
-            before=self._cite_old_binding(step),
+            before=_cite_binding(self._old_bindings[step]),
             after=self._cite_successor(step, added),
         )
 
@@ -234,10 +234,6 @@ class _Wording:
             after=cite(after, "internal") if after else None,
         )
 
-    def _cite_old_binding(self, step: _Step) -> QuotedLine:
-        binding = self._old_bindings[step]
-        return cite(binding, "arguments" if list_required_headers(binding.entry) else "routing_key")
-
     def _cite_successor(self, step: _Step, added: list[_Step]) -> QuotedLine | None:
         """Cite what takes the binding's place: another type, another key or another destination."""
         before = self._old.exchanges.get((step.vhost, step.source))
@@ -245,8 +241,7 @@ class _Wording:
         if before and after and before.entry.get("type") != after.entry.get("type"):
             return cite(after, "type")
         if added:
-            binding = self._new_bindings[added[0]]
-            return cite(binding, "arguments" if list_required_headers(binding.entry) else "routing_key")
+            return _cite_binding(self._new_bindings[added[0]])
         if redirected := self._added_by_selector.get((step.vhost, step.source, step.selector)):
             return cite(self._new_bindings[redirected], "destination")
         return None
@@ -258,6 +253,10 @@ def _index_bindings(side: Defined) -> dict[_Step, DefinedEntry]:
         vhost, source, kind, destination = (str(binding.entry.get(key)) for key in _BINDING_ENDS)
         bindings[_Step(vhost, source, kind, destination, _name_selector(binding.entry))] = binding
     return bindings
+
+
+def _cite_binding(binding: DefinedEntry) -> QuotedLine:
+    return cite(binding, "arguments" if binding.settings else "routing_key")
 
 
 def _cite_alternate(side: Defined, step: _Step) -> QuotedLine | None:

@@ -3,6 +3,7 @@
 import pytest
 
 from pytest_rmqha.model.queues.queue import LossyQueues
+from pytest_rmqha.rules.definitions.dead_lettering import DOWNGRADED
 from tests.unit.rules.engine.test_stack_findings import list_stated, policy, quorum
 
 DEAD_LETTERS = {"dead-letter-exchange": "", "dead-letter-routing-key": "failed"}
@@ -51,3 +52,25 @@ def test_lossy_queue_may_lack_its_dead_lettering(tmp_path):
     policies = policy(DEAD_LETTERS, "dlx"), policy(CAP, "cap", priority=10, pattern="^orders")
 
     assert find(tmp_path, *policies, lossy=[LossyQueues("^orders$", "samples")]) == []
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_policy_of_the_same_priority_is_a_risk_in_either_order(tmp_path, step):
+    policies = [policy(DEAD_LETTERS, "dlx"), policy(CAP, "cap", pattern="^orders")]
+
+    assert find(tmp_path, *policies[::step]) == [("hidden-dead-lettering", "risk", "queue orders in vhost /")]
+
+
+def test_overflow_on_which_argument_and_policy_disagree_is_a_risk(tmp_path):
+    policies = [policy({**AT_LEAST_ONCE, "overflow": "reject-publish"}, pattern="^orders")]
+
+    findings = list_stated(tmp_path, queues=[quorum(overflow="drop-head"), quorum("failed")], policies=policies)
+
+    assert [(finding.rule, finding.kind) for finding in findings] == [(DOWNGRADED, "risk")]
+
+
+@pytest.mark.parametrize(("overflow", "kinds"), [("drop-head", ["risk"]), ("reject-publish", [])])
+def test_policy_is_judged_if_applications_declare_all_queues(tmp_path, overflow, kinds):
+    findings = list_stated(tmp_path, queues=[], policies=[policy({**AT_LEAST_ONCE, "overflow": overflow})])
+
+    assert [finding.kind for finding in findings if finding.rule == DOWNGRADED] == kinds

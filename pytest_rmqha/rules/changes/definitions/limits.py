@@ -12,8 +12,8 @@ from pytest_rmqha.model.queues.queue import quote_name
 from pytest_rmqha.rules.changes.definitions.defined import ORDER_OF_MAGNITUDE, Defined, cite
 from pytest_rmqha.rules.engine.entries import DefinedEntry
 
-SMALL_LIMIT = 100
-"""A limit where there was none is a loss below this, since the files do not show how much clients use."""
+GENEROUS_LIMITS = {"vhost": 1000, "user": 100}
+"""A limit where there was none is a loss below these, since the files do not show how much clients use."""
 _COUNTED = {"max-connections": "connection", "max-channels": "channel", "max-queues": "queue"}
 
 
@@ -37,7 +37,7 @@ def compare_limits(old: Defined, new: Defined) -> Iterator[Loss]:
         before = old_limits.get(limit_id)
         if name not in owners[kind] or (before and before.value <= after.value):
             continue
-        is_cut = after.value * ORDER_OF_MAGNITUDE <= before.value if before else after.value < SMALL_LIMIT
+        is_cut = after.value * ORDER_OF_MAGNITUDE <= before.value if before else after.value < GENEROUS_LIMITS[kind]
         if is_cut or (key == "max-queues" and after.value < queue_counts[name]):
             owner = f"{kind} {quote_name(name)}"
             old_value = before.value if before else "unlimited"

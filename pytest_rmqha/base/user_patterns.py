@@ -19,6 +19,10 @@ ALLOWANCE = 0.0001
 """Seconds of processor time for each text. An ordinary match takes a hundredth of that."""
 LEAST_RESERVE = 0.005
 """Seconds that are left even after a pause for garbage collection, which is charged to the pattern."""
+MARGIN = 1.25
+"""How much more time an attempt is given than it should need to spend the budget."""
+MAX_SLOWDOWN = 10
+"""The most by which one attempt is taken to have been slowed down by other processes."""
 BATCH_SIZE = 200
 MAX_UNROLLED_LENGTH = 1_000_000
 SIMPLIFY = "simplify it: a repeated group that itself repeats or has alternatives, such as (a|aa)+, is the usual cause"
@@ -45,6 +49,7 @@ class UserPattern:
 
     def __init__(self, pattern: str) -> None:
         self.pattern = pattern
+        self._start = _find_literal_start(pattern)
         self._reserve = RESERVE
         self._compiled: regex.Pattern[str] | None = None
         if not _is_too_long_unrolled(pattern):
@@ -61,13 +66,14 @@ class UserPattern:
     def search(self, text: str) -> bool:
         """Return whether it matches anywhere in the text."""
         compiled = self._get_compiled()
+        if not text.startswith(self._start):
+            return False
         return self._run(lambda timeout: compiled.search(text, timeout=timeout, concurrent=False)) is not None
 
     def select(self, texts: Collection[str]) -> set[str]:
         """Return the texts in which it matches. This is several times faster than to search each of them."""
         compiled = self._get_compiled()
-        start = _find_literal_start(self.pattern)
-        candidates = [text for text in texts if text.startswith(start)]
+        candidates = [text for text in texts if text.startswith(self._start)]
         matching: set[str] = set()
         for first in range(0, len(candidates), BATCH_SIZE):
             batch = candidates[first : first + BATCH_SIZE]
@@ -91,16 +97,17 @@ class UserPattern:
         here, and an attempt that was given too little of it is repeated, so a busy machine gets the same answer.
         """
         budget = self._reserve + ALLOWANCE * text_count
-        timeout = budget * 1.25
+        timeout = budget * MARGIN
         while True:
             began = time.thread_time()
             try:
                 result = match(timeout)
             except (TimeoutError, MemoryError) as error:
-                if isinstance(error, MemoryError) or time.thread_time() - began >= budget:
+                spent = time.thread_time() - began
+                if isinstance(error, MemoryError) or spent >= budget:
                     self._compiled = None
                     raise self._make_timeout() from None
-                timeout *= 3
+                timeout *= MARGIN * budget / max(spent, budget / MAX_SLOWDOWN)
             else:
                 remaining = budget - (time.thread_time() - began)
                 self._reserve = min(RESERVE, max(LEAST_RESERVE, remaining))

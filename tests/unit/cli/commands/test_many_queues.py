@@ -1,6 +1,7 @@
 """Plans of large exports. Their work is counted in calls, which do not depend on the machine's load."""
 
 import cProfile
+import re
 import subprocess
 import sys
 from unittest.mock import Mock
@@ -9,7 +10,7 @@ import pytest
 
 from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.backends.containers.docker import machine
-from pytest_rmqha.base.user_patterns import compile_pattern, select_names
+from pytest_rmqha.base.user_patterns import select_names
 from pytest_rmqha.cli import main
 from pytest_rmqha.cli.commands.fix import runs
 from pytest_rmqha.cli.commands.verify import parse_settings
@@ -116,4 +117,4 @@ def test_too_many_queues_are_refused_before_any_image_is_fetched(tmp_path, monke
 def test_list_of_names_selects_what_its_regular_expression_matches(pattern):
     names = {"a", "b", "d", "1", "a.b", "axb", "a|b", "c-d", "e f"}
 
-    assert select_names(pattern, names) == set(filter(compile_pattern(pattern).search, names))
+    assert select_names(pattern, names) == set(filter(re.compile(pattern).search, names))

@@ -16,7 +16,7 @@ from pytest_rmqha.faults.vip import vrrp_dropped
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.plan.selection.experiments import ExperimentGroup
 from pytest_rmqha.plan.selection.order import spares_clients
-from pytest_rmqha.results.runs.estimates import ADJUSTED, Adjustment, Estimate, Estimates
+from pytest_rmqha.results.runs.estimates import ADJUSTED, BRING_UP, Adjustment, Estimate, Estimates
 from pytest_rmqha.results.runs.shards import IDLE_SECONDS
 from pytest_rmqha.scenarios.catalogue import Trait
 
@@ -54,6 +54,7 @@ class StackPace:
     turns: int = REFERENCE_TURNS
     """One for each balancer, and one for each further VIP."""
     is_copy: bool = True
+    bring_up: float = BRING_UP
     failing_promises: Set[str] = frozenset()
     """The ids of those that are expected to fail."""
 
@@ -80,7 +81,7 @@ class Durations:
 
     def bring_up(self) -> Estimate:
         """Return the time that the stack takes to start."""
-        return self.history.bring_up()
+        return self.history.bring_up(self.stack.bring_up)
 
 
 def add_idle_wait(durations: Mapping[ExperimentGroup, Estimate]) -> dict[ExperimentGroup, Estimate]:

@@ -18,7 +18,7 @@ from pytest_rmqha.plan.selection.sharding import preview_shards
 from pytest_rmqha.plan.selection.tests import CollectedTest
 from pytest_rmqha.results.model import Deselected
 from pytest_rmqha.results.runs.digests import compute_config_digest
-from pytest_rmqha.results.runs.estimates import Estimate, Estimates
+from pytest_rmqha.results.runs.estimates import BRING_UP, BRING_UP_OF_OWN_FILES, Estimate, Estimates
 from pytest_rmqha.results.runs.manifest import newest_first
 from pytest_rmqha.results.runs.shards import IDLE_SECONDS
 from pytest_rmqha.scenarios.catalogue import Trait
@@ -126,6 +126,7 @@ class Plan:
             brokers=len(files.topology.brokers),
             turns=len(files.topology.balancers) + len(files.other_vips),
             is_copy=is_disposable(settings),
+            bring_up=BRING_UP_OF_OWN_FILES if files.own and is_disposable(settings) else BRING_UP,
             failing_promises=self.forecast.failing_promises,
         )
         pairs = pair_with_companions(self.tests) if inputs.may_share_faults else ()

@@ -31,9 +31,10 @@ _FIELDS_WITH_PATHS = frozenset(
         "orchestration",
         "containers",
         "setup_commands",
+        "published_ports",
     }
 )
-"""The fields of a ``Deployment`` that cannot be compared as they are, or that only describe others."""
+"""The fields of a ``Deployment`` that cannot be compared as they are, or that no scenario depends on."""
 _CERTIFICATES = (".pem", ".crt", ".key")
 
 

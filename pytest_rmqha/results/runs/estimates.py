@@ -11,6 +11,8 @@ from pytest_rmqha.results.model import FAILED, PASSED, Manifest, ScenarioRecord
 
 BRING_UP = 32.0
 """The seconds that a stack takes to start, if no earlier run measured them."""
+BRING_UP_OF_OWN_FILES = 42.0
+"""The same for a user's stack, which has more to check, to prepare and to import. Short runs consist mostly of this."""
 BY_PROFILE: Mapping[str, float] = {"gate": 40, "nightly": 75, "weekly": 100}
 """The seconds of an experiment that declares no duration."""
 SHORTEST_SECONDS = 1.0
@@ -83,12 +85,12 @@ class Estimates:
         adjusted = (declared + adjustment.waits) * adjustment.share
         return Estimate(adjusted, DECLARED if adjusted == declared else ADJUSTED)
 
-    def bring_up(self) -> Estimate:
+    def bring_up(self, default: float = BRING_UP) -> Estimate:
         """Return the time that the stack takes to start."""
         for manifest in self._runs:
             if manifest.bring_up_seconds:
                 return Estimate(manifest.bring_up_seconds, f"measured in {manifest.run}")
-        return Estimate(BRING_UP * self._factor, DEFAULT)
+        return Estimate(default * self._factor, DEFAULT)
 
     def _is_comparable(self, manifest: Manifest, nodeids: Sequence[str], *, is_expected_to_fail: bool) -> bool:
         """Return whether the run has timed the experiment, either on the same files or with the expected outcome."""

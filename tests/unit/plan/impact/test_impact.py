@@ -1,6 +1,7 @@
 """A change is placed by its effect, and whatever cannot be placed can affect any scenario."""
 
 import json
+import re
 import shutil
 from datetime import date
 from pathlib import Path
@@ -13,7 +14,9 @@ from pytest_rmqha.plan.inputs import read_inputs
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from pytest_rmqha.settings.settings import resolve_without_ini
 
-EXAMPLE = Path(__file__).parents[4] / "examples" / "five-hosts"
+ROOT = Path(__file__).parents[4]
+EXAMPLE = ROOT / "examples" / "five-hosts"
+COMPOSE = ROOT / "tests" / "mutation" / "ordinary_stacks" / "one-proxy"
 QUORUM = {"vhost": "orders", "name": "paid", "durable": True, "arguments": {"x-queue-type": "quorum"}}
 MQ1 = "    server mq1 198.18.70.11:5672 check\n"
 MQ2 = "    server mq2 198.18.70.12:5672 check\n"
@@ -114,6 +117,17 @@ def test_edit_is_placed_by_its_effect(new, find_impact, name, before, after, are
 def test_setting_of_the_brokers_is_placed_only_if_it_is_listed(new, find_impact, line, area):
     new.append("rabbitmq.conf", f"{line}\n")
     assert find_impact().areas == {area}
+
+
+@pytest.mark.parametrize("stack", [COMPOSE, ROOT / "examples/kubernetes/statefulset"], ids=["Compose", "Kubernetes"])
+def test_only_a_new_image_tells_two_checkouts_of_containers_apart(tmp_path, find_impact, stack):
+    folders = {name: shutil.copytree(stack, tmp_path / name / "stack") for name in ("deployment", "config_base")}
+    assert find_impact(**folders).areas == set()
+
+    bumped = shutil.copytree(stack, tmp_path / "bumped" / "stack")
+    for file in bumped.glob("*.y*ml"):
+        file.write_text(re.sub(r"(rabbitmq:\d+\.\d+)(\.\d+)?", r"\1.99", file.read_text()))
+    assert find_impact(**folders | {"deployment": bumped}).areas == {Area.HOSTS}
 
 
 def test_health_check_of_another_port_of_the_brokers_needs_their_faults(old, new, find_impact):

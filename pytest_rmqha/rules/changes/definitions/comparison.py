@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from pytest_rmqha.deployment.origin import LOAD_KEYS
 from pytest_rmqha.model.findings.loss import Loss
@@ -18,8 +19,11 @@ from pytest_rmqha.rules.changes.revision import Revision, quote_line
 
 
 def compare_definitions(deployed: Revision, tested: Revision) -> Iterator[Loss]:
-    old = Defined(deployed)
-    new = Defined(tested)
+    for loss in _find_losses(Defined(deployed), Defined(tested)):
+        yield replace(loss, text=loss.text[0].upper() + loss.text[1:])
+
+
+def _find_losses(old: Defined, new: Defined) -> Iterator[Loss]:
     if old.definitions.files and not new.definitions.files:
         yield _describe_unloaded(old)
         return
@@ -29,7 +33,7 @@ def compare_definitions(deployed: Revision, tested: Revision) -> Iterator[Loss]:
     if not is_equal:
         for compare in (compare_rights, compare_topic_rights, compare_routes, compare_links, compare_limits):
             yield from compare(old, new)
-    if not is_equal or deployed.queues.defaults != tested.queues.defaults:
+    if not is_equal or old.revision.queues.defaults != new.revision.queues.defaults:
         yield from compare_protections(old, new)
 
 

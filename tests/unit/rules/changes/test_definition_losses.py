@@ -263,6 +263,7 @@ def test_lost_route_has_both_lines_and_a_key(losses):
     (loss,) = losses({"bindings.mail": {"routing_key": "mial.*"}})
 
     assert (loss.before.text, loss.after.text) == ('"routing_key": "mail.*"', '"routing_key": "mial.*"')
+    assert loss.text.startswith("Messages that exchange events in vhost / routes by the binding mail.*")
     assert "with the key mail.rmqha no longer arrives" in loss.example
 
 

@@ -166,7 +166,7 @@ def _list_cuts(
 ) -> Iterator[_Cut]:
     """Yield one cut for all ports that have the same values."""
     ports_by_amounts: dict[tuple[float, float], set[int]] = {}
-    values_by_amounts = {}
+    values_by_amounts: dict[tuple[float, float], tuple[_Value, _Value]] = {}
     for (port, address), old in old_values.items():
         keys = [(port, address), (port, None)]
         if address is None:

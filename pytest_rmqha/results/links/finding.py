@@ -7,7 +7,7 @@ shows failing for long enough, or that another check of the same experiment saw 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import cast
 
@@ -18,54 +18,17 @@ from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
-from pytest_rmqha.model.findings.verdict import RECOVERS
 from pytest_rmqha.results.links.states import Observations, has_split_only_the_vip, list_failed_periods
 from pytest_rmqha.results.model import CONNECTION_CHECKS, FAILED, Check, Error, ScenarioRecord
 from pytest_rmqha.results.verdict.ranking import RatedProblem
+from pytest_rmqha.scenarios.watched_links import CROWD_CHECKS, find_mode_of_check, find_mode_of_symptoms
 
 MIN_SHARE_OF_WAIT = 0.5
 """A link explains a wait only if it failed for this share of it."""
 SHORTEST_PERIOD = 2.0
 """In seconds. A shorter failure of a link is a part of any failover."""
 
-_MODES_OF_CHECKS: Mapping[str, FailureMode] = {
-    "the_vip_is_taken_over": FailureMode.VIP_NOT_MOVED,
-    "one_holder_outside_transitions": FailureMode.VIP_SHARED,
-    "the_return_interrupts_nobody": FailureMode.VIP_MOVED_AGAIN,
-    "the_vip_stays": FailureMode.VIP_MOVED_AGAIN,
-    "clients_know_the_holder": FailureMode.VIP_NOT_FOUND,
-    "clients_are_served_without_the_proxy": FailureMode.PROXY_DOWN,
-    "connections_through_the_vip": FailureMode.PROXY_NOT_PASSING,
-    "a_killed_broker_is_marked_down": FailureMode.PROXY_KEPT_BROKER,
-    "a_frozen_broker_is_marked_down": FailureMode.PROXY_KEPT_BROKER,
-    "its_clients_move": FailureMode.PROXY_KEPT_SESSIONS,
-    "connections_are_spread": FailureMode.PROXY_UNUSED_BROKER,
-    "idle_client_survives": FailureMode.PROXY_DROPPED_CLIENTS,
-    "an_isolated_broker_pauses": FailureMode.BROKER_NOT_PAUSED,
-    "disconnected_pair_pauses": FailureMode.BROKER_NOT_PAUSED,
-    "what_a_minority_confirms_survives": FailureMode.BROKER_NOT_PAUSED,
-    "the_first_stopped_waits": FailureMode.BROKER_DID_NOT_WAIT,
-    "silent_client_is_noticed": FailureMode.BROKER_KEPT_CLIENT,
-    "each_queue_gets_a_new_leader": FailureMode.LEADER_MISSING,
-    "each_queue_has_its_replicas": FailureMode.LEADER_FEW_REPLICAS,
-    "in_sync_after_the_return": FailureMode.LEADER_NOT_SYNCHRONISED,
-}
-"""The checks that watch one link."""
-_MODES_OF_SYMPTOMS: Mapping[str, FailureMode] = {
-    Symptom.HELD_ONCE: FailureMode.VIP_SHARED,
-    Symptom.NOT_MARKED_UP: FailureMode.PROXY_UNUSED_BROKER,
-    Symptom.MEMORY: FailureMode.BROKER_BLOCKED,
-    Symptom.DISK: FailureMode.BROKER_BLOCKED,
-    Symptom.HEALED: FailureMode.BROKER_STAYED_SPLIT,
-    Symptom.CLUSTER_FORMATION: FailureMode.BROKER_NOT_JOINED,
-    Symptom.LISTENING: FailureMode.BROKER_REFUSED,
-    Symptom.REPLICAS: FailureMode.LEADER_FEW_REPLICAS,
-    Symptom.SYNCHRONISED: FailureMode.LEADER_NOT_SYNCHRONISED,
-}
-"""What the check of steady state reports."""
-_RECOVERY_CHECKS = (RECOVERS, "whole_again")
-_CONNECTING_CHECKS = CONNECTION_CHECKS | {"survivors_accept_clients", "new_clients_are_served"}
-
+_CONNECTING_CHECKS = CONNECTION_CHECKS | CROWD_CHECKS
 _BLOCKS_EVERY_CLIENT = (
     FailureMode.BROKER_REFUSED,
     FailureMode.PROXY_NO_SERVER,
@@ -115,17 +78,9 @@ def _add_link(check: Check, broken: BrokenLink | None) -> Check:
 
 def _read_watched_mode(problem: Check | Error) -> FailureMode | None:
     """Return the failure that a check has seen for itself, if it watches one link."""
-    name = problem.name if isinstance(problem, Check) else problem.check
-    if name == "its_clients_move" and Symptom.FROZEN_BROKER in problem.symptoms:  # it was not marked DOWN
-        return FailureMode.PROXY_KEPT_BROKER
-    if name == "the_vip_moves_once" and problem.symptoms:
-        return FailureMode.VIP_MOVED_AGAIN if Symptom.RETURN in problem.symptoms else FailureMode.VIP_NOT_MOVED
-    if name in _MODES_OF_CHECKS:
-        return _MODES_OF_CHECKS[name]
-    if name in _RECOVERY_CHECKS or isinstance(problem, Error):
-        modes = {_MODES_OF_SYMPTOMS.get(symptom) for symptom in problem.symptoms}
-        return modes.pop() if len(modes) == 1 else None
-    return None
+    if isinstance(problem, Check):
+        return find_mode_of_check(problem.name, problem.symptoms)
+    return find_mode_of_check(problem.check, problem.symptoms) or find_mode_of_symptoms(problem.symptoms)
 
 
 class _LinkFinder:

@@ -13,9 +13,11 @@ from pytest_rmqha.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.agreement.stream_loss import list_unaccepted_streams, omit_accepted_streams
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
+from pytest_rmqha.fix.patch.replacements import draft_replacements
 from pytest_rmqha.model.findings.finding import START, Finding, FindingKind, select_errors
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.loss import select_failing, select_unconfirmed
+from pytest_rmqha.model.findings.replacement import Replacement
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.results.checks import to_check
@@ -70,6 +72,11 @@ class Forecast:
             formerly_bound=inputs.deployed.bound_routes,
         )
         return tuple(mark_accepted(omit_accepted_streams(stated, unaccepted_streams), inputs.agreement, inputs.day))
+
+    @cached_property
+    def replacements(self) -> list[Replacement]:
+        """The blocks to paste, for the findings that share a backend or a VRRP instance."""
+        return draft_replacements(self.inputs.files, self.inputs.settings.series, self.findings)
 
     @cached_property
     def old_findings(self) -> set[Finding]:

@@ -42,9 +42,12 @@ def load_inputs(config: pytest.Config, items: Sequence[pytest.Item], known_ids: 
 
     facts = stash[RUN].facts
     facts["agreement"] = inputs.agreement.as_dict(inputs.objectives)
+    forecast = Forecast(inputs)
+    if not is_dry_run(config):
+        facts["replacements"] = forecast.replacements
     if inputs.compares_failures and not is_dry_run(config):
         # With it, a merge needs neither the agreement nor the files. It is the same whichever tests a shard selects.
-        facts["baseline"] = Forecast(inputs).baseline
+        facts["baseline"] = forecast.baseline
     if inputs.settings.config_base is not None and not is_dry_run(config):
         facts["losses"] = list(inputs.deployed.losses)
         facts["unused_confirmations"] = list(inputs.deployed.unused_confirmations)

@@ -25,6 +25,7 @@ from pytest_rmqha.model.findings.leads import Lead
 from pytest_rmqha.model.findings.links import BrokenLink
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.notes import Note
+from pytest_rmqha.model.findings.replacement import Replacement
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption, StoredAsMissingPart
 from pytest_rmqha.model.findings.subjects import NO_SUBJECTS, Subjects
@@ -725,6 +726,7 @@ class Manifest(StackIdentity):
     versions: dict[str, Any] = Field({}, description="Versions of Python, the kernel and the packages")
     agreement: Agreement = Agreement()
     baseline: Baseline | None = Field(None, description="The known failures and the files' defects, if compared")
+    replacements: list[Replacement] = Field([], description="Lines to paste that repair several findings in one place")
 
     # The tests and their results
     promises: list[str] = Field([], description="Ids of the promises that a complete run of this profile tests")

@@ -60,6 +60,8 @@ _HEADER = r"""
 """
 # White space, which HAProxy escapes with a backslash
 _SPACES = r"(?:\\?\s)+"
+_LOGIN_OF_CHECK = "${BROKER_CHECK}"
+"""Stands for the login in the health check that reports offer for pasting, so it must stay readable."""
 _OPTIONAL_SCHEME = r"(?: (?:Basic|Bearer|Token|Digest|ApiKey) (?:\\?\s)+ )?"
 _CREDENTIALS = rf"""
     (?! ["']? % )                                       # not an HAProxy expression such as %[var(txn.token)]
@@ -296,7 +298,8 @@ def _find_spans(line: str) -> Iterator[tuple[int, int]]:
     position = 0
     for start, end in sorted(spans, key=_leftmost_then_longest):
         is_public = line.startswith((MASKED, SUBSTITUTE), start) or line[start:end] == PLACEHOLDER
-        if position <= start < end and not is_public:
+        is_variable = _strip_public_lines(line[start:end]) == _LOGIN_OF_CHECK
+        if position <= start < end and not is_public and not is_variable:
             yield start, end
             position = end
 

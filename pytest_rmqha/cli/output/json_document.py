@@ -43,6 +43,7 @@ from pytest_rmqha.results.runs.manifest import DOCUMENT
 from pytest_rmqha.results.verdict.assessment import Assessment, RunVerdict, assess
 from pytest_rmqha.results.verdict.causes import Cause
 from pytest_rmqha.results.verdict.exit_code import SAFE
+from pytest_rmqha.results.verdict.places import JoinedCause, list_parts
 from pytest_rmqha.results.verdict.untested import collect_notes, collect_untested
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.upgrade.blockers import UpgradeBlocker
@@ -194,7 +195,8 @@ def describe_result(assessment: Assessment, folder: Path, command: str) -> Docum
     records = manifest.scenarios
     report = folder / DOCUMENT
     causes = [_describe_cause(manifest, cause) for cause in assessment.causes]
-    changes = [{"fix": cause["fix"], "lines": cause["lines"], "ids": cause["ids"]} for cause in causes if cause["fix"]]
+    remedies = [_describe_cause(manifest, cause) for cause in assessment.single_causes]
+    changes = [{"fix": each["fix"], "lines": each["lines"], "ids": each["ids"]} for each in remedies if each["fix"]]
     return {
         "verdict": name_result(assessment.verdict),
         "summary": spell_options(" ".join(format_final_lines(assessment)), command),
@@ -223,6 +225,8 @@ def _describe_cause(manifest: Manifest, cause: Cause) -> Document:
         "state": text.state,
         "leads": [asdict(lead) for lead in cause.leads],
         "fix": text.fix,
+        "rules": [part.rule for part in list_parts(cause) if part.rule],
+        "blocks": [asdict(block) for block in cause.replacement.blocks] if isinstance(cause, JoinedCause) else [],
     }
 
 

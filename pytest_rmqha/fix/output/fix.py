@@ -224,7 +224,7 @@ def _list_suggestions(outcome: SearchResult, gate: Assessment) -> list[str]:
     drafted = [*outcome.decisions, *(judged.repair for judged in outcome.dropped)]
     taken_up = _list_wordings([*(repair.rule for repair in drafted), *outcome.settled_by_decisions])
 
-    causes = gate.causes
+    causes = gate.single_causes
     advised = {cause.fix for cause in causes}
     # A rule that is only suspect has no finding, so its variant comes from the run.
     variants = advised | {finding.fix for finding in outcome.findings}

@@ -12,7 +12,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.fix.patch.check_power import BalancerCheck, list_empowered, refuse_dead_checks
 from pytest_rmqha.fix.patch.reach import EditReach, measure_reach
 from pytest_rmqha.fix.patch.stand_ins import list_doubts, refuse_reliance_on_stand_ins
-from pytest_rmqha.fix.patch.workspace import Revision, Workspace
+from pytest_rmqha.fix.patch.workspace import MemoryWorkspace, Revision, Workspace
 from pytest_rmqha.formats.editing.changes import Change, NotEditable, Splice
 from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.releases.series import Series
@@ -21,6 +21,7 @@ from pytest_rmqha.rules.engine.stack_check import match_configuration
 from pytest_rmqha.rules.keepalived.edits import NEEDS_OF_REQUEST
 
 MAX_PASSES = 8
+AnyWorkspace = Workspace | MemoryWorkspace
 
 
 class Basis(Enum):
@@ -76,7 +77,7 @@ class Repair:
         return bool(self.edit.question or self.reach.doubts)
 
 
-def repair(workspace: Workspace, rule: Rule, series: Series, basis: Basis = Basis.FAILURE) -> Repair | None:
+def repair(workspace: AnyWorkspace, rule: Rule, series: Series, basis: Basis = Basis.FAILURE) -> Repair | None:
     """Apply a rule's edit until nothing is left to change. Return None if there was nothing from the start.
 
     An edit is whole or absent: if any place cannot be edited, the copy is restored and NotEditable is raised.
@@ -114,7 +115,7 @@ def repair(workspace: Workspace, rule: Rule, series: Series, basis: Basis = Basi
     return applied.with_doubts(*list_doubts(files_before, workspace.files, empowered))
 
 
-def _edit_until_settled(workspace: Workspace, rule: Rule, edit: Edit, series: Series, basis: Basis) -> None:
+def _edit_until_settled(workspace: AnyWorkspace, rule: Rule, edit: Edit, series: Series, basis: Basis) -> None:
     """Edit in passes, because the changes for two places can overlap. The later one is then made afresh."""
     for _ in range(MAX_PASSES):
         matches = filter(basis.covers, match_configuration([rule], workspace.files, series))
@@ -135,7 +136,7 @@ def _distinct(matches: Iterable[Match]) -> list[Match]:
     return list(by_place.values())
 
 
-def _select_compatible(workspace: Workspace, groups: Iterable[Sequence[Change]]) -> list[Change]:
+def _select_compatible(workspace: AnyWorkspace, groups: Iterable[Sequence[Change]]) -> list[Change]:
     """Return the changes of those groups that conflict with no earlier one. Equal changes count once."""
     selected: dict[tuple[object, ...], Change] = {}
     taken: dict[str, list[Splice]] = defaultdict(list)
@@ -151,7 +152,7 @@ def _select_compatible(workspace: Workspace, groups: Iterable[Sequence[Change]])
     return list(selected.values())
 
 
-def _identify(workspace: Workspace, change: Change) -> tuple[object, ...]:
+def _identify(workspace: AnyWorkspace, change: Change) -> tuple[object, ...]:
     """Return what is equal for a change that several members make to a file that they share."""
     name = workspace.find_name(change)
     if isinstance(change, Splice):

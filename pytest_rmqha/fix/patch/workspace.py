@@ -1,4 +1,4 @@
-"""A private copy of the user's folder, in which edits are tried."""
+"""A private copy of the user's folder, or of its files in memory, in which edits are tried."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from pathlib import Path
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.editing.changes import Change, MakeExecutable, NotEditable, Splice, decode
 from pytest_rmqha.formats.editing.derived import DerivedFile
 
@@ -86,6 +87,58 @@ class Workspace:
                 raise NotEditable(f"{change.file.name} is not a file of your folder")
             self._names[origin] = path.relative_to(self.folder).as_posix()
         return self._names[origin]
+
+
+class MemoryWorkspace:
+    """Holds edits of the balancers' files without a copy of the folder, and so without importing it again."""
+
+    def __init__(self, files: Configuration) -> None:
+        self._original = files
+        self._own_files: dict[str, ConfigFile] = {}
+        self.revision: Revision = {}
+        self.files = files
+
+    @property
+    def edited_files(self) -> dict[ConfigFile, ConfigFile]:
+        """The new version of each file that has changed."""
+        return {self._own_files[name]: self._revise(self._own_files[name]) for name in sorted(self.revision)}
+
+    def check_out(self, revision: Revision) -> None:
+        self.revision = revision
+        deployment = self._original.deployment
+        services = {}
+        for name, service in deployment.services.items():
+            services[name] = replace(service, files=tuple(map(self._revise, service.files)))
+        self.files = Configuration.of_deployment(replace(deployment, services=services))
+
+    def apply(self, changes: Iterable[Change]) -> None:
+        changes_by_name: dict[str, list[Change]] = {}
+        for change in changes:
+            if not isinstance(change, Splice):
+                raise NotEditable("the mode of a file is not in its text")
+            changes_by_name.setdefault(self.find_name(change), []).append(change)
+
+        revision = dict(self.revision)
+        for name, file_changes in changes_by_name.items():
+            file = self._own_files[name]
+            state = revision.get(name) or FileState(file.content, file.is_executable)
+            revision[name] = _change_file(state, file_changes)
+        self.check_out(revision)
+
+    def find_name(self, change: Change) -> str:
+        """Return the path of a change's file. Raise NotEditable unless the stack reads it as the user wrote it."""
+        file = change.file
+        name = str(file.origin)
+        if name not in self._own_files:
+            is_own = self._original.is_own(file) and not isinstance(file, DerivedFile) and file.origin.is_file()
+            if not is_own or file.origin.read_bytes() != file.content:
+                raise NotEditable(f"{file.name} is not a file of your folder")
+            self._own_files[name] = file
+        return name
+
+    def _revise(self, file: ConfigFile) -> ConfigFile:
+        state = self.revision.get(str(file.origin))
+        return replace(file, content=state.content) if state else file
 
 
 def _move_to_sources(changes: Iterable[Change]) -> Iterator[Change]:

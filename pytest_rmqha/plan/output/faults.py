@@ -64,7 +64,9 @@ class FaultName(NamedTuple):
 
 def format_short_plan(plan: Plan, forecast: Forecast, width: int) -> list[str]:
     """Return the findings, the faults by group, the client limit and the size of the run."""
-    lines = format_problems(forecast.findings, verbose=False, folder=plan.settings.own_files)
+    lines = format_problems(
+        forecast.findings, verbose=False, folder=plan.settings.own_files, replacements=forecast.replacements
+    )
     if plan.settings.app:
         lines += format_application(plan.settings.app)
     if lines:

@@ -103,7 +103,8 @@ def _summarise_plan(config: pytest.Config, plan: Plan) -> Summary:
         body = [*format_short_plan(plan, plan.forecast, get_width()), *advice, *earlier_problems]
     else:
         findings = plan.forecast.findings if plan.forecast else ()
-        body = format_problems(findings, verbose=verbose, folder=plan.settings.own_files)
+        replacements = plan.forecast.replacements if plan.forecast else ()
+        body = format_problems(findings, verbose=verbose, folder=plan.settings.own_files, replacements=replacements)
         body += [*format_experiments(plan, verbose=verbose), *advice, *earlier_problems]
         body += format_deselected(plan.deselected) if verbose or not plan.tests else count_deselected(plan.deselected)
     return Summary(body, [*outlook.format_blockers(plan), *outlook.list_obstacles(plan)], "red")

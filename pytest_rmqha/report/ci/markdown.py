@@ -281,6 +281,9 @@ def _format_causes(words: Words, causes: Sequence[CauseText]) -> Iterator[str]:
         for label, texts in cause.rows:
             parts.append(f"**{words(label)}** " + "<br>".join(map(_escape, texts)))
         yield "<br>".join(parts)
+        for block in cause.blocks:
+            yield _escape(block.instruction)
+            yield _format_block(block.lines, "text")
 
 
 def _format_change(doc: Document, change: FileChange) -> str:

@@ -154,7 +154,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "haproxy.checks-another-port": ("HAProxy 未检查 AMQP 端口", "让健康检查使用节点的 AMQP 端口。"),
     "haproxy.read-only-check": (
         "HAProxy 将客户端转发到被隔离的节点",
-        "改用通过管理 API 执行写入的健康检查（见本项目的 docs/draining-an-isolated-node.md）。",
+        (
+            "改用通过管理 API 执行写入的健康检查。请先按照本项目的 docs/draining-an-isolated-node.md 创建其用户、"
+            "设置 BROKER_CHECK 并缩短节点的选举时间，然后重启 HAProxy：否则该检查会使所有节点停止服务。"
+        ),
     ),
     "haproxy.undefined-backend": ("HAProxy 引用了未定义的后端", "修正名称，或提供定义该后端的配置段。"),
     "haproxy.misspelt-keyword": (
@@ -226,14 +229,14 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "haproxy.uneven-weight": ("HAProxy 的权重使各节点负载不均", "为所有节点设置相同的 weight。"),
     "haproxy.server-disabled": ("HAProxy 未使用某个节点", "从该 server 行中删除 disabled 或 weight 0。"),
     "haproxy.sticky-clients": ("客户端被固定到同一个节点", "删除 stick 规则。"),
-    "haproxy.slow-rise": ("HAProxy 重新启用已恢复的节点过慢", "使用 inter 2s rise 2 或更小的值。"),
+    "haproxy.slow-rise": ("HAProxy 重新启用已恢复的节点过慢", "使用 inter 1s rise 2，并设置 timeout check 2s。"),
     "haproxy.bind-misses-vip": ("HAProxy 未监听 VIP", "绑定到 VIP 或所有地址。"),
     "haproxy.rejects-clients": ("HAProxy 拒绝测试客户端", "在此行之前放行来自该系统所在网络的连接。"),
     "haproxy.long-connect-timeout": ("客户端长时间等待不可达的节点", "将 timeout connect 设为 3 至 10 秒。"),
     "haproxy.low-maxconn": ("HAProxy 允许的连接数过少", "将 maxconn 提高到大于客户端的数量。"),
     "haproxy.retries-off": ("HAProxy 从不重试失败的连接", "设置 retries 3 和 option redispatch。"),
     "haproxy.no-redispatch": ("HAProxy 发现节点故障之前，新连接会失败", "添加 option redispatch。"),
-    "haproxy.slow-check": ("HAProxy 发现节点故障过慢", "使用 inter 2s fall 3 或更小的值。"),
+    "haproxy.slow-check": ("HAProxy 发现节点故障过慢", "使用 inter 1s fall 2，并设置 timeout check 2s。"),
     "haproxy.long-check-timeout": ("HAProxy 的健康检查长时间等待无响应的节点", "将 timeout check 降至 2s。"),
     "haproxy.check-fails-during-election": (
         "选举可能使 HAProxy 将所有节点标记为不可用（DOWN）",

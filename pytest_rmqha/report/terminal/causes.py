@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text.text_layout import wrap
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.causes import CauseText
+from pytest_rmqha.report.wording.places import BlockText
 
 INDENT = "    "
 HANGING = "  "
@@ -27,6 +30,15 @@ def format_cause(number: int, cause: CauseText, width: int) -> list[str]:
         for text in texts:
             lines += wrap(text, width, first=prefix, rest=continuation)
             prefix = margin
+    return lines + format_blocks(cause.blocks, width)
+
+
+def format_blocks(blocks: Sequence[BlockText], width: int) -> list[str]:
+    """Format lines to paste. They are never wrapped, because the program would then refuse them."""
+    lines = []
+    for block in blocks:
+        lines += wrap(block.instruction, width, first=INDENT, rest=INDENT)
+        lines += [f"{INDENT}{HANGING}{line}".rstrip() for line in block.lines]
     return lines
 
 

@@ -20,12 +20,15 @@ from pytest_rmqha.model.findings.finding import (
     select_errors,
 )
 from pytest_rmqha.model.findings.notes import format_count, format_list
+from pytest_rmqha.model.findings.replacement import Replacement
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.terminal.causes import HANGING, INDENT, format_quote
+from pytest_rmqha.report.terminal.causes import HANGING, INDENT, format_blocks, format_quote
 from pytest_rmqha.report.terminal.summary import MAX_PREFLIGHT
 from pytest_rmqha.report.wording.causes import describe_step
+from pytest_rmqha.report.wording.places import describe_blocks, describe_remedy, describe_title
 from pytest_rmqha.results.verdict.causes import Cause, group_by_cause
+from pytest_rmqha.results.verdict.places import JoinedCause, join_by_place
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 
@@ -41,14 +44,17 @@ HARMS = {
 OTHER_HEADING = "other findings"
 HANGING_INDENT = INDENT + HANGING
 FIX_PREFIX = f"{INDENT}Fix:  "
+FIX_MARGIN = " " * len(FIX_PREFIX)
 
 
-def format_problems(findings: Sequence[Finding], *, verbose: bool, folder: Path | None = None) -> list[str]:
+def format_problems(
+    findings: Sequence[Finding], *, verbose: bool, folder: Path | None = None, replacements: Sequence[Replacement] = ()
+) -> list[str]:
     """Format each cause once, under its harm. The files of ``folder`` are named relative to it."""
     findings = _shorten_findings(findings, folder)
     lines = _format_without_rule(select_errors(findings), verbose=verbose)
     current_heading = OTHER_HEADING  # it is needed only after another one
-    for number, cause in enumerate(group_by_cause(findings), 1):
+    for number, cause in enumerate(join_by_place(group_by_cause(findings), replacements), 1):
         heading = HARMS.get(cause.predicted_harm, OTHER_HEADING)
         if heading != current_heading:
             lines += ["", f"{heading}:"] if lines else [f"{heading}:"]
@@ -90,16 +96,32 @@ def _format_without_rule(findings: Sequence[Finding], *, verbose: bool) -> list[
 
 
 def _format_cause(number: int, cause: Cause, *, verbose: bool) -> list[str]:
+    if isinstance(cause, JoinedCause):
+        return _format_joined_cause(number, cause, verbose=verbose)
     width = get_width()
-    predictions = dict.fromkeys(_describe_prediction(finding) for finding in cause.findings if finding.promise)
-    margin = " " * len(FIX_PREFIX)
     lines = wrap(_format_heading(cause), width, first=f"{number:>2}. ", rest=INDENT)
     lines += _format_statements(cause, verbose=verbose)
-    lines += wrap_all(predictions, width, first=INDENT, rest=HANGING_INDENT)
-    lines += wrap(cause.fix, width, first=FIX_PREFIX, rest=margin)
+    lines += _format_predictions(cause)
+    lines += wrap(cause.fix, width, first=FIX_PREFIX, rest=FIX_MARGIN)
     if cause.partners:
-        lines += wrap(describe_step(ENGLISH, cause.step, cause.partners), width, first=margin, rest=margin)
+        lines += wrap(describe_step(ENGLISH, cause.step, cause.partners), width, first=FIX_MARGIN, rest=FIX_MARGIN)
     return lines
+
+
+def _format_joined_cause(number: int, cause: JoinedCause, *, verbose: bool) -> list[str]:
+    width = get_width()
+    lines = wrap(describe_title(ENGLISH, cause), width, first=f"{number:>2}. ", rest=INDENT)
+    for part in cause.parts:
+        lines += wrap(_format_heading(part), width, first=f"{HANGING}- ", rest=INDENT)
+        lines += _format_statements(part, verbose=verbose)
+    lines += _format_predictions(cause)
+    lines += wrap(describe_remedy(ENGLISH, cause), width, first=FIX_PREFIX, rest=FIX_MARGIN)
+    return lines + format_blocks(describe_blocks(ENGLISH, cause), width)
+
+
+def _format_predictions(cause: Cause) -> list[str]:
+    predictions = dict.fromkeys(_describe_prediction(finding) for finding in cause.findings if finding.promise)
+    return wrap_all(predictions, get_width(), first=INDENT, rest=HANGING_INDENT)
 
 
 def _format_heading(cause: Cause) -> str:

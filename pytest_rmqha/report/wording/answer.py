@@ -114,7 +114,7 @@ def answer_run(words: Words, assessment: Assessment) -> Answer:
 
 def describe_other_defects(words: Words, assessment: Assessment) -> list[CauseText]:
     """Return the new defects of the files that are the cause of no failure. They fail ``--fail-on-new`` too."""
-    blamed_rules = {cause.rule for cause in assessment.causes}
+    blamed_rules = {cause.rule for cause in assessment.single_causes}
     texts = []
     for cause, items in group_items(assessment.known_failures).get(Standing.NEW, {}).items():
         defects = [item for item in items if item.key.rule]

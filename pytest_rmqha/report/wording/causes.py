@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import NamedTuple
 
 from pytest_rmqha.base.masking.known import clean
@@ -15,8 +16,10 @@ from pytest_rmqha.model.findings.links import BrokenLink
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.releases.scenarios import describe_test
 from pytest_rmqha.report.locales.translator import Words
+from pytest_rmqha.report.wording.places import BlockText, describe_blocks, describe_remedy, describe_title
 from pytest_rmqha.results.model import Manifest, RunProblem
 from pytest_rmqha.results.verdict.causes import Cause, CauseKind, Effect
+from pytest_rmqha.results.verdict.places import JoinedCause
 
 MAX_IDS = 8
 MAX_MESSAGE = 160
@@ -45,6 +48,8 @@ class CauseText:
     leads: list[str] = field(default_factory=list)
     computed: list[str] = field(default_factory=list)
     """The failures for a time that follows from the timers, at the worst moment of a fault. No client has seen it."""
+    blocks: list[BlockText] = field(default_factory=list)
+    """The lines to paste, which follow the remedy."""
 
     @property
     def rows(self) -> list[tuple[str, list[str]]]:
@@ -61,6 +66,8 @@ class CauseText:
 
 
 def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
+    if isinstance(cause, JoinedCause):
+        return _describe_joined_cause(words, manifest, cause)
     lines = _quote_lines(words, cause)
     omitted = len(lines) - MAX_SHOWN
     title = _find_title(words, manifest, cause)
@@ -75,6 +82,28 @@ def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
         fix=_add_step(words, _find_fix(words, cause), cause),
         leads=[_describe_lead(words, lead) for lead in cause.leads],
     )
+
+
+def _describe_joined_cause(words: Words, manifest: Manifest, cause: JoinedCause) -> CauseText:
+    """Quote the first line of each part, with the part's title as the reason."""
+    parts = [describe_cause(words, manifest, part) for part in cause.parts]
+    lines = [part.lines[0]._replace(why=part.title) for part in parts if part.lines]
+    omitted = sum(len(_quote_lines(words, part)) for part in cause.parts) - len(lines)
+    return CauseText(
+        title=describe_title(words, cause),
+        lines=lines,
+        more_lines=words.count("n_more_lines", omitted) if omitted > 0 else "",
+        links=_merge(part.links for part in parts),
+        seen=_merge(part.seen for part in parts),
+        computed=_merge(part.computed for part in parts),
+        state=_merge(part.state for part in parts),
+        fix=describe_remedy(words, cause),
+        blocks=describe_blocks(words, cause),
+    )
+
+
+def _merge(texts_of_parts: Iterable[list[str]]) -> list[str]:
+    return list(dict.fromkeys(chain.from_iterable(texts_of_parts)))
 
 
 def describe_cause_briefly(words: Words, manifest: Manifest, cause: Cause) -> CauseText:

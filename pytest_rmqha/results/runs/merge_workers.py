@@ -43,6 +43,7 @@ CONTROLLER_FIELDS = frozenset(
         "unused_confirmations",
         "agreement",
         "baseline",
+        "replacements",
     }
 )
 """The fields that the controller of a parallel run does not take from its workers."""

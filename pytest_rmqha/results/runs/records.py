@@ -13,6 +13,7 @@ from pytest_rmqha.model.change_selection import ChangeSelection
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.loss import Loss
+from pytest_rmqha.model.findings.replacement import Replacement
 from pytest_rmqha.results import model
 from pytest_rmqha.results.model import Deselected, Manifest, Measured, Reason, ScenarioRecord, requires_profile
 
@@ -28,6 +29,7 @@ class Facts(TypedDict, total=False):
 
     agreement: dict[str, object]
     baseline: Baseline
+    replacements: list[Replacement]
     own_scenarios: dict[str, str]
     narrowed: list[str]
     uncollected: list[str]

@@ -23,6 +23,7 @@ from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, RunProblem
 from pytest_rmqha.results.verdict.causes import Cause, collect_causes
 from pytest_rmqha.results.verdict.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
 from pytest_rmqha.results.verdict.open_items import OpenItem, OpenReason, collect_ids, list_open_items
+from pytest_rmqha.results.verdict.places import join_by_place
 from pytest_rmqha.results.verdict.problems import collect_problems
 from pytest_rmqha.scenarios.catalogue import PROMISE
 
@@ -111,7 +112,12 @@ class Assessment:
 
     @cached_property
     def causes(self) -> list[Cause]:
-        """The causes of ``problems_outside_upgrade``, worst first."""
+        """The causes of ``problems_outside_upgrade``, worst first. Those that are repaired in one place are one."""
+        return join_by_place(self.single_causes, self.manifest.replacements)
+
+    @cached_property
+    def single_causes(self) -> list[Cause]:
+        """The same with a cause for each rule, as agreements and edits know them."""
         return collect_causes(self.manifest, self.problems_outside_upgrade)
 
     @cached_property

@@ -174,13 +174,31 @@ class Edit:
     caution: str = ""  # what it needs or does in production that a run on a copy cannot show
     question: str = ""  # if set, only the user can decide on the change, so it is drafted and never applied
     tested_by: str = ""  # a promise that joins the gate for this risk. The edit is then drafted without a failure
+    make_block: MakeChanges | None = None  # for a block to paste: only its changes to the balancer, without a secret
+    has_conditions: bool = False  # such a block needs the rule's ``fix`` beside it, for what the lines cannot say
 
 
-def edit(purpose: str, *, caution: str = "", question: str = "", tested_by: str = "") -> Callable[[MakeChanges], Edit]:
+def edit(
+    purpose: str,
+    *,
+    caution: str = "",
+    question: str = "",
+    tested_by: str = "",
+    make_block: MakeChanges | None = None,
+    has_conditions: bool = False,
+) -> Callable[[MakeChanges], Edit]:
     """Turn a function into an ``Edit`` with these fields."""
 
     def declare(make: MakeChanges) -> Edit:
-        return Edit(purpose=purpose, make=make, caution=caution, question=question, tested_by=tested_by)
+        return Edit(
+            purpose=purpose,
+            make=make,
+            caution=caution,
+            question=question,
+            tested_by=tested_by,
+            make_block=make_block,
+            has_conditions=has_conditions,
+        )
 
     return declare
 

@@ -69,6 +69,8 @@ _CHECK_ON_OTHER_PORT = (
 _FALL_OPTION = re.compile(r"\s(inter|fastinter|fall)\s+(\S+)")  # fall 3
 _RISE_OPTION = re.compile(r"\s(inter|downinter|rise)\s+(\S+)")  # rise 2
 _CHECK_PORT = re.compile(r"\bport\s+(\d+)")  # port 15672
+_INTERVAL = f"inter {edits.CHECK_TIMING['inter']}"
+_TIMEOUT = f"timeout check {edits.CHECK_TIMEOUT}"
 _CHECK_AMQP_WITH_HEADER = (
     "Check the brokers' AMQP port, with send-proxy on the check's connect line, or else check-send-proxy on the server."
 )
@@ -237,7 +239,11 @@ rule(
     predicts=Prediction("P16", confirmed_on=("4.3",), when=certainty.misses_isolated_broker, limit=ISOLATED_BROKER),
     severity=Severity.OUTAGE,
     message="TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers",
-    fix="Use a check that writes through the management API, as the project's docs/draining-an-isolated-node.md shows.",
+    fix=(
+        "Use a check that writes through the management API. First create its user, set BROKER_CHECK and shorten the "
+        "brokers' elections, as the project's docs/draining-an-isolated-node.md shows, and then restart HAProxy: "
+        "otherwise that check takes every broker out of service."
+    ),
     edit=edits.check_by_writing,
     example=Example(
         before=haproxy_cfg("option httpchk GET /api/overview"),
@@ -289,12 +295,12 @@ def is_outlasted_by_an_election(_: str, context: Context) -> bool:
     severity=Severity.OUTAGE,
     claims={Certainty.DEFECT: evidence.notices_some_broker_late},
     message="a broker is marked DOWN only after fall checks, each of which can take inter plus timeout check",
-    fix="Use inter 2s fall 3, or less.",
+    fix=f"Use {_INTERVAL} fall {edits.CHECK_COUNTS['fall']}, with {_TIMEOUT}.",
     edit=edits.check_more_often,
     values=measure_haproxy_checks,
     example=Example(
         before=haproxy_cfg("default-server inter 30s"),
-        after=haproxy_cfg("default-server inter 2s fall 3"),
+        after=haproxy_cfg("timeout check 2s", "default-server inter 1s fall 2"),
     ),
 )
 @rule(
@@ -308,7 +314,7 @@ def is_outlasted_by_an_election(_: str, context: Context) -> bool:
     edit=edits.check_more_often,
     example=Example(
         before=haproxy_cfg("option httpchk PUT /api/vhosts/check", "default-server inter 30s"),
-        after=haproxy_cfg("option httpchk PUT /api/vhosts/check", "default-server inter 2s"),
+        after=haproxy_cfg("option httpchk PUT /api/vhosts/check", "default-server inter 1s"),
     ),
 )
 def falls_slowly(line: str, _: Context) -> bool:
@@ -334,7 +340,7 @@ def falls_slowly(line: str, _: Context) -> bool:
     edit=edits.check_more_often,
     example=Example(
         before=text_file("haproxy.cfg", "listen mqtt", "  bind :1883", "  server rmq1 rmq1:1883 check inter 30s"),
-        after=text_file("haproxy.cfg", "listen mqtt", "  bind :1883", "  server rmq1 rmq1:1883 check inter 2s"),
+        after=text_file("haproxy.cfg", "listen mqtt", "  bind :1883", "  server rmq1 rmq1:1883 check inter 1s"),
     ),
 )
 def find_slow_plugin_checks(context: Context) -> Iterator[Place]:
@@ -390,7 +396,7 @@ def waits_long_for_a_check(line: str, _: Context) -> bool:
     claims={Certainty.RISK: certainty.concerns_client_backend},
     depends_on="whether another broker fails or restarts in that time",
     message="a recovered broker is marked UP only after rise times inter",
-    fix="Use inter 2s rise 2, or less.",
+    fix=f"Use {_INTERVAL} rise {edits.CHECK_COUNTS['rise']}, with {_TIMEOUT}.",
     edit=edits.check_more_often,
     example=Example(before=haproxy_cfg("default-server rise 60"), after=haproxy_cfg("default-server rise 2")),
 )

@@ -31,7 +31,14 @@ from pytest_rmqha.formats.haproxy.check_connections import (
     sends_proxy_in_check,
     uses_tls_in_check,
 )
-from pytest_rmqha.formats.haproxy.check_logins import MEMBER_TAG, MEMBER_USER, WRITING_USER, CheckLogin, find_login
+from pytest_rmqha.formats.haproxy.check_logins import (
+    MEMBER_TAG,
+    MEMBER_USER,
+    WRITING_LOGIN_VARIABLE,
+    WRITING_USER,
+    CheckLogin,
+    find_login,
+)
 from pytest_rmqha.formats.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.formats.haproxy.parser import (
     DEFAULT_INTER,
@@ -58,12 +65,14 @@ AMQP_HANDSHAKE = ("tcp-check send-binary 414d515000000901", "tcp-check expect bi
 """Sends the header of AMQP 0-9-1, and expects the first byte of a method frame."""
 SHUTDOWN_SESSIONS = "on-marked-down shutdown-sessions"
 MAXCONN = 1000
-CHECK_INTERVAL_SECONDS = 2
-CHECK_COUNTS = {"fall": 3, "rise": 2}
+CHECK_INTERVAL_SECONDS = 1
+CHECK_COUNTS = {"fall": 2, "rise": 2}
+"""With the interval and the timeout, these are the timers of the reference, which every remedy and edit uses."""
+CHECK_TIMING = {"inter": f"{CHECK_INTERVAL_SECONDS}s", "fall": str(CHECK_COUNTS["fall"])}
 FIRST_MONITOR_PORT = 8405
 CHECK_TIMEOUT = "2s"
 WRITING_CHECK = r".*\b(PUT|POST)\b"  # http-check send meth PUT
-WRITING_CHECK_TIMING = {"inter": "1s", "fall": "4"}
+_LOGIN_FROM_VARIABLE = f"Authorization: Basic ${{{WRITING_LOGIN_VARIABLE}}}"
 _PROXY_OPTION = re.compile(r"\s+(?:check-)?send-proxy\S*")  # send-proxy-v2
 
 
@@ -287,6 +296,25 @@ def _require_plain_port(section: Section, context: Context) -> str:
     return ports.pop()
 
 
+def _draft_writing_check(match: Match, files: Configuration, login: str = _LOGIN_FROM_VARIABLE) -> Iterator[Change]:
+    config = _get_config(match.context)
+    management = _require_plain_management(files)
+    backends = _list_backends_without(WRITING_CHECK, match.context)
+    if backends != _list_amqp_backends(match.context):
+        raise NotEditable("another section already has a check that writes; copy that one")
+
+    request = (
+        rf"PUT {management.prefix}/api/global-parameters/{WRITING_USER} HTTP/1.0\r\n{login}\r\n"
+        r"Content-Type: application/json\r\nContent-Length: 11\r\n\r\n{\"value\":1}"
+    )
+    for section in backends:
+        changes, lines = _draft_request_step(match.context, section, management.port, request, statuses="20[14]")
+        yield from changes
+        if not section.find_last("timeout", "check"):  # otherwise the whole check must end within inter
+            lines.append(f"timeout check {CHECK_TIMEOUT}")
+        yield from _time_writing_check(config, section, lines)
+
+
 @edit(
     f"Make the health check write to the metadata store as the new user {WRITING_USER}, "
     "which an isolated broker fails.",
@@ -296,32 +324,20 @@ def _require_plain_port(section: Section, context: Context) -> str:
         f"{shorten_elections.caution}"
     ),
     question="May the balancers hold that user's password, which can set any global parameter, even the cluster name?",
+    make_block=_draft_writing_check,
+    has_conditions=True,
 )
 def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
     """Draft the check of docs/draining-an-isolated-node.md, and elections that are short enough for it.
 
     A check that outlasted an election with the default settings would notice a frozen broker too late.
     """
-    config = _get_config(match.context)
-    management = _require_plain_management(files)
-    backends = _list_backends_without(WRITING_CHECK, match.context)
-    if backends != _list_amqp_backends(match.context):
-        raise NotEditable("another section already has a check that writes; copy that one")
+    check = list(_draft_writing_check(match, files, _draft_login(WRITING_USER)))
     password = draft_password(WRITING_USER)
     for file in _find_files_for_user(files):
         yield from append_entries(file, "users", [{"name": WRITING_USER, "password": password, "tags": "policymaker"}])
     yield from shorten_elections.make(match, files)
-
-    request = (
-        rf"PUT {management.prefix}/api/global-parameters/{WRITING_USER} HTTP/1.0\r\n{_draft_login(WRITING_USER)}\r\n"
-        r"Content-Type: application/json\r\nContent-Length: 11\r\n\r\n{\"value\":1}"
-    )
-    for section in backends:
-        changes, lines = _draft_request_step(match.context, section, management.port, request, statuses="20[14]")
-        yield from changes
-        if not section.find_last("timeout", "check"):  # otherwise the whole check must end within inter
-            lines.append(f"timeout check {CHECK_TIMEOUT}")
-        yield from _time_writing_check(config, section, lines)
+    yield from check
 
 
 @edit(
@@ -422,12 +438,12 @@ def _find_files_for_user(files: Configuration) -> list[ConfigFile]:
 def _time_writing_check(config: ConfigFile, section: Section, lines: list[str]) -> Iterator[Change]:
     """Insert the check's lines, and set its timing on each server line that states one, or else as a default."""
     defaults = []
-    for option, value in WRITING_CHECK_TIMING.items():
+    for option, value in CHECK_TIMING.items():
         stating = [server for server in section.servers if option in server.words[3:]]
         for server in stating:
             if find_option_value(server.words, option) != value:
                 yield replace_words(config, server.line, rf"\s{option}\s+(?P<old>\d\w*)", value)
-        if len(stating) < len(section.servers):
+        if any(server.value_of(option) != value for server in section.servers if server not in stating):
             defaults += [option, value]
     default_line = [" ".join(["default-server", *defaults])] if defaults else []
     yield insert_before(config, section.servers[0].line, [*lines, *default_line])
@@ -443,7 +459,11 @@ def check_more_often(match: Match, _: Configuration) -> Iterator[Change]:
     for option in ("inter", "fastinter", "downinter"):
         seconds = parse_duration(find_option_value(line.words, option))
         if seconds is not None and seconds > CHECK_INTERVAL_SECONDS:
-            yield replace_words(config, match.number, rf"\s{option}\s+(?P<old>\d\w*)", f"{CHECK_INTERVAL_SECONDS}s")
+            yield replace_words(config, match.number, rf"\s{option}\s+(?P<old>\d\w*)", CHECK_TIMING["inter"])
+    for backend in match.context.sections:
+        is_timed_by_line = backend.servers and section in (backend, *backend.ancestors())
+        if is_timed_by_line and not backend.find_last("timeout", "check"):  # or the whole check must end within inter
+            yield add_to_section(config, backend, [f"timeout check {CHECK_TIMEOUT}"])
     for option, most in CHECK_COUNTS.items():
         count = find_option_value(line.words, option)
         if count.isdecimal() and int(count) > most:

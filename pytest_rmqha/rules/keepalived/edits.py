@@ -98,6 +98,7 @@ def _remove_statement(line: ReadLine) -> Change:
 @edit(
     "Leave the VIP where it is when a balancer returns, and let a failed check release it.",
     caution=_WITHOUT_WEIGHT,
+    has_conditions=True,
 )
 def stop_preempting(match: Match, _: Configuration) -> Iterator[Change]:
     """Add nopreempt, with the state that it needs, and without the weights that it disables."""
@@ -124,7 +125,7 @@ def _add_nopreempt(instance: VrrpInstance, context: Context) -> Iterator[Change]
         yield add_to_block(instance.line, ["nopreempt"])
 
 
-@edit("Let a failed check release the VIP, which its weight does not.", caution=_WITHOUT_WEIGHT)
+@edit("Let a failed check release the VIP, which its weight does not.", caution=_WITHOUT_WEIGHT, has_conditions=True)
 def remove_weights(match: Match, _: Configuration) -> Iterator[Change]:
     """Remove the weights, and a ``state MASTER`` that cancels nopreempt and would take the released VIP back."""
     serving = list_serving_instances(match.context)
@@ -198,6 +199,7 @@ def _remove_weight(name: str, line: ReadLine, instance_name: str, context: Conte
 @edit(
     "Move the VIP when HAProxy stops answering, even if its process still exists.",
     caution=NEEDS_OF_REQUEST,
+    has_conditions=True,
 )
 def ask_haproxy(match: Match, _: Configuration) -> Iterator[Change]:
     """Replace a check that only looks for HAProxy's process. Any other may have a purpose, so one is added to it."""
@@ -304,7 +306,7 @@ def check_more_often(match: Match, _: Configuration) -> Iterator[Change]:
         yield _set_value(statement.line, statement.keyword, most)
 
 
-@edit("Advertise every second, so that the backup takes over within four.", caution=_IN_ONE_STEP)
+@edit("Advertise every second, so that the backup takes over within four.", caution=_IN_ONE_STEP, has_conditions=True)
 def advertise_every_second(match: Match, _: Configuration) -> Iterator[Change]:
     statement = _find_statement(match)
     if match.supports(Certainty.WARNING) or statement.outer_name not in list_foreign_instances(match.context):

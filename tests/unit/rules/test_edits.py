@@ -475,7 +475,7 @@ def test_writing_check_gets_its_user_and_its_timing_where_the_files_have_neither
     (user,) = json.loads((workspace.folder / "definitions.json").read_text())["users"]
     haproxy = (workspace.folder / "haproxy.cfg").read_text()
     assert base64.b64encode(f"{user['name']}:{user['password']}".encode()).decode() in haproxy
-    assert haproxy.count(":5672 check inter 1s rise 2 fall 4\n") == 3
+    assert haproxy.count(":5672 check inter 1s rise 2 fall 2\n") == 3
     assert haproxy.count("timeout check 2s") == 1
 
 

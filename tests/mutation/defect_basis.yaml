@@ -19,6 +19,18 @@ definitions.mirrored-queues:
   source: the races in docs/known-behaviour.md, observed on RabbitMQ 3.10.8
   note: It is a risk if the policy matches none of the declared queues.
 
+definitions.acknowledges-early:
+  source: rabbitmq.com/docs/shovel-dynamic
+  note: With on-publish and no-ack, messages may be lost if a broker fails. It is a risk for a federation upstream.
+
+definitions.held-dead-letter-cycle:
+  source: rabbit_fifo_dlx_worker.erl, and a cycle on RabbitMQ 4.2.5
+  note: The last queue of the cycle keeps the message if it dead-letters at least once. A long cycle is a risk.
+
+definitions.ignored-type:
+  source: add_queue_int in rabbit_definitions.erl, and an import into RabbitMQ 4.2.5
+  note: Only the arguments and the default type decide. It is a defect if the classic queue then has one copy.
+
 definitions.dead-letter-cycle:
   source: rabbitmq.com/docs/dlx
   note: A cycle without a rejection drops the message. One that outlasts an outage is a risk.
@@ -52,7 +64,7 @@ definitions.manual-sync:
 
 definitions.mirroring-removed:
   mutants: [P10]
-  note: A defect from 4.3 on, and a risk on earlier releases of 4.
+  note: A defect if it is loaded at boot (4.1.3 and 4.2.5 did not boot), and from 4.3 on. Otherwise a risk.
 
 definitions.missing-key:
   source: RabbitMQ 3.10.8 and 4.3.5, rabbit_auth_backend_internal.erl and rabbit_definitions.erl
@@ -102,6 +114,10 @@ definitions.wrong-structure:
 deployment.changing-node-name:
   source: The official image's README, Running the daemon
   note: Data is stored by node name, which has a random host name by default.
+
+deployment.command-forces-boot:
+  source: rabbitmq.com/docs/clustering
+  note: As rabbitmq.force-boot, whose mutant has shown the loss. It is a risk under a condition that may not hold.
 
 deployment.data-erased-at-start:
   source: rabbitmq.com/docs/clustering
@@ -420,6 +436,14 @@ keepalived.wrong-unicast-source:
 
 rabbitmq.expects-proxy-protocol:
   mutants: [R22]
+
+keepalived.hmac-mismatch:
+  source: vrrp_check_packet in vrrp.c of keepalived 2.4
+  note: An advertisement with an unknown or different key is dropped. Keys in other files are not compared.
+
+rabbitmq.no-import-backend:
+  source: boots of RabbitMQ 3.10.8 and 4.2.5, and rabbit_definitions.erl
+  note: Any setting below definitions needs import_backend. It is a risk if some settings were not read.
 
 rabbitmq.force-boot:
   mutants: [O10]

@@ -142,6 +142,8 @@ _SYNTAXES = (
     _SecretSyntax(rf"\\r\\n {_HEADER_IN_TEXT} : [ ]+ (?={_CREDENTIALS})", hints=[_HTTP_LINE_END]),
     # keepalived: auth_pass SECRET, but not its warning "Truncating auth_pass to 8 characters"
     _SecretSyntax(rf"(?<!Truncating[ ]) \b auth_pass \s+ {_VALUE}", hints=["auth_pass"]),
+    # keepalived's auth_hmac: key 1 SECRET, but not the name of a file that has it
+    _SecretSyntax(rf"(?: ^ | \{{ ) \s* (?: @\S+ \s+ )? key \s+ \d+ \s+ (?!file:) {_VALUE}", hints=["key"]),
     # Any command: --password SECRET
     _SecretSyntax(rf"(?=--) (?: {_KEY} | --(?:pass|secret|token) ) \s+ {_VALUE}", hints=["--"]),
     # HAProxy: stats auth admin:SECRET

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from pytest_rmqha.deployment.copy.process_checks import replace_process_tracking
 from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.keepalived import hmac
 from pytest_rmqha.formats.keepalived.fragile_commands import (
     BEFORE_LINKED_FOLDER,
     BEFORE_PIDOF,
@@ -27,6 +28,10 @@ _ROUTE_THROUGH_ROUTER = re.compile(r"[^{}]*\s(?:via|gw)\s[^{}]*")
 """Matches what is between the braces of ``virtual_routes { 198.18.9.0/24 via 198.18.7.1 }``."""
 _NO_ROUTER = (
     "this route is left out and NOT TESTED, because the copy has no router, and its hosts reach each other directly"
+)
+_NO_SIGNATURES = (
+    f"{hmac.BLOCK} is left out and NOT TESTED, because the copy's keepalived is older than {hmac.FIRST_VERSION}. "
+    "Only the keys in these files are compared"
 )
 _LINKED_FOLDER = (
     "the path is written with /usr, because keepalived 2.3 refuses a command below the links /bin and /sbin"
@@ -58,6 +63,9 @@ def list_keepalived_changes(
     if balancer.server is not None or series:  # otherwise the user's own keepalived runs
         changes += _imitate_own_keepalived(balancer, statements)
     changes += _omit_routes_through_routers(statements)
+    own_version = parse_version(balancer.system.keepalived)
+    if series and (not own_version or own_version >= parse_version(hmac.FIRST_VERSION)):
+        changes += _omit_signatures(loaded.lines)
 
     for statement in statements:
         is_command = statement.outer_kind in CHECK_BLOCKS and statement.keyword in ("script", "process")
@@ -109,6 +117,12 @@ def _merge_interfaces(statements: Sequence[Statement], replacements: Mapping[str
         if names and statement.outer_kind not in (*CHECK_BLOCKS, "global_defs"):
             text = _WORD.sub(lambda word: replacements.get(word[0], word[0]), statement.line.text)
             yield _change(statement.line, text, reason=_ONE_NETWORK)
+
+
+def _omit_signatures(lines: Sequence[ReadLine]) -> Iterator[LineChange]:
+    """An older keepalived would take the end of the block for that of the instance, and ignore the rest."""
+    for line in hmac.list_block_lines(lines):
+        yield _change(line, reason=_NO_SIGNATURES if hmac.BLOCK in line.text else "")
 
 
 def _omit_routes_through_routers(statements: Sequence[Statement]) -> Iterator[LineChange]:

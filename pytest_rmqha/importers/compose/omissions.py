@@ -78,7 +78,8 @@ def find_skipped_setup(
     """Return the set-up that a run lacks. ``paths`` are the files in the project's folder."""
     texts = {f"service {service.name}": _read_job(service) for service in not_run}
     for broker in brokers:
-        texts[f"post_start of {broker.name}"] = str(broker.body.get("post_start"))
+        for hook in ("pre_start", "post_start"):
+            texts[f"{hook} of {broker.name}"] = str(broker.body.get(hook))
     text_by_source = {source: text for source, text in texts.items() if has_setup_command(text)}
 
     files = _find_skipped_files(brokers, services, paths)

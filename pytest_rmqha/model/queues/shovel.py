@@ -12,6 +12,8 @@ from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE, Entry, Route
 OWN_HOST = ("", "localhost", "127.0.0.1", "[::1]")
 PROTOCOLS = ("amqp091", "local")
 MAX_RECONNECT_DELAY = 30
+EARLY_ACKS = "definitions.acknowledges-early"
+"""The id of the rule that finds an unsafe ack-mode in the files."""
 URI = re.compile(
     r"""
     amqps?://
@@ -33,6 +35,7 @@ class LossySetting:
     key: str
     harm: str
     fix: str
+    rule: str = ""
 
 
 @dataclass(frozen=True)
@@ -82,8 +85,8 @@ def read_shovels(parameters: Iterable[Entry], hosts: Collection[str]) -> list[Sh
 def _read_shovel(entry: Entry, hosts: Collection[str]) -> Shovel:
     __tracebackhide__ = True
     settings = dict(entry["value"])
-    source_vhost = _find_vhost(settings.pop("src-uri", []), hosts)
-    destination_vhost = _find_vhost(settings.pop("dest-uri", []), hosts)
+    source_vhost = find_vhost(settings.pop("src-uri", []), hosts)
+    destination_vhost = find_vhost(settings.pop("dest-uri", []), hosts)
     if source_vhost is None:
         obstacle = "its src-uri does not lead to one vhost of this cluster"
     elif destination_vhost is None:
@@ -120,7 +123,7 @@ def leads_outside(text: str, hosts: Collection[str]) -> bool:
     return parts is not None and parts["host"].lower() not in {host.lower() for host in (*OWN_HOST, *hosts)}
 
 
-def _find_vhost(uris: str | list[str], hosts: Collection[str]) -> str | None:
+def find_vhost(uris: str | list[str], hosts: Collection[str]) -> str | None:
     """Return the one vhost of this cluster to which all URIs lead, or None."""
     __tracebackhide__ = True
     if isinstance(uris, str):
@@ -152,7 +155,7 @@ def _find_lossy_setting(settings: Entry) -> LossySetting | None:
     ack_mode = settings.get("ack-mode", "on-confirm")
     if ack_mode != "on-confirm":
         harm = f"can lose messages when a broker fails, because its ack-mode is {ack_mode}"
-        return LossySetting("ack-mode", harm, "Set ack-mode to on-confirm.")
+        return LossySetting("ack-mode", harm, "Set ack-mode to on-confirm.", rule=EARLY_ACKS)
     if "src-queue" not in settings:
         harm = "reads its src-exchange through a temporary queue, which is lost when the shovel restarts"
         return LossySetting("src-exchange", harm, "Bind a quorum queue to the exchange, and name it in src-queue.")

@@ -210,6 +210,8 @@ KUBERNETES_WITHOUT_API = SeriesChange("4.1")
 """The plugin joins the peer ending in ``-0`` without an API call (rabbit_peer_discovery_k8s.erl)."""
 BLANK_MEMBER_REJOINS = SeriesChange("4.1")
 """Such a member asks its peers to forget it, and joins again (rabbitmq-server 13643)."""
+BLANK_MEMBER_FIX = "4.0.8"
+"""The first release with that change."""
 VALIDATED_RAFT_LOG = SeriesChange("4.1")
 """A follower applies only entries that it has compared with the leader's log. So does ``RAFT_LOG_FIX``."""
 RAFT_LOG_FIX = "4.0.7"

@@ -106,6 +106,13 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
             "或者删除此行，并删除针对该端口的所有 send-proxy。"
         ),
     ),
+    "rabbitmq.no-import-backend": (
+        "定义的来源配置不完整，节点无法启动",
+        (
+            "设置 definitions.import_backend = local_filesystem，并用 definitions.local.path 取代 load_definitions "
+            "来指定文件。若使用 definitions.https.url，则将其设为 https。若不导入任何定义，请删除该配置项。"
+        ),
+    ),
     "rabbitmq.force-boot": ("强制启动可能丢弃较新的数据", "仅在其他节点永久丢失时手动强制启动。"),
     "rabbitmq.peer-discovery": (
         "节点发现可能无法组建集群",
@@ -395,6 +402,17 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "策略依赖镜像，而 RabbitMQ 4 已不支持镜像",
         f"改用仲裁队列，并删除 ha-* 键；若策略没有其他键，则删除整个策略。{_REDECLARE}",
     ),
+    "definitions.ignored-type": (
+        "导入时会忽略队列的类型",
+        f'在队列的参数中添加 "x-queue-type"，其值与 "type" 相同。{_REDECLARE}',
+    ),
+    "definitions.acknowledges-early": (
+        "shovel 或联邦链路过早确认消息",
+        (
+            "将 ack-mode 设为 on-confirm；静态 shovel 则将 ack_mode 设为 on_confirm。在运行中的集群上，还要用 "
+            "'rabbitmqctl set_parameter' 设置完整的参数；静态 shovel 在其节点重启后才会改变。"
+        ),
+    ),
     "definitions.unmirrored-queue": (
         "没有镜像的队列会随所在节点一起失效",
         (
@@ -449,6 +467,14 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         (
             "把被覆盖策略中的死信和 overflow 各键复制到此策略中；如果有意丢弃消息，"
             f"则在协议的 lossy_queues 中列出该队列。{_SET_POLICY}"
+        ),
+    ),
+    "definitions.held-dead-letter-cycle": (
+        "死信循环导致消息永远得不到投递",
+        (
+            f"删除消费者所读队列的 TTL，改由消费者拒绝需要重试的消息。{_SET_POLICY_OR_REDECLARE}"
+            "删除队列也会删除其中滞留的消息，因此请先保存它们："
+            "只要其死信交换机不是默认交换机，就再向它绑定一个队列，并等待几分钟，直到消息全部到达。"
         ),
     ),
     "definitions.dead-letter-cycle": (

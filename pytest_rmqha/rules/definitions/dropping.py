@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import replace
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
 
 from pytest_rmqha.formats.definitions.declared_queues import DeclaredQueue
 from pytest_rmqha.model.findings.problems import Symptom
@@ -26,6 +26,12 @@ CYCLE_IS_DROPPED = "the broker drops a message that expires back into a queue in
 BREAK_CYCLE = (
     "Remove the TTL of the queue that consumers read, and let them reject the messages to be retried. "
     f"{remedies.SET_POLICY_OR_REDECLARE}"
+)
+HELD_CYCLE = "definitions.held-dead-letter-cycle"
+CYCLE_IS_HELD = "with at-least-once dead-lettering, a message that would expire back into a queue is never delivered"
+BREAK_HELD_CYCLE = (
+    f"{BREAK_CYCLE} Deleting a queue also deletes the messages that it holds back, so save them first: bind a "
+    "further queue to its dead-letter exchange, unless that is the default one, and wait some minutes for them all."
 )
 RELAX_LIMIT = (
     "Raise or remove the limit, dead-letter to a durable queue or, if the loss is intended, list the queue under "
@@ -126,13 +132,16 @@ def _find_doubt(declared: DeclaredQueue, limit: str, context: Context) -> str:
     return find_policy_doubt(declared, context)
 
 
-def _build_retry_queues(work_arguments: dict[str, object]) -> FileTexts:
+_AT_LEAST_ONCE = {"x-queue-type": "quorum", "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
+
+
+def _build_retry_queues(work_arguments: Mapping[str, object], retry_arguments: Mapping[str, object]) -> FileTexts:
     work = {**work_arguments, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "retry"}
     retry = {"x-message-ttl": 10000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders"}
     return definitions_json(
         queues=[
             {"vhost": "/", "name": "orders", "arguments": work},
-            {"vhost": "/", "name": "retry", "arguments": retry},
+            {"vhost": "/", "name": "retry", "arguments": {**retry, **retry_arguments}},
         ]
     )
 
@@ -145,30 +154,92 @@ def _build_retry_queues(work_arguments: dict[str, object]) -> FileTexts:
     source="rabbitmq.com/docs/dlx",
     message=CYCLE_IS_DROPPED,
     fix=BREAK_CYCLE,
-    example=Example(before=_build_retry_queues({"x-message-ttl": 5000}), after=_build_retry_queues({})),
+    example=Example(before=_build_retry_queues({"x-message-ttl": 5000}, {}), after=_build_retry_queues({}, {})),
 )
 def find_dead_letter_cycles(context: Context) -> Iterator[Place]:
+    for cycle in _list_cycles(context):
+        if cycle.holding_queue is None:
+            yield cycle.place(f"loses a message after {cycle.seconds:g} s: it expires in a cycle of dead-letter routes")
+
+
+@finder_rule(
+    id=HELD_CYCLE,
+    title="A dead-letter cycle never delivers its messages",
+    severity=Severity.OUTAGE,
+    claims={Certainty.DEFECT: always},
+    source="rabbit_fifo_dlx_worker.erl",
+    message=CYCLE_IS_HELD,
+    fix=BREAK_HELD_CYCLE,
+    example=Example(
+        before=_build_retry_queues({"x-message-ttl": 5000}, _AT_LEAST_ONCE),
+        after=_build_retry_queues({}, _AT_LEAST_ONCE),
+    ),
+)
+def find_held_cycles(context: Context) -> Iterator[Place]:
+    for cycle in _list_cycles(context):
+        if cycle.holding_queue is not None:
+            yield cycle.place(
+                f"cannot deliver a message after {cycle.seconds:g} s: it expires in a cycle of dead-letter routes, "
+                f"and then stays in the queue {cycle.holding_queue.name}, where no consumer gets it"
+            )
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Cycle:
+    """A queue whose unconsumed messages expire back into it after these seconds, and the line with its TTL."""
+
+    queue: Queue
+    seconds: float
+    holding_queue: Queue | None
+    ttl_line: Place
+
+    def place(self, harm: str) -> Place:
+        return replace(self.ttl_line, detail=f"{self.queue} {harm}", subject=str(self.queue))
+
+
+def _list_cycles(context: Context) -> Iterator[_Cycle]:
     for source in list_defined(context, *_SOURCES_OF_SETTINGS):
         key = f"x-{TTL}" if source.section == "queues" else TTL
         for declared in source.list_queues(context):
             queue = declared.queue
             if queue.limit(TTL) != source.settings.get(key) or queue.setting("dead-letter-exchange") is None:
                 continue
-            seconds = _measure_cycle(queue, context.stack.routers[queue.vhost])
-            if seconds is None:
+            router = context.stack.routers[queue.vhost]
+            routes = list(router.routes_to(queue)) or [Route(DEFAULT_EXCHANGE, queue.name)]
+            route = next((route for route in routes if router.expires_in_cycle(queue, route)), None)
+            if route is None:
                 continue
+            seconds = router.retention(queue, route, horizon=float("inf"))
             doubt = find_policy_doubt(declared, context)
             if seconds * 1000 >= MIN_TTL_MILLISECONDS:
                 doubt = "whether its consumers are ever away for that long"
-            detail = f"{queue} loses a message after {seconds:g} s: it expires in a cycle of dead-letter routes"
-            yield replace(source.place(key, detail, depends_on=doubt), subject=str(queue))
+            yield _Cycle(
+                queue=queue,
+                seconds=seconds,
+                holding_queue=find_holding_queue(queue, route, router),
+                ttl_line=source.place(key, depends_on=doubt),
+            )
 
 
-def _measure_cycle(queue: Queue, router: Router) -> float | None:
-    """Return the seconds after which a cycle drops an unconsumed message, or None if there is no such cycle."""
-    for route in list(router.routes_to(queue)) or [Route(DEFAULT_EXCHANGE, queue.name)]:
-        if router.expires_in_cycle(queue, route):
-            return router.retention(queue, route, horizon=float("inf"))
+def find_holding_queue(queue: Queue, route: Route, router: Router) -> Queue | None:
+    """Return the queue that keeps a message which would expire back into ``queue``, or None if it is dropped.
+
+    The last queue of the cycle decides: with at-least-once dead-lettering, it keeps what it cannot pass on.
+    """
+    routes = {queue: route}
+    reached = [queue]
+    last_queues = []
+    for current in reached:  # breadth-first: the list grows during the loop
+        for receiver, onward in router.dead_letter_hops(current, routes[current]).items():
+            if receiver == queue:
+                last_queues.append(current)
+            elif receiver not in routes:
+                routes[receiver] = onward
+                reached.append(receiver)
+
+    for last in last_queues or [queue]:  # a queue can also dead-letter to itself
+        if last.asks_for_safe_dead_lettering and last.setting("overflow") == "reject-publish":
+            return last
     return None
 
 

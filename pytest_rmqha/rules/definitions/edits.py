@@ -31,7 +31,7 @@ from pytest_rmqha.formats.editing.json_values import (
 )
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.rules.definitions.password_edits import draft_password
-from pytest_rmqha.rules.definitions.replication import CLASSIC_ARGUMENTS
+from pytest_rmqha.rules.definitions.replication import CLASSIC_ARGUMENTS, find_ignored_type
 from pytest_rmqha.rules.engine.rule import Match, edit
 from pytest_rmqha.rules.engine.stack_context import GUEST
 from pytest_rmqha.rules.rabbitmq.edits import NEW_USER
@@ -208,12 +208,28 @@ def use_quorum_queues(match: Match, files: Configuration) -> Iterator[Change]:
         if _read_overflow(queue, policies[key]) == "reject-publish-dlx":
             name = queue.entry.get("name")
             raise NotEditable(f"the queue {name} has reject-publish-dlx, with which a quorum queue drops messages")
-        if queue.entry.get("auto_delete") or not queue.get_object("arguments").keys().isdisjoint(CLASSIC_ARGUMENTS):
-            raise NotEditable(f"the queue {queue.entry.get('name')} uses features that quorum queues lack")
-        if isinstance(queue.entry.get("arguments"), dict):
-            yield from set_members(queue.file, (*queue.path, "arguments"), {"x-queue-type": "quorum"})
-        else:
-            yield from set_members(queue.file, queue.path, {"arguments": {"x-queue-type": "quorum"}})
+        _require_no_classic_features(queue)
+        yield from _set_queue_type(queue, find_ignored_type(queue.entry) or "quorum")
+
+
+@edit("Give each queue the type that its definition names.", question=_REDECLARE)
+def state_queue_types(_: Match, files: Configuration) -> Iterator[Change]:
+    for queue in _list_items(files, "queues"):
+        if meant_type := find_ignored_type(queue.entry):
+            _require_no_classic_features(queue)
+            yield from _set_queue_type(queue, meant_type)
+
+
+def _require_no_classic_features(queue: _Item) -> None:
+    if queue.entry.get("auto_delete") or not queue.get_object("arguments").keys().isdisjoint(CLASSIC_ARGUMENTS):
+        raise NotEditable(f"the queue {queue.entry.get('name')} uses features that quorum queues lack")
+
+
+def _set_queue_type(queue: _Item, queue_type: str) -> Iterator[Change]:
+    if isinstance(queue.entry.get("arguments"), dict):
+        yield from set_members(queue.file, (*queue.path, "arguments"), {"x-queue-type": queue_type})
+    else:
+        yield from set_members(queue.file, queue.path, {"arguments": {"x-queue-type": queue_type}})
 
 
 def _read_overflow(queue: _Item, policy: Entry) -> object:

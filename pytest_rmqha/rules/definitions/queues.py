@@ -31,13 +31,21 @@ from pytest_rmqha.rules.definitions.edits import (
     MIN_MIRRORED_COPIES,
     MIN_QUORUM_MEMBERS,
 )
-from pytest_rmqha.rules.definitions.replication import list_classic_settings
+from pytest_rmqha.rules.definitions.replication import (
+    IGNORED_TYPE,
+    REPLICATED_QUEUE_TYPES,
+    STATE_TYPE,
+    find_ignored_type,
+    list_classic_settings,
+)
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.entries import DefinedEntry, find_policy_doubt, list_defined, quote_member
 from pytest_rmqha.rules.engine.examples import (
     LOAD_DEFINITIONS,
     Example,
+    FileTexts,
+    definitions_json,
     policy_json,
     queue_json,
     rabbitmq_conf,
@@ -57,7 +65,6 @@ from pytest_rmqha.rules.engine.subjects import name_entry
 from pytest_rmqha.rules.engine.values import measure_too_low
 from pytest_rmqha.rules.rabbitmq.edits import SIZE_HINT, await_all_brokers, await_brokers_of_mirrors
 
-REPLICATED_QUEUE_TYPES = ("quorum", "stream")
 GROUP_SIZE = "x-quorum-initial-group-size"
 MAX_SHOWN = 4
 
@@ -328,8 +335,10 @@ def find_queues_mirrored_during_boot(context: Context) -> Iterator[Place]:
 
 
 def _refuses_mirroring_keys(match: Match) -> bool:
+    """Return whether the files prove the harm. A cluster that was upgraded from 3.x can keep such keys until 4.3."""
     series = match.context.stack.series
-    return series is not None and releases.MNESIA_REMOVED.is_in(series.name)
+    is_loaded_at_boot = match.file in find_boot_definitions(match.context.files)
+    return is_loaded_at_boot or (series is not None and releases.MNESIA_REMOVED.is_in(series.name))
 
 
 @finder_rule(
@@ -358,7 +367,9 @@ def find_mirroring_keys(context: Context) -> Iterator[Place]:
         if not keys:
             continue
         is_loaded_at_boot = policy.file in find_boot_definitions(context.files)
-        refusal = "4.3 does not boot" if is_loaded_at_boot else "a broker refuses to import this file"
+        refusal = "a broker refuses to import this file"
+        if is_loaded_at_boot:
+            refusal = f"RabbitMQ {series.name} does not boot with this file"
         detail = (
             f"policy {policy.entry.get('name', '')} sets {', '.join(keys)}, but mirroring was removed in 4.0: "
             f"classic queues are not replicated, and {refusal}"
@@ -419,7 +430,7 @@ def find_unmirrored_queues(context: Context) -> Iterator[Place]:
     for defined in list_defined(context, "queues"):
         for declared in defined.list_queues(context):
             queue = declared.queue
-            if queue.type != "classic" or not declared.may_lack_mirror:
+            if queue.type != "classic" or not declared.may_lack_mirror or find_ignored_type(declared.entry):
                 continue
             cause = "no policy in the definitions mirrors it"
             if not declared.is_settled:
@@ -478,11 +489,48 @@ def find_classic_queues(context: Context) -> Iterator[Place]:
         return
     for queue in list_defined(context, "queues"):
         classic = [declared.queue for declared in queue.list_queues(context) if declared.queue.type == "classic"]
-        if classic:
+        if classic and not find_ignored_type(queue.entry):
             doubt = _find_type_doubt(queue, context)
             detail = _describe_one_copy(queue, "RabbitMQ 4 does not replicate classic queues", is_certain=not doubt)
             detail += _describe_unsupported(classic[0])
             yield queue.place("name", detail, at_most=suspect_unless(len(context.stack.brokers) > 1), depends_on=doubt)
+
+
+def _build_typed_queue(arguments: dict[str, object]) -> FileTexts:
+    queue = {"vhost": "/", "name": "orders", "durable": True, "type": "quorum", "arguments": arguments}
+    return definitions_json(queues=[queue])
+
+
+@finder_rule(
+    id=IGNORED_TYPE,
+    title="An import ignores the type of a queue",
+    source="rabbit_definitions.erl",
+    severity=Severity.LOSS,
+    pattern=r'.*"type"',
+    rank=1,
+    symptoms=[Symptom.POLICY],
+    claims={Certainty.DEFECT: always, Certainty.WARNING: always},
+    message='an import reads the type of a queue from its arguments, and never from "type"',
+    fix=STATE_TYPE,
+    edit=edits.state_queue_types,
+    example=Example(before=_build_typed_queue({}), after=_build_typed_queue({"x-queue-type": "quorum"})),
+)
+def find_ignored_types(context: Context) -> Iterator[Place]:
+    series = context.stack.series
+    lacks_mirrors = series is not None and releases.MIRRORS_REMOVED.is_in(series.name)
+    for defined in list_defined(context, "queues"):
+        meant_type = find_ignored_type(defined.entry)
+        for declared in defined.list_queues(context):
+            if not meant_type or declared.queue.type != "classic":
+                continue
+            cause = f'an import ignores "type": "{meant_type}", and declares a classic queue'
+            doubt = _find_type_doubt(defined, context)
+            if len(context.stack.brokers) > 1 and (lacks_mirrors or declared.may_lack_mirror):
+                if not lacks_mirrors:
+                    doubt = find_policy_doubt(declared, context) or doubt
+                yield defined.place("type", _describe_one_copy(defined, cause, is_certain=not doubt), depends_on=doubt)
+            elif not doubt:
+                yield defined.place("type", f"{defined.subject}: {cause}", at_most=Certainty.WARNING)
 
 
 def _describe_unsupported(queue: Queue) -> str:

@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.definitions.declared_queues import get_name
+from pytest_rmqha.formats.definitions.definitions import Entry, get_queue_type, read_definitions
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.releases.series import Series
@@ -13,6 +18,22 @@ CLASSIC_ARGUMENTS = ("x-max-priority", "x-queue-mode", "x-queue-version", "x-que
 ADD_REPLICA = {"quorum": "rabbitmq-queues add_member", "stream": "rabbitmq-streams add_replica"}
 CLASSIC_QUEUE = "definitions.classic-queue"
 UNMIRRORED_QUEUE = "definitions.unmirrored-queue"
+IGNORED_TYPE = "definitions.ignored-type"
+REPLICATED_QUEUE_TYPES = ("quorum", "stream")
+STATE_TYPE = f'Add "x-queue-type" with the value of "type" to the arguments of the queue. {REDECLARE}'
+
+
+def find_ignored_type(entry: Entry) -> str:
+    """Return the replicated type that a queue's definition has only in ``type``, which an import does not read."""
+    is_ignored = entry.get("type") in REPLICATED_QUEUE_TYPES and not get_queue_type(entry)
+    return str(entry["type"]) if is_ignored else ""
+
+
+def has_ignored_type(queue: Queue, files: Iterable[ConfigFile]) -> bool:
+    """Return whether this is a classic queue that its definition means to be of a replicated type."""
+    entries = (entry for file in files for entry in read_definitions(file).get("queues", ()))
+    own_entries = (entry for entry in entries if get_name(entry) == (queue.vhost, queue.name))
+    return queue.type == "classic" and any(map(find_ignored_type, own_entries))
 
 
 def find_replication_rule(queue: Queue, series: Series) -> str:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Container, Service, Storage
 from pytest_rmqha.deployment.facts.data_folders import find_data_mount
+from pytest_rmqha.formats.config_file import SourceLine
 from pytest_rmqha.formats.rabbitmq.broker_environment import BROKER_HOME, get_variable
 from pytest_rmqha.formats.rabbitmq.removed_variables import list_removed_variables
 from pytest_rmqha.model import releases
@@ -33,7 +35,8 @@ from pytest_rmqha.rules.engine.whole_deployment import (
     once_per_deployment,
     select_broker_containers,
 )
-from pytest_rmqha.rules.rabbitmq.certainty import BRANCH
+from pytest_rmqha.rules.rabbitmq.boot import BOOTS_ALONE, FORCE_BOOT, FORCED_BOOT_SYMPTOMS
+from pytest_rmqha.rules.rabbitmq.certainty import BRANCH, is_mnesia_cluster, reaches_at_each_restart
 
 _ONCE_DATA_LASTS = "Once each broker has a hostname and a volume for its data"
 """A changed service gets a new container, which may otherwise start empty."""
@@ -49,6 +52,12 @@ _RESET = re.compile(r"^[^#\n]*?\brabbitmqctl(?: -\S+(?: \S+@\S+)?){0,4} (?:force
 """Matches ``rabbitmqctl -n rabbit@mq2 reset`` outside a comment."""
 _DELETION = re.compile(r"^[^#\n]*?\brm -\w*[rR]\w* /var/lib/rabbitmq/(?:mnesia/?\*?|\*)(?![^\s;&])", re.MULTILINE)
 """Matches ``rm -rf /var/lib/rabbitmq/mnesia/*``, but not the removal of one file in that folder."""
+_FORCED_BOOT = re.compile(
+    r"^(?![ \t]*(?:echo|printf)\s[^;&>\n]*$)[^#\n]*?"
+    r"(?:\brabbitmqctl(?: -\S+(?: \S+@\S+)?){0,4} force_boot|(?:\btouch\s|>)[^;&|\n]{0,200}/force_load)\b",
+    re.MULTILINE,
+)
+"""Matches ``rabbitmqctl force_boot`` and ``touch "$db/force_load"`` outside a comment."""
 _WAITS_FOREVER = re.compile(r"\b(?:tail -[fF] [^\s&]+|sleep infinity)\s*\Z")
 """Matches ``tail -f /dev/null`` as the last command."""
 
@@ -290,6 +299,42 @@ def find_data_erased_at_start(files: Configuration, _: Context) -> Iterator[Plac
         erasure = _RESET.search(container.command) or _DELETION.search(container.start_script)
         if erasure and not BRANCH.search(erasure.string[: erasure.end()]):
             yield make_place(container.line, name, detail)
+
+
+@finder_rule(
+    id="deployment.command-forces-boot",
+    part_of=FORCE_BOOT,
+    severity=Severity.LOSS,
+    pattern=r".*\bforce_(boot|load)\b",
+    rank=1,
+    symptoms=FORCED_BOOT_SYMPTOMS,
+    claims={Certainty.DEFECT: is_mnesia_cluster},
+    message=BOOTS_ALONE,
+    example=Example(
+        before=compose_project("command: sh -c 'rabbitmqctl force_boot; exec rabbitmq-server'"), after=compose_project()
+    ),
+)
+@once_per_deployment
+def find_boot_forced_by_command(files: Configuration, _: Context) -> Iterator[Place]:
+    """Leave a script file to rabbitmq.force-boot, which knows its line."""
+    for name, container in select_broker_containers(files).items():
+        forcing = _FORCED_BOOT.search(container.command)
+        if forcing is None:
+            continue
+        place = make_place(_locate_forcing(container), name, f"the start command forces the boot: {BOOTS_ALONE}")
+        if reaches_at_each_restart(container.command[: forcing.end()]):
+            yield place
+        else:
+            yield replace(place, depends_on="whether the command gets that far at a restart")
+
+
+def _locate_forcing(container: Container) -> SourceLine:
+    """Return the line of the Compose file that forces the boot, preferably the service's own, or else its heading."""
+    heading = container.line
+    lines = [SourceLine(heading.file, number, text) for number, text in heading.file.bare_lines]
+    forcing_lines = [line for line in lines if _FORCED_BOOT.search(line.text)]
+    later_lines = [line for line in forcing_lines if line.number >= heading.number]
+    return next(iter([*later_lines, *forcing_lines]), heading)
 
 
 @finder_rule(

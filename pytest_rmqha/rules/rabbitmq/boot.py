@@ -82,17 +82,22 @@ def _compute_table_wait(context: Context) -> int | None:
     return math.prod(factors)
 
 
+FORCE_BOOT = "rabbitmq.force-boot"
+FORCED_BOOT_SYMPTOMS = (Symptom.CLUSTER_FORMATION, Symptom.LOSS, Symptom.FAILOVER_LOSS)
+BOOTS_ALONE = "the broker boots without its peers, so their newer data is lost"
+
 rule(
-    id="rabbitmq.force-boot",
+    id=FORCE_BOOT,
     title="A forced boot can discard newer data",
     severity=Severity.LOSS,
     file="rabbitmq-env.conf",
+    also_in=START_SCRIPTS,
     pattern=r".*\bforce_(boot|load)\b",
     rank=1,
-    symptoms=[Symptom.CLUSTER_FORMATION, Symptom.LOSS, Symptom.FAILOVER_LOSS],
+    symptoms=FORCED_BOOT_SYMPTOMS,
     claims={Certainty.DEFECT: forces_each_boot, Certainty.RISK: may_force_boot},
     depends_on="whether the script reaches this line at a restart",
-    message="the broker boots without its peers, so their newer data is lost",
+    message=BOOTS_ALONE,
     fix="Force a boot only by hand, when the peers are permanently lost.",
     edit=edits.stop_forcing_boot,
     example=Example(

@@ -10,7 +10,7 @@ from pytest_rmqha.formats.definitions.definitions import Entry
 from pytest_rmqha.formats.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.model.releases import MNESIA
 from pytest_rmqha.rules.engine.context import Context
-from pytest_rmqha.rules.engine.rule import START_SCRIPTS, Match
+from pytest_rmqha.rules.engine.rule import Match
 from pytest_rmqha.rules.engine.stack_context import GUEST
 from pytest_rmqha.rules.rabbitmq.empty_disk import list_broker_backends
 
@@ -27,6 +27,16 @@ _TEST_OF_STATE = re.compile(
     r"(?:\[|\btest)\s+(?:!\s+)?-[defs]\s|cluster_status.*\|\s*(?:e?grep|jq)|[(`].*cluster_status|\$\(ls\s"
 )
 """Matches a test for an earlier start: ``[ ! -f joined ]`` or ``rabbitmqctl cluster_status | grep mq1``."""
+_TEST_OF_DATA = re.compile(
+    r"""
+    (?: \bif \s+ )? (?: \[\[? | \btest ) \s+ -[def] \s+
+    "? [^\s;]{0,200}? (?: /schema\.DAT | /mnesia (?: /rabbit@[^\s/;"]+ )? | MNESIA_DIR\}? ) /? "?
+    (?: \s+ \]\]? )? \s* (?: ;? \s* then\b | && )
+    (?! [\s\S]{0,2000}? \belse\b )     # the other branch is for a new broker
+    """,
+    re.VERBOSE,
+)
+"""Matches ``if [ -f "$db/schema.DAT" ]; then``, which holds for every broker that has run before."""
 _ONLY_MENTIONS = re.compile(r"\s*(?:echo|printf|rm)\s(?:[^;&|>`(]|>&2)*")
 """Matches a line that names a command or a file without running or creating it: ``echo "try rabbitmqctl reset"``."""
 
@@ -41,20 +51,24 @@ def is_mnesia_cluster(match: Match) -> bool:
 
 
 def _follows(pattern: re.Pattern[str], match: Match) -> bool:
-    """Return whether the script has the pattern in the matched line or before it, or its caller before the call."""
+    return any(map(pattern.search, _list_earlier_texts(match)))
+
+
+def _list_earlier_texts(match: Match) -> list[str]:
+    """Return the lines of the script up to the matched one, and what its caller has before the call."""
     if match.file is None:
-        return False
+        return []
     texts = [text for _, text in match.file.bare_lines[: match.number]]
     container = match.context.stack.find_container(match.context.files)
     if container and match.file.is_script:
         texts.append(container.start_script.rpartition(match.file.name)[0])
-    return any(map(pattern.search, texts))
+    return texts
 
 
 def _has_unknown_caller(match: Match) -> bool:
     """Return whether the line is in a script that only an unread image may call."""
     container = match.context.stack.find_container(match.context.files)
-    if container is None or match.file is None or match.rule.file != START_SCRIPTS:
+    if container is None or match.file is None or not match.file.is_script or match.file.name == match.rule.file:
         return False
     return match.file.name not in container.start_script
 
@@ -69,7 +83,14 @@ def runs_at_each_start(match: Match) -> bool:
 
 
 def forces_each_boot(match: Match) -> bool:
-    return is_mnesia_cluster(match) and runs_at_each_start(match)
+    is_reached = reaches_at_each_restart("\n".join(_list_earlier_texts(match)))
+    return may_force_boot(match) and is_reached and not _has_unknown_caller(match)
+
+
+def reaches_at_each_restart(script: str) -> bool:
+    """Return whether a broker that has run before gets to the end of this part of a script."""
+    unconditional = _TEST_OF_DATA.sub("", script)
+    return not BRANCH.search(unconditional) and not _TEST_OF_STATE.search(unconditional)
 
 
 def may_force_boot(match: Match) -> bool:

@@ -22,7 +22,9 @@ def explain_no_rejoin(stack: StackContext) -> str:
     version = stack.series.name
     if stack.facts and stack.facts.is_joined_by_hand:
         return "the cluster is joined by commands, and not by peer discovery"
-    if releases.BLANK_MEMBER_REJECTED.is_in(version) and releases.BLANK_MEMBER_REJOINS.is_missing_from(version):
+    has_fix = releases.parse_release(stack.series.release) >= releases.parse_release(releases.BLANK_MEMBER_FIX)
+    rejoins = has_fix or releases.BLANK_MEMBER_REJOINS.is_in(version)
+    if releases.BLANK_MEMBER_REJECTED.is_in(version) and not rejoins:
         return f"peer discovery of RabbitMQ {version} cannot rejoin a broker that its peers remember"
     if releases.KUBERNETES_WITHOUT_API.is_in(version) and _uses_kubernetes_discovery(stack):
         return "with Kubernetes peer discovery, the first pod joins no other"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 from pytest_rmqha.formats.rabbitmq.sizes import parse_size
 from pytest_rmqha.model import releases
@@ -13,6 +14,7 @@ from pytest_rmqha.model.objectives import HEARTBEAT
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.examples import (
+    LOAD_DEFINITIONS,
     Example,
     changed_setting,
     rabbitmq_conf,
@@ -23,6 +25,7 @@ from pytest_rmqha.rules.engine.rule import (
     Place,
     Prediction,
     always,
+    describe_unread,
     finder_rule,
     rule,
 )
@@ -215,6 +218,37 @@ def find_removed_queue_version(context: Context) -> Iterator[Place]:
     setting = context.settings.values.get("classic_queue.default_version")
     if setting and to_integer(setting.value) == 1:
         yield Place.at_setting(setting)
+
+
+IMPORT_BACKEND = "definitions.import_backend"
+
+
+@finder_rule(
+    id="rabbitmq.no-import-backend",
+    title="A broker does not boot with an incomplete source of definitions",
+    source="rabbit_definitions.erl",
+    severity=Severity.NO_START,
+    pattern=r"\s*definitions\.",
+    claims={Certainty.DEFECT: always, Certainty.WARNING: always},
+    message=f"the broker does not boot with this setting unless {IMPORT_BACKEND} is set too",
+    fix=(
+        f"Set {IMPORT_BACKEND} = local_filesystem, and name the file in definitions.local.path instead of "
+        "load_definitions. With definitions.https.url, set it to https. If you import nothing, remove the setting."
+    ),
+    example=Example(
+        before=rabbitmq_conf(LOAD_DEFINITIONS, "definitions.skip_if_unchanged = true"),
+        after=rabbitmq_conf(
+            f"{IMPORT_BACKEND} = local_filesystem",
+            "definitions.local.path = /etc/rabbitmq/definitions.json",
+            "definitions.skip_if_unchanged = true",
+        ),
+    ),
+)
+def find_missing_import_backend(context: Context) -> Iterator[Place]:
+    """Yield the first such setting of rabbitmq.conf. Erlang terms may supply the backend."""
+    settings = [each for each in context.settings.with_prefix("definitions.") if each.file.name.endswith(".conf")]
+    if settings and not any("import_backend" in file.bare_text for file in context.settings.files):
+        yield replace(Place.at_setting(settings[0]), depends_on=describe_unread(context.member.unread_settings))
 
 
 def _get_size(match: Match, key: str) -> int | None:

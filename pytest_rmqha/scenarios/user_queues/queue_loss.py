@@ -19,11 +19,15 @@ from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.definitions.dead_lettering import DOWNGRADED, FALLS_BACK, REJECT_PUBLISH
 from pytest_rmqha.rules.definitions.dropping import (
     BREAK_CYCLE,
+    BREAK_HELD_CYCLE,
     CYCLE_IS_DROPPED,
+    CYCLE_IS_HELD,
     DEAD_LETTER_CYCLE,
+    HELD_CYCLE,
     RELAX_LIMIT,
     REMOVE_AUTO_DELETE,
     TTL,
+    find_holding_queue,
 )
 from pytest_rmqha.rules.definitions.queue_settings import (
     is_about_missing_policy,
@@ -33,9 +37,12 @@ from pytest_rmqha.rules.definitions.queue_settings import (
 )
 from pytest_rmqha.rules.definitions.replication import (
     CLASSIC_QUEUE,
+    IGNORED_TYPE,
+    STATE_TYPE,
     UNMIRRORED_QUEUE,
     advise_replication,
     find_replication_rule,
+    has_ignored_type,
 )
 from pytest_rmqha.rules.definitions.routes import BIND_ROUTE, UNBOUND_ROUTE
 from pytest_rmqha.rules.definitions.unapplied_policies import HIDDEN_POLICY, locate_unapplied
@@ -111,8 +118,7 @@ class QueueLoss:
                 limits = limits_in_reach(queue, absence)
                 if is_cycle and TTL in limits:
                     limits.remove(TTL)
-                    lines = self.locate(queue, [TTL], CYCLE_IS_DROPPED, fix=BREAK_CYCLE)
-                    locations += [replace(line, rule=DEAD_LETTER_CYCLE) for line in lines]
+                    locations += self._locate_cycle(queue, target)
                 if unbound_route:  # these limits are meant to pass a message on
                     limits = [limit for limit in limits if limit not in DEAD_LETTERING_LIMITS]
                 if AUTO_DELETE in limits and find_replication_rule(queue, self.stack.series) == CLASSIC_QUEUE:
@@ -210,12 +216,23 @@ class QueueLoss:
         mistaken = omit_working_policies(suspects, self.stack.configuration.definitions)
         return [*self.locate_unapplied_mirroring(unreplicated), *mistaken]
 
+    def _locate_cycle(self, queue: Queue, target: Target) -> list[Location]:
+        """Return the line with the TTL by which a queue passes the target's messages on in a cycle."""
+        if find_holding_queue(target.queue, target.route, target.router):
+            lines = self.locate(queue, [TTL], CYCLE_IS_HELD, fix=BREAK_HELD_CYCLE)
+            return [replace(line, rule=HELD_CYCLE) for line in lines]
+        lines = self.locate(queue, [TTL], CYCLE_IS_DROPPED, fix=BREAK_CYCLE)
+        return [replace(line, rule=DEAD_LETTER_CYCLE) for line in lines]
+
     def _locate_declarations(self, queues: Sequence[Queue]) -> list[Location]:
         """Return the lines that declare the queues, each with the change that replicates it."""
         locations = []
         for queue in queues[:MAX_LOCATED]:
             why = f"the broker runs it as a {queue.type} queue"
             rule = find_replication_rule(queue, self.stack.series)
+            if has_ignored_type(queue, self.stack.configuration.definitions):
+                why += ', because an import ignores "type"'
+                rule = IGNORED_TYPE
             locations += [
                 replace(line, rule=rule) for line in self.locate(queue, ["name"], why, fix=self.advise(queue))
             ]
@@ -223,6 +240,8 @@ class QueueLoss:
 
     def advise(self, queue: Queue) -> str:
         """Return the change that replicates the queue in the release series under test."""
+        if has_ignored_type(queue, self.stack.configuration.definitions):
+            return STATE_TYPE
         return advise_replication(queue, self.stack.series)
 
     def locate(self, queue: Queue, keys: Sequence[str], why: str = "", *, fix: str) -> list[Location]:

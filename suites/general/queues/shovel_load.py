@@ -207,7 +207,8 @@ def check_lossy_setting(shovel: Shovel, setting: LossySetting, files: Sequence[C
     """Return the failure of a shovel whose definition shows that it loses messages."""
     fix = f"{setting.fix} On a running cluster, also set the whole shovel with 'rabbitmqctl set_parameter'."
     reason = f"{shovel} {setting.harm}"
-    locations = tuple(_locate_setting(files, shovel, [setting.key], reason, fix))
+    lines = _locate_setting(files, shovel, [setting.key], reason, fix)
+    locations = tuple(replace(line, rule=setting.rule) for line in lines)
     intended = "If that is intended, list its destination queue under lossy_queues in the --rmq-agreement file"
     verdict = check(
         "shovels_keep_messages",

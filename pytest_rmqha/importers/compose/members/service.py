@@ -64,6 +64,7 @@ NOTED_KEYS = (
     "dns",
     "read_only",
     "cpus",
+    "pre_start",
     "post_start",
     "pre_stop",
     "stop_grace_period",

@@ -34,6 +34,7 @@ CONF = "load_definitions = /etc/rabbitmq/definitions.json\n"
 CONF_SYNTAX = re.compile(r"rabbitmq\.conf\b|\b[a-z_]+\.[a-z_]+\.[a-z_]+|\b[a-z]+_[a-z]+\.[a-z]+_|\w = \w")
 """Matches ``rabbitmq.conf``, ``raft.adaptive_failure_detector.poll_interval`` or ``proxy_protocol = true``."""
 CONF_IS_RIGHT = {
+    "rabbitmq.no-import-backend",  # it is reported only in rabbitmq.conf
     "rabbitmq.not-a-setting",  # it is reported only in that file
     "deployment.overlapping-update",  # a key of the Compose file
 }

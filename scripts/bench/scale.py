@@ -91,6 +91,7 @@ def main() -> int:
     parser.add_argument("--command", action="append", choices=list(COMMANDS), help="default: all")
     options = parser.parse_args()
 
+    measure_seconds("proxies", 1, "plan")  # the first command may have to compile the modules
     rows = []
     has_failed = False
     for shape in options.shape or SHAPES:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Sequence
 from functools import lru_cache
 
-_COMMON_HEADINGS = ("global", "defaults", "frontend", "backend", "listen")
+COMMON_HEADINGS = ("global", "defaults", "frontend", "backend", "listen")
 _LEAST_SIMILARITY = 0.8
 """Of HAProxy's own keywords, ``use_backend`` is the closest to a heading, with 0.78."""
 _KEYWORD = re.compile(r"[A-Za-z][A-Za-z_.-]*")
@@ -38,7 +38,7 @@ def correct_keyword(words: Sequence[str], *, is_indented: bool) -> list[str]:
 
 @lru_cache(maxsize=256)
 def _correct_heading(word: str) -> str:
-    similar = difflib.get_close_matches(word, _COMMON_HEADINGS, n=1, cutoff=_LEAST_SIMILARITY)
+    similar = difflib.get_close_matches(word, COMMON_HEADINGS, n=1, cutoff=_LEAST_SIMILARITY)
     return similar[0] if similar else word
 
 

@@ -15,7 +15,7 @@ from pytest_rmqha.formats.haproxy.parser import (
     parse_duration,
     split_as_written,
 )
-from pytest_rmqha.formats.haproxy.spelling import correct_keyword, list_duration_indexes
+from pytest_rmqha.formats.haproxy.spelling import COMMON_HEADINGS, correct_keyword, list_duration_indexes
 
 _LITERAL_NAME = re.compile(r"[\w.:-]+")
 """Matches ``brokers``, but not ``mq_%[dst_port]``, ``${BACKEND}`` or the numeric id ``#3``."""
@@ -61,9 +61,10 @@ def find_misspelt_keywords(sections: Sequence[Section]) -> Iterator[tuple[int, s
         meant = correct_keyword(written, is_indented=line.text[:1].isspace())
         if _SPACE_AT_KEYWORD.match(line.text):
             yield line.number, "the keyword has a space beside it that is not an ASCII space"
-        elif meant != written:
-            count = 1 if meant[1:] == written[1:] else 2
-            yield line.number, f"this keyword must be written '{' '.join(meant[:count])}'"
+        elif meant[0] != written[0] and meant[0] in COMMON_HEADINGS:
+            yield line.number, f"this keyword must be written '{meant[0]}'"
+        elif meant != written:  # it is not quoted, because a stray word may be a secret
+            yield line.number, "no keyword has capital letters"
 
 
 def find_invalid_durations(sections: Sequence[Section]) -> Iterator[InvalidDuration]:

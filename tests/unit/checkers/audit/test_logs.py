@@ -183,7 +183,7 @@ def test_repeated_boot_failure_is_not_excused_as_a_race() -> None:
 def test_suites_use_the_log_excuse_that_is_tested_here() -> None:
     mark = importlib.import_module("pytest_rmqha.testing").ALLOW_FAILED_BOOT.mark
 
-    assert rmq_allows_log(*mark.args, **mark.kwargs).pattern == ALLOW_FAILED_BOOT.pattern
+    assert rmq_allows_log(*mark.args, **mark.kwargs).pattern.pattern == ALLOW_FAILED_BOOT.pattern.pattern
 
 
 def test_many_log_lines_give_one_bounded_message() -> None:

@@ -31,6 +31,7 @@ def find(folder):
         (HAPROXY, FRONTEND + "use_backend alive if TRUE", "haproxy.undefined-backend", 24),
         (HAPROXY, "=======", "haproxy.broken-structure", 22),
         (HAPROXY, "Listen web", "haproxy.misspelt-keyword", 22),
+        (HAPROXY, "  Swordfish", "haproxy.misspelt-keyword", 22),
         (HAPROXY, "lisen web", "haproxy.misspelt-keyword", 22),
         (HAPROXY, "  option TCPlog", "haproxy.misspelt-keyword", 22),
         (HAPROXY, "\u00a0 option tcplog", "haproxy.misspelt-keyword", 22),
@@ -49,6 +50,7 @@ def test_broken_structure_is_a_defect(file, text, rule, line, tmp_path):
 
     assert {(match.rule.id, match.number, match.kind) for match in matches} == {(rule, line, "defect")}
     assert "hunter22" not in make_warning(matches[0]).text
+    assert "swordfish" not in make_warning(matches[0]).text.lower()
 
 
 @pytest.mark.parametrize(

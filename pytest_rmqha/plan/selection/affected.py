@@ -49,10 +49,10 @@ SCENARIOS: Mapping[Area, Collection[str]] = {
 }
 """The scenarios that can show a change of each area. Any other area can affect all of them."""
 FIRST_SUSPECTS: Mapping[Area, Collection[str]] = {
-    Area.BROKER_FAILOVER: {"V11", "V12", "P16"},
+    Area.BROKER_FAILOVER: {"V12", "P16"},
     Area.PARTITIONS: {"P2", "P3", "P7", "P16"},
     Area.TRACKING: _VIP_FAULTS,
-    Area.OTHER_HAPROXY: {*_EACH_PORT, *_EACH_BALANCER, "V11", "V12", "G23"},
+    Area.OTHER_HAPROXY: {*_EACH_PORT, *_EACH_BALANCER, "V12", "G23"},
     Area.OTHER_KEEPALIVED: _VIP_FAULTS,
     Area.OTHER_RABBITMQ: _BROKER_FAULTS,
 }

@@ -1,6 +1,6 @@
 """``python -m scripts.power_cuts [OPTION ...]`` measures what each kind of queue loses in a power cut.
 
-It prints one line for each cut, from which the table in docs/known-behaviour.md is made.
+It prints one line for each cut, from which the section on power cuts in docs/known-behaviour.md is made.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ def pytest_rmqha_topology(config: pytest.Config) -> Topology | None:
 def pytest_rmqha_scenarios(config: pytest.Config) -> Iterable[Scenario]:  # type: ignore[empty-body]
     """Return additional scenarios, so that ``rmq_scenario`` accepts their ids.
 
-    Use ids that are not in the catalogue, and chapters from 10 upwards. May be called several times during collection.
+    Use ids that are not in the catalogue, and chapters from 11 upwards. May be called several times during collection.
     """
 
 

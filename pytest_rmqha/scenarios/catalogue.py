@@ -106,7 +106,7 @@ class Scenario:
 
     id: str
     chapter: int
-    """A key of ``CHAPTERS``, or 10 and above for user-defined scenarios."""
+    """A key of ``CHAPTERS``, or 11 and above for user-defined scenarios."""
     title: str
     """What is promised or demonstrated."""
     kind: str = PROMISE

@@ -14,7 +14,8 @@ import pytest
 from tests.support.doc_blocks import list_python_blocks
 from tests.support.installed import ROOT, install_wheel, run_installed
 
-*RECIPES, LOOK_AROUND = list_python_blocks(ROOT / "docs" / "own-client.md")
+# The last block tests an application. It is a copy of examples/apps/test_failover.py.
+*RECIPES, LOOK_AROUND, _ = list_python_blocks(ROOT / "docs" / "own-client.md")
 PIKA_RECIPES = [recipe for recipe in RECIPES if "import pika\n" in recipe]
 FRAMEWORK_RECIPES = [recipe for recipe in RECIPES if recipe not in PIKA_RECIPES]
 OWN_CLIENT = Path(__file__).parent / "own_client"

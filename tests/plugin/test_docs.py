@@ -124,7 +124,7 @@ def test_the_sample_of_servers_yaml_is_accepted(tmp_path: Path) -> None:
 
 
 def test_the_fields_of_a_fault_are_those_of_the_page() -> None:
-    page = (DOCS / SCENARIO).read_text(encoding="utf-8").partition("### Fields")[2]
+    page = (DOCS / SCENARIO).read_text(encoding="utf-8").partition("### Fields")[2].partition("\n#")[0]
     fields = {name for row in re.findall(r"^\| (`.*?) \|", page, re.MULTILINE) for name in re.findall(r"`(\w+)`", row)}
     assert fields == set(Fault.__dataclass_fields__)
 

@@ -21,7 +21,7 @@ from pytest_rmqha.upgrade.rehearsal.record import StepRecord
 
 CHANGE_APPLICATION = "Change what the application asks of the broker, or permit the deprecated feature that it uses."
 HARDEN_APPLICATION = (
-    "Make the application confirm its messages and reconnect promptly (see 'Testing your application' in the manual)."
+    "Make the application confirm its messages and reconnect promptly (see 'Your clients' in the manual)."
 )
 REFUSAL = re.compile(
     r"operation (?P<operation>\w+\.\w+) caused a \w+ exception (?:internal_error|precondition_failed|not_implemented): "

@@ -153,7 +153,7 @@ def test_a_session_of_plain_tests_lists_no_promises(session: Session, app: Path)
 def test_the_manual_quotes_the_example_test_which_is_short() -> None:
     example = (ROOT / "examples/apps/test_failover.py").read_text()
 
-    assert f"```python\n{example}```" in (ROOT / "docs/applications.md").read_text()
+    assert f"```python\n{example}```" in (ROOT / "docs/own-client.md").read_text()
     assert len(example.splitlines()) <= 15
 
 

@@ -119,7 +119,7 @@ def _edit_until_settled(workspace: AnyWorkspace, rule: Rule, edit: Edit, series:
     """Edit in passes, because the changes for two places can overlap. The later one is then made afresh."""
     for _ in range(MAX_PASSES):
         matches = filter(basis.covers, match_configuration([rule], workspace.files, series))
-        groups = [list(edit.make(match, workspace.files)) for match in _distinct(matches)]
+        groups = [list(edit.make(match, workspace.files)) for match in _distinct(matches, edit)]
         changes = _select_compatible(workspace, groups)
         if not changes:
             return
@@ -127,12 +127,14 @@ def _edit_until_settled(workspace: AnyWorkspace, rule: Rule, edit: Edit, series:
     raise NotEditable("hosts that share a file need different changes")
 
 
-def _distinct(matches: Iterable[Match]) -> list[Match]:
+def _distinct(matches: Iterable[Match], edit: Edit) -> list[Match]:
     """Return one match for each member and line. An edit of definitions covers all their lines at once."""
     by_place = {}
     for match in matches:
         line = None if match.rule.program == "definitions" else match.number
-        by_place[id(match.context), id(match.file), line] = match
+        is_for_whole_balancer = edit.adds_to_all_backends and not match.number
+        scope = match.context.files if is_for_whole_balancer else match.context
+        by_place[id(scope), id(match.file), line] = match
     return list(by_place.values())
 
 

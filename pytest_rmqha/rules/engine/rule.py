@@ -176,6 +176,7 @@ class Edit:
     tested_by: str = ""  # a promise that joins the gate for this risk. The edit is then drafted without a failure
     make_block: MakeChanges | None = None  # for a block to paste: only its changes to the balancer, without a secret
     has_conditions: bool = False  # such a block needs the rule's ``fix`` beside it, for what the lines cannot say
+    adds_to_all_backends: bool = False  # one call adds a missing setting to each AMQP backend of the balancer
 
 
 def edit(
@@ -186,6 +187,7 @@ def edit(
     tested_by: str = "",
     make_block: MakeChanges | None = None,
     has_conditions: bool = False,
+    adds_to_all_backends: bool = False,
 ) -> Callable[[MakeChanges], Edit]:
     """Turn a function into an ``Edit`` with these fields."""
 
@@ -198,6 +200,7 @@ def edit(
             tested_by=tested_by,
             make_block=make_block,
             has_conditions=has_conditions,
+            adds_to_all_backends=adds_to_all_backends,
         )
 
     return declare

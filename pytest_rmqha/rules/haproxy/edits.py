@@ -149,7 +149,7 @@ def use_tcp_mode(match: Match, _: Configuration) -> Iterator[Change]:
     yield from _override(match, "mode tcp")
 
 
-@edit("Retry a failed connection on another broker.")
+@edit("Retry a failed connection on another broker.", adds_to_all_backends=True)
 def retry_connections(match: Match, _: Configuration) -> Iterator[Change]:
     if match.number:
         _section, line = _find_line(match)
@@ -234,7 +234,7 @@ def move_address_to_bind(match: Match, _: Configuration) -> Iterator[Change]:
     yield insert_after(config, match.number, [f"bind {address}"], indent)
 
 
-@edit("Disconnect the clients of a broker that is DOWN, so that they move to another.")
+@edit("Disconnect the clients of a broker that is DOWN, so that they move to another.", adds_to_all_backends=True)
 def shut_down_sessions(match: Match, _: Configuration) -> Iterator[Change]:
     config = _get_config(match.context)
     for section in _list_amqp_backends(match.context):
@@ -261,6 +261,7 @@ def check_server(match: Match, _: Configuration) -> Iterator[Change]:
 @edit(
     "Make the health check wait for an AMQP reply, which a frozen broker does not send.",
     caution="The brokers log each check as a connection.",
+    adds_to_all_backends=True,
 )
 def check_amqp_reply(match: Match, _: Configuration) -> Iterator[Change]:
     for section in _list_amqp_backends(match.context):
@@ -325,6 +326,7 @@ def _draft_writing_check(match: Match, files: Configuration, login: str = _LOGIN
     ),
     question="May the balancers hold that user's password, which can set any global parameter, even the cluster name?",
     make_block=_draft_writing_check,
+    adds_to_all_backends=True,
     has_conditions=True,
 )
 def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:

@@ -101,10 +101,11 @@ class _Proxy:
         return _Value(shortest.seconds, quote_own_line(route.file, shortest.line))
 
     def _find_frontend(self, route: PortRoute) -> Section | None:
-        for section in self._sections:
-            if any(line.number == route.line for line in section.lines):
-                return section
-        return None
+        return self._sections_by_line.get(route.line)
+
+    @cached_property
+    def _sections_by_line(self) -> Mapping[int, Section]:
+        return {line.number: section for section in self._sections for line in section.lines}
 
     def _list_paths(self, frontend: Section, route: PortRoute) -> list[tuple[Section, ...]]:
         """Return the ways to the route's servers. The same port may also lead to others, such as the management UI."""

@@ -30,7 +30,7 @@ def start_in_order(order: Sequence[Node]) -> None:
 
 
 def stopped_whole(cluster: Cluster, *, stop: Sequence[Node], start: Sequence[Node]) -> Fault:
-    """Stop the nodes in the order ``stop``, waiting for each. Heal by starting them in the order ``start``."""
+    """Stop the brokers one after another. They stop in the order ``stop``, and the heal uses the order ``start``."""
 
     def inject() -> None:
         for node in stop:

@@ -14,7 +14,7 @@ T = TypeVar("T")
 
 
 def together(*faults: Fault) -> Fault:
-    """Inject the faults without waiting between them, and heal them in reverse order.
+    """Inject several faults without waiting between them, and heal them in reverse order.
 
     The injections are sequential. If they must happen at the same instant, write a single fault.
     """

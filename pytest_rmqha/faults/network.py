@@ -148,7 +148,7 @@ def pair_cut(cluster: Cluster, links: Links, a: Node, b: Node, *, silently: bool
 
 
 def one_way_cut(cluster: Cluster, links: Links, speaker: Node, listener: Node) -> Fault:
-    """Drop the traffic from ``speaker`` to ``listener``. The other direction is unaffected."""
+    """Drop the traffic between two brokers in one direction. That is the one from ``speaker`` to ``listener``."""
     return _cut_silently(
         title=f"traffic from {speaker} to {listener} dropped",
         cluster=cluster,

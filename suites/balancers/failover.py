@@ -176,9 +176,10 @@ class _Split:
 
 
 def _drop_vrrp_in_order(stage: Stage, holder: Balancer, vip: Vip) -> Fault:
-    """Drop VRRP at the holder, and heal a copy in the harmful order: the holder is heard before it hears its rival.
+    """Drop VRRP at the VIP's holder.
 
-    The rival then gives the VIP up in silence. In the other order, the holder notices it and announces the VIP again.
+    A copy is healed in the harmful order: the holder is heard before it hears its rival, which then gives the VIP up
+    in silence. In the other order, the holder notices it and announces the VIP again.
     """
     fault = vrrp_dropped(holder, vip)
     if not stage.is_disposable:

@@ -75,7 +75,7 @@ class Reload:
 
 
 def _make_reload(balancer: Balancer, hard_stop: float | None) -> Fault:
-    """Return the reload. Its heal brings a pending hard stop forward, or that would strike a later scenario."""
+    """Reload HAProxy. The heal brings a pending hard stop forward, or that would strike a later scenario."""
     reload = haproxy_reloaded(balancer)
     if hard_stop is None:
         return reload

@@ -114,7 +114,7 @@ def check_minority(survivor: str, attempted: int, confirmed: int, is_paused: boo
 
 
 def _freeze_until_given_up(cluster: Cluster, node: Node, tick_time: float) -> Fault:
-    """Return a freeze that is in effect once every peer reports the node down, and gone as soon as the node runs."""
+    """Freeze the broker until every peer reports it down. The fault is gone as soon as the broker runs."""
     freeze = frozen(cluster, node)
 
     def is_given_up() -> bool:

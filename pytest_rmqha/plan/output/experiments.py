@@ -103,9 +103,7 @@ def _format_heading(number: int, experiment: ExperimentGroup, duration: Estimate
 
     for name, description in experiment.faults:
         title = name.replace("_", " ").strip()
-        yield f"    fault: {title}: {description}" if description else f"    fault: {title}"
-    if not experiment.faults:
-        yield "    fault: none found in the code"
+        yield f"    fault: {description or title}"
 
 
 def _format_scenarios(experiment: ExperimentGroup, settings: Settings, tests_per_id: Counter[str]) -> Iterator[str]:

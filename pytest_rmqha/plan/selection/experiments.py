@@ -7,6 +7,7 @@ An *experiment* is a function that injects faults. It runs once, however many te
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -19,6 +20,9 @@ from pytest_rmqha.plan.selection.tests import CollectedTest, Marks
 from pytest_rmqha.results.runs.estimates import DEFAULT, FROM_STEPS, REQUESTED, Estimate, estimate_without_history
 from pytest_rmqha.scenarios.catalogue import Scenario, Trait
 from pytest_rmqha.scenarios.experiment import get_declaration
+
+_SENTENCE_END = re.compile(r"(?<=\.) (?=[A-Z])")
+"""Matches the space in ``Kill the broker. Its host stays up.``"""
 
 
 class GroupKey(NamedTuple):
@@ -169,7 +173,7 @@ def _estimate(test: CollectedTest, sources: Sequence[FunctionType]) -> Estimate:
 
 def _describe_faults(test: CollectedTest, sources: Sequence[FunctionType]) -> tuple[tuple[str, str], ...]:
     if option := test.marks.schedule_option:
-        return ((option, "The faults of its schedules."),)
+        return ((option, "Inject the faults of the schedules."),)
     faults = []
     for source in sources:
         faults += [(fault.__name__, _summarise(fault)) for fault in find_faults(source)]
@@ -177,10 +181,11 @@ def _describe_faults(test: CollectedTest, sources: Sequence[FunctionType]) -> tu
 
 
 def _summarise(function: FunctionType) -> str:
-    """Return the first paragraph of the docstring; the first line alone may end mid-sentence."""
+    """Return the first sentence of the docstring, as plain text. The rest is for those who call the function."""
     docstring = inspect.getdoc(function) or ""
     first_paragraph, _, _ = docstring.partition("\n\n")
-    return " ".join(first_paragraph.split())
+    text = " ".join(first_paragraph.split()).replace("``", "")
+    return _SENTENCE_END.split(text)[0]
 
 
 def find_companion_test(function: object, variant: str | None, tests: Sequence[CollectedTest]) -> CollectedTest | None:

@@ -40,7 +40,7 @@ def test_plan_lists_each_experiment_once_with_fault_ids_and_duration(
     result.stdout.fnmatch_lines(
         [
             "  1 N1 K1  promise; 0.7 min (default)  the_node_is_killed",
-            "    fault: killed: Kill the broker with SIGKILL. Its host stays up and refuses connections.",
+            "    fault: Kill the broker with SIGKILL.",
             "    N1   a synchronised replica takes over from a killed queue leader",
             "         on 4.3, quorum: elected (*",
             "    K1   *",
@@ -49,6 +49,7 @@ def test_plan_lists_each_experiment_once_with_fault_ids_and_duration(
         ]
     )
     result.stdout.no_fnmatch_line("*mirrored: *")
+    assert result.stdout.str().count("    fault: ") == 1
     assert not (pytester.path / "reports").exists()
 
 
@@ -88,7 +89,7 @@ def test_plan_predicts_no_value_that_is_read_from_the_users_stack(session: Sessi
         (["--rmq-version=3.13", "--rmq-store=khepri"], "ERROR: --rmq-store: got khepri with RabbitMQ 3.13*"),
         (
             ["--rmq-version=4.1", "--rmq-upgrade-to=4.0"],
-            "ERROR: --rmq-upgrade-to: got 4.0, from 4.1; expected 4.2 or 4.3.*",
+            "ERROR: --rmq-upgrade-to: got 4.0, from 4.1; expected 4.2 or 4.3*",
         ),
     ],
 )

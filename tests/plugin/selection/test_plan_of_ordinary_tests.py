@@ -36,7 +36,7 @@ def test_plan_without_scenarios_lists_the_ordinary_tests(session: Session, pytes
     result.stdout.fnmatch_lines(
         [
             "  1 -  ordinary test; 0.7 min (default)  test_scenarios.py::test_orders",
-            "    fault: killed: *",
+            "    fault: Kill the broker *",
             "  2 -  ordinary test; 0.0 min (default)  test_scenarios.py::test_without_stack",
             "estimated total *: 2 tests in 2 experiments, *",
         ]

@@ -158,8 +158,8 @@ def test_groups_follow_the_order_of_their_first_tests() -> None:
 
 
 def _cut_in_two() -> Fault:
-    """Stops a broker, and starts it
-    again.
+    """Stops a broker with ``stop_app``, and starts it
+    again. The probe asks a peer.
 
     More than a plan tells.
     """
@@ -171,7 +171,7 @@ def test_fault_description_is_its_whole_first_sentence() -> None:
         return _cut_in_two()
 
     assert [experiment.faults for experiment in group_by_experiment([collect(injects_fault)])] == [
-        (("_cut_in_two", "Stops a broker, and starts it again."),)
+        (("_cut_in_two", "Stops a broker with stop_app, and starts it again."),)
     ]
 
 

@@ -8,19 +8,21 @@ from itertools import pairwise
 from pytest_rmqha.model.releases import SERIES
 from scripts import claims, scenarios
 
-ROW = re.compile(r"^\| (?:<a id=\"\w+\"></a>)?(\w+) \|.*\| ([^|]+) \| \w+ \|$", re.MULTILINE)
+ROW = re.compile(r"^\| (?:<a id=\"\w+\"></a>)?([A-Z]\d+) \|.*\| ([^|]*) \|$", re.MULTILINE)
+"""Matches a scenario's row, and captures its id and its notes."""
+SERIES_NOTE = re.compile(r"RabbitMQ ([^;]+)")
+"""Matches ``RabbitMQ 3.8 to 3.13, 4.3``."""
 
 
 def lines_by_scenario() -> dict[str, set[str]]:
-    """Read each scenario's series, such as ``3.8 to 3.13, 4.3``, from docs/scenarios.md (tested separately)."""
+    """Read each scenario's series from docs/scenarios.md (tested separately)."""
     series_by_id: dict[str, set[str]] = {}
-    for name, series_text in ROW.findall(scenarios.FILE.read_text(encoding="utf-8")):
+    for name, notes in ROW.findall(scenarios.FILE.read_text(encoding="utf-8")):
+        note = SERIES_NOTE.search(notes)
+        series_text = note[1] if note else f"{SERIES[0]} to {SERIES[-1]}"
         for stretch in series_text.split(", "):
             first, _, last = stretch.partition(" to ")
-            if first in SERIES:
-                series_by_id.setdefault(name, set()).update(
-                    SERIES[SERIES.index(first) : SERIES.index(last or first) + 1]
-                )
+            series_by_id.setdefault(name, set()).update(SERIES[SERIES.index(first) : SERIES.index(last or first) + 1])
     return series_by_id
 
 

@@ -66,30 +66,25 @@ def read_first_rows(page: str) -> dict[str, list[str]]:
 def test_a_row_states_only_the_restrictions_of_its_scenario(generated: str) -> None:
     rows = read_first_rows(generated)
 
-    assert rows["G4"] == [
-        "each durable queue survives the loss of its home node",
-        "promise",
-        "gate",
-        "",
-        f"3.8 to {SERIES[-1]}",
-        "yes",
-    ]
-    assert rows["N19"][1:] == ["promise", "weekly", "3node", "3.9 to 4.4", "no"]
-    assert "1node" in rows["B13"]
-    assert "3node" in rows["B1"]
+    assert rows["G4"] == ["each durable queue survives the loss of its home node", "gate", "servers"]
+    assert rows["N19"][1:] == ["weekly", f"`3node`; RabbitMQ 3.9 to {SERIES[-1]}"]
+    assert rows["N8"][2] == "demonstration; RabbitMQ 3.8 to 3.13"
+    assert rows["G13"][2] == "your own stack"
+    assert "1node" in rows["B13"][2]
 
 
 @pytest.mark.slow
 def test_a_scenario_says_whether_it_runs_on_servers(generated: str) -> None:
-    servers = {name: cells[-1] for name, cells in read_first_rows(generated).items()}
+    notes = {name: cells[2].split("; ") for name, cells in read_first_rows(generated).items()}
 
-    assert {name for name, word in servers.items() if word == "only"} == {"H1", "H2", "H3"}
-    assert set(servers.values()) == {"yes", "no", "unused", "only"}
+    assert "servers" in notes["N1"]
+    assert "unused servers" in notes["B1"]
+    assert notes["G7"] == [""]
 
 
 @pytest.mark.slow
 def test_a_scenario_that_needs_a_request_is_not_listed_as_part_of_the_gate(generated: str) -> None:
-    profiles = {name: cells[2] for name, cells in read_first_rows(generated).items()}
+    profiles = {name: cells[1] for name, cells in read_first_rows(generated).items()}
 
     assert profiles["L8"] == "`--campaign`"
     assert profiles["L11"] == "`--replay`"

@@ -145,10 +145,10 @@ def test_members_are_not_reached_through_the_name_of_one_back_end() -> None:
             assert "containers" not in attributes, module
 
 
-def test_the_lowest_layer_imports_only_the_standard_library() -> None:
+def test_the_lowest_layer_imports_only_the_standard_library_and_regex() -> None:
     for module, path in MODULES.items():
         if module.startswith(("base/", "errors")):
-            assert imported_packages(path) - sys.stdlib_module_names <= {"pytest_rmqha"}, module
+            assert imported_packages(path) - sys.stdlib_module_names <= {"pytest_rmqha", "regex"}, module
 
 
 def test_every_folder_of_modules_is_a_package() -> None:

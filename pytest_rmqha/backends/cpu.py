@@ -11,7 +11,7 @@ from pytest_rmqha.backends import machine
 STARVED = 0.85
 """The share of time in which tasks waited for a core, or the hypervisor withheld it.
 
-See docs/contributing/timing.md.
+It lies above the pressure that one sound stack normally causes on two cores.
 """
 EXHAUSTED = 0.97
 """The share of busy time that counts as an overload on a kernel that does not report pressure."""

@@ -1,4 +1,8 @@
-"""Extends the harness's own waits while a broker's boot makes progress on a starved machine."""
+"""Extends the harness's own waits while a broker's boot makes progress on a starved machine.
+
+A boot makes progress if it has logged something new lately. Retries, warnings and errors do not count. The limits of
+promises stay as they are, and waits on servers are never extended.
+"""
 
 from __future__ import annotations
 

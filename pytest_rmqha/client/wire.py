@@ -1,4 +1,14 @@
-"""The JSON lines protocol: requests on standard input, and answers and events on standard output."""
+"""The JSON lines protocol: requests on standard input, and answers and events on standard output.
+
+A request, its answer and an event look like this::
+
+    {"id": 7, "do": "publish", "stream": "orders", "queue": "orders"}
+    {"id": 7, "ok": true}
+    {"event": "connected", "at": 1234.5, "role": "orders"}
+
+An answer that is not ``ok`` has an ``error``. ``session`` has the verbs, and ``events`` the kinds of event. A request
+that names a ``session`` goes to a further workload, which has a ledger of its own.
+"""
 
 from __future__ import annotations
 

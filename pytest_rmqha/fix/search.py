@@ -1,6 +1,17 @@
 """Finds the edits that make a stack pass, in a bounded number of rounds.
 
-docs/contributing/fix-search.md describes the method.
+1. The edits that need no run are made (see ``plan``), and the gate runs.
+2. In each *round*, every failure gets the untried edits of its best-ranked rules, and the failed promises run again.
+   An edit that has not helped yet stays, because a failure may have two causes. When none is left to try, an edit is
+   taken back if all of its failures have remained, unless the files prove its defect or it was made on a prediction.
+3. The whole gate runs on the final files. It runs only once on each set of files, and a check counts as failed if it
+   has failed in any run of them, so that a second attempt cannot hide a failure.
+4. A promise that still fails also runs on the user's own files (see ``trials``). If they pass it, the edit that is to
+   blame is taken out (see ``culprit``), and the rounds begin again. If the failure does not recur, it may be a race.
+   Nothing is taken out then, and the summary says not to apply the patch.
+5. The promises that still fail run with the decisions (see ``decisions``).
+
+``run_log`` holds what the runs have shown, and ``patch.draft`` decides which edits may be in the patch.
 """
 
 from __future__ import annotations

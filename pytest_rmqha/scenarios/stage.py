@@ -207,6 +207,7 @@ class Stage:
 
     @property
     def guard(self) -> Guard:
+        """The safety rules of the servers, which say why a fault would be withheld. A copy has none."""
         guard = self.stack.guard
         if guard is None:
             raise HarnessError("a copy has no service manager; mark the scenario with rmq_requires('servers')")

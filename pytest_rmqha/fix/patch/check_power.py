@@ -1,6 +1,10 @@
 """Finds the checks of keepalived to which an edit gives more power over the VIP, by comparing the files.
 
 A check that always fails is harmless while it is ignored or has a weight. Otherwise no balancer holds the VIP.
+
+An edit that gives a check more power is therefore made only if that check has passed on every balancer. If it has
+failed on any, the edit is not drafted, and without a logged result it is a decision. A check that runs only with the
+edit is tried in the copy, and the edit is withdrawn unless it passes there.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Fills the user's bounded queues beyond their length limit."""
+"""Fills the user's bounded queues beyond their length limit.
+
+The shortest queue of each kind is filled without a consumer, and is then drained with its dead-letter queues. The kill
+of the queues' leader exceeds the lowest limits, so those are not tried here. A shovel's source is not filled.
+"""
 
 from __future__ import annotations
 

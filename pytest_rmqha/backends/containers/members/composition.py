@@ -1,6 +1,6 @@
 """Composes a run's hosts and its Compose project from a deployment.
 
-``adapters/hosts`` explains hosts, the switch and the uplink. A ``body`` is one service's mapping in the project.
+``network/hosts`` explains hosts, the switch and the uplink. A ``body`` is one service's mapping in the project.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Names a thing outside the stack that a fault reaches, so that the operator can consent to it."""
+"""Names a thing outside the stack that a fault reaches, so that the operator can consent to it.
+
+Users keep these names in their commands, so they must not change. The names of queues and exchanges are
+percent-encoded, as in the management API: ``exchange:%2F/audit``.
+"""
 
 from __future__ import annotations
 

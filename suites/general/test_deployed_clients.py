@@ -10,7 +10,7 @@ from pytest_rmqha.testing.run import Run, add_losses, deselect
 from .deployed.keys import publish_deployed_keys
 from .deployed.rights import try_deployed_rights
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("deployed", "two_nodes")]
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("deployed")]
 
 
 @pytest.mark.rmq_scenario(
@@ -24,7 +24,7 @@ def test_deployed_keys_reach_their_queues_or_are_reported(request, rmq_stage, rm
     """Each key that reached a queue which still exists is published. A loss fails only ``--fail-on-new``."""
     tally = publish_deployed_keys(rmq_stage, *Run(request.config).revisions)
 
-    if not tally.tried:
+    if not tally.tried and not tally.missing_evidence:
         deselect(request.node, "requires a deployed route that can be tried, to a queue that remains", tally.notes)
     rmq_note(*tally.notes)
     add_losses(request.node, tally.losses)

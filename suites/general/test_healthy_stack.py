@@ -46,7 +46,6 @@ from .healthy_stack import (
     is_probed_as_guest,
 )
 from .ports.certificates import check_certificates, explain_nothing_to_check, list_certificate_notes
-from .queues.dead_letters import check_dead_letters, follow_dead_letters
 from .queues.declared_resources import judge_resources
 from .queues.full_queues import fill_bounded_queues, list_fill_coverage
 from .queues.queue_warnings import read_warnings
@@ -57,7 +56,6 @@ from .spare_brokers import SpareBrokers, try_spare_brokers
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
 
 NOTHING_TO_FILL = "requires a queue that has a length limit of 3,000 to 20,000 messages, and can be loaded"
-NOTHING_TO_REJECT = "requires a queue whose dead letters can be followed to another"
 
 
 @pytest.mark.rmq_scenario(
@@ -274,22 +272,3 @@ def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, r
     judge(*verdicts)
     reason = f"the log of {format_list(log.silent_brokers)} omits warnings. Set its level to warning or info"
     require_testable(not may_hide_defect, reason)
-
-
-@pytest.mark.rmq_scenario(
-    "G26", title="a rejected message reaches its dead-letter queue", situation="messages rejected", traits=["no_fault"]
-)
-@experiment(seconds=1, faults=[])
-def test_rejected_message_reaches_its_dead_letter_queue(request, rmq_stage, rmq_note):
-    """One message is rejected on each kind of the user's queues that has dead-lettering. It must reach a queue."""
-    run = Run(request.config)
-    defects, _conditions = run.check_defects()
-
-    letters = follow_dead_letters(rmq_stage)
-
-    files = rmq_stage.stack.configuration.definitions
-    verdicts, conditions = check_dead_letters(letters, run.findings, defects, files)
-    if not verdicts:
-        deselect(request.node, NOTHING_TO_REJECT, [*conditions, *letters.notes])
-    rmq_note(*conditions, *letters.notes)
-    judge(*verdicts)

@@ -8,13 +8,13 @@ from __future__ import annotations
 import contextlib
 import json
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
 from pytest_rmqha.testing import Node, Stage, format_list
 from pytest_rmqha.testing.files import ON_BROKER, Loss, Revision, list_published_routes, resolve_client_routers
-from pytest_rmqha.testing.queues import TIMEOUT, Queue, Route, Router, Witness, describe, restore_deleted
+from pytest_rmqha.testing.queues import TIMEOUT, Queue, Route, Router, Witness, describe, quote_name, restore_deleted
 from pytest_rmqha.testing.stack import format_erlang_bytes
 
 from ..queues.routes import interleave
@@ -29,24 +29,24 @@ def publish_deployed_keys(stage: Stage, deployed: Revision, tested: Revision) ->
     """Return what has become of each pair of a message and a queue that it reached, and that still exists."""
     tally = Tally()
     routers = resolve_client_routers(tested.stack.definitions)
+    changed = _find_changed_exchanges(deployed, tested)
+    witnesses = _list_triable_witnesses(stage, deployed, routers, tally)
     witnesses_by_vhost = defaultdict(list)
-    for witness in _choose_witnesses(stage, deployed, routers, tally):
+    for witness in _choose_witnesses(witnesses, routers, changed, tally):
         witnesses_by_vhost[witness.vhost].append(witness)
     if not witnesses_by_vhost:
         return tally
 
     node = stage.cluster.any_answering()
+    traces = {}
     with _tracing(node, witnesses_by_vhost):
-        traces = {
-            vhost: node.api.trace_routes(vhost, [witness.route for witness in witnesses])
-            for vhost, witnesses in witnesses_by_vhost.items()
-        }
+        for vhost, own_witnesses in witnesses_by_vhost.items():
+            traces[vhost] = node.api.trace_routes(vhost, [witness.route for witness in own_witnesses])
 
-    changed = _find_changed_exchanges(deployed, tested)
-    for vhost, witnesses in witnesses_by_vhost.items():
-        for (exchange, queue), routes in _compare(witnesses, traces[vhost], routers[vhost], tally).items():
-            passed = {(vhost, name) for route in routes for name in routers[vhost].reach(route).exchanges}
-            if deployed.series.name == tested.series.name and changed.isdisjoint(passed):
+    is_same_series = deployed.series.name == tested.series.name
+    for vhost, own_witnesses in witnesses_by_vhost.items():
+        for (exchange, queue), routes in _compare(own_witnesses, traces[vhost], routers[vhost], tally).items():
+            if is_same_series and not _passes_any(routers[vhost], routes, changed[vhost]):
                 tally.note_untried(f"some of {UNTRIED} {MISREAD}", [describe("exchange", vhost, exchange)])
             else:
                 tally.lost_on_broker += len(routes)
@@ -54,30 +54,48 @@ def publish_deployed_keys(stage: Stage, deployed: Revision, tested: Revision) ->
     return tally
 
 
-def _find_changed_exchanges(deployed: Revision, tested: Revision) -> set[Name]:
-    """Return those whose definition or bindings differ. A changed policy may concern any that has an alternate."""
-    changed = set()
-    for section, key in (("exchanges", "name"), ("bindings", "source")):
-        changed |= {(entry.get("vhost"), entry.get(key)) for entry in _list_changed(deployed, tested, section)}
-    for vhost in {policy.get("vhost") for policy in _list_changed(deployed, tested, "policies")}:
+def _find_changed_exchanges(deployed: Revision, tested: Revision) -> defaultdict[str, set[str]]:
+    """Return, by vhost, the exchanges at which the change can take a route away.
+
+    A new binding or a policy can do so only at one that has an alternate, which gets what no binding routes.
+    """
+    changed: defaultdict[str, set[str]] = defaultdict(set)
+    for exchange in _list_changed(deployed, tested, "exchanges"):
+        changed[exchange.get("vhost")].add(exchange.get("name"))
+    for binding in _subtract(deployed, tested, "bindings"):
+        changed[binding.get("vhost")].add(binding.get("source"))
+
+    others = [*_subtract(tested, deployed, "bindings"), *_list_changed(deployed, tested, "policies")]
+    for vhost in {entry.get("vhost") for entry in others}:
         if router := resolve_client_routers(tested.stack.definitions).get(vhost):
-            changed |= {(vhost, name) for name in router.exchanges if router.get_alternate(name)}
+            changed[vhost].update(name for name in router.exchanges if router.get_alternate(name))
     return changed
 
 
 def _list_changed(deployed: Revision, tested: Revision, section: str) -> list[Any]:
-    """Return the entries that only one of the two has."""
-    old = {json.dumps(entry, sort_keys=True) for entry in deployed.stack.definitions.list_entries(section)}
-    new = {json.dumps(entry, sort_keys=True) for entry in tested.stack.definitions.list_entries(section)}
-    return [json.loads(text) for text in old ^ new]
+    return [*_subtract(deployed, tested, section), *_subtract(tested, deployed, section)]
 
 
-def _choose_witnesses(stage: Stage, deployed: Revision, routers: Mapping[str, Router], tally: Tally) -> list[Witness]:
+def _subtract(first: Revision, second: Revision, section: str) -> list[Any]:
+    """Return the entries of a section that only the first has."""
+    others = {json.dumps(entry, sort_keys=True) for entry in second.stack.definitions.list_entries(section)}
+    entries = first.stack.definitions.list_entries(section)
+    return [entry for entry in entries if json.dumps(entry, sort_keys=True) not in others]
+
+
+def _passes_any(router: Router, routes: Iterable[Route], exchanges: set[str]) -> bool:
+    """Return whether one of the routes begins at one of these exchanges, or leads through one."""
+    return any(route.exchange in exchanges or exchanges & router.reach(route).exchanges for route in routes)
+
+
+def _list_triable_witnesses(
+    stage: Stage, deployed: Revision, routers: Mapping[str, Router], tally: Tally
+) -> list[Witness]:
     """Return the messages that can be tried, each with the queues that it must still reach."""
     restore_deleted(stage)
     queues = list_objects(stage, "queues")
     exchanges = list_objects(stage, "exchanges")
-    chosen = []
+    triable = []
     untried: dict[str, list[str]] = defaultdict(list)
     for witness in list_published_routes(deployed.stack.definitions):
         router = routers.get(witness.vhost)
@@ -89,13 +107,22 @@ def _choose_witnesses(stage: Stage, deployed: Revision, routers: Mapping[str, Ro
         if obstacle := _find_obstacle(witness, router, exchanges):
             untried[obstacle].append(_name_exchange(witness))
         elif present:
-            chosen.append(replace(witness, queues=present))
+            triable.append(replace(witness, queues=present))
 
-    chosen = interleave(chosen, lambda witness: (witness.route.exchange, witness.queues))
-    untried[f"at most {MAX_MESSAGES} messages are published"] = list(map(_name_exchange, chosen[MAX_MESSAGES:]))
     for why, subjects in untried.items():
         tally.note_untried(f"some of {UNTRIED} {why}", subjects)
-    return chosen[:MAX_MESSAGES]
+    return triable
+
+
+def _choose_witnesses(
+    witnesses: Sequence[Witness], routers: Mapping[str, Router], changed: Mapping[str, set[str]], tally: Tally
+) -> list[Witness]:
+    """Return at most ``MAX_MESSAGES``, first those that pass a changed exchange."""
+    ordered = interleave(witnesses, lambda witness: (witness.route.exchange, witness.queues))
+    ordered.sort(key=lambda witness: not _passes_any(routers[witness.vhost], [witness.route], changed[witness.vhost]))
+    omitted = map(_name_exchange, ordered[MAX_MESSAGES:])
+    tally.note_untried(f"some of {UNTRIED} at most {MAX_MESSAGES} messages are published", omitted)
+    return ordered[:MAX_MESSAGES]
 
 
 def _find_obstacle(witness: Witness, router: Router, exchanges: Collection[Name]) -> str:
@@ -129,13 +156,18 @@ def _compare(
     if trace is None:
         tally.note_untried(f"{UNTRIED} its vhost admits no connection", map(_name_exchange, witnesses))
         return {}
+    if not trace:
+        vhost = quote_name(witnesses[0].vhost)
+        tally.missing_evidence.append(f"the broker traced none of the messages in vhost {vhost}. Repeat the run")
     untraced = [_name_exchange(witness) for witness in witnesses if witness.route not in trace]
     tally.note_untried(f"some of {UNTRIED} the broker did not trace the messages", untraced)
 
     missed = defaultdict(list)
     for witness in witnesses:
         route = witness.route
-        for queue in sorted(witness.queues, key=str) if route in trace else ():
+        if route not in trace:
+            continue
+        for queue in sorted(witness.queues, key=str):
             if queue.name in trace[route]:
                 tally.kept += 1
             elif _is_routed_by_files(router, route, queue):

@@ -1,6 +1,7 @@
 """Tries the rights of the deployed files' users, through a stand-in that has their permissions on the running broker.
 
-The files hold only hashes of the passwords. One stand-in takes each user's place in turn, and is then deleted.
+The files hold only hashes of the passwords. Each login gets a stand-in of its own, because a broker may cache what it
+has allowed a user.
 """
 
 from __future__ import annotations
@@ -118,7 +119,8 @@ class _Objects:
         for kind, section in (("queue", "queues"), ("exchange", "exchanges")):
             existing = list_objects(self.stage, section)
             for entry in self.deployed.stack.definitions.list_entries(section):
-                vhost, name = str(entry.get("vhost")), str(entry.get("name"))
+                vhost = str(entry.get("vhost"))
+                name = str(entry.get("name"))
                 if (vhost, name) in existing and name and not name.startswith("amq."):
                     # The broker lets nobody publish to an internal exchange.
                     actions = (Action.CONFIGURE, Action.READ) if existing[vhost, name].get("internal") else ACTIONS
@@ -151,26 +153,23 @@ def try_deployed_rights(stage: Stage, deployed: Revision, tested: Revision) -> T
     after = Permissions.of_files(tested)
     running = Permissions(api.get("permissions", TIMEOUT), api.get("topic-permissions", TIMEOUT))
     tally = Tally()
-    logins = _choose_logins(stage, deployed, before, running, tally)
-    if not logins:
-        return tally
-
     objects = _Objects(stage, deployed)
-    with _stand_in(stage) as password:
-        for login in logins:
-            rights = _choose_rights(login, objects, before, running, MAX_RIGHTS // len(logins), tally)
-            refused = _find_refused(stage, password, login, running, rights)
-            if refused is None:
-                tally.note_untried("its rights, because its vhost admits no connection", [str(login)])
-                continue
-            tally.kept += len(rights) - len(refused)
-            if deployed.series.name == tested.series.name:
-                refused -= _select_misread(login, refused, before, running, tally)
-            unforeseen = [right for right in rights if right in refused and after.allows(login, right) is not False]
-            tally.lost_as_planned += len(refused) - len(unforeseen)
-            tally.lost_on_broker += len(unforeseen)
-            if unforeseen:
-                tally.losses.append(_describe_loss(login, unforeseen, deployed, tested))
+    logins = _choose_logins(stage, deployed, before, running, tally)
+    for number, login in enumerate(logins):
+        rights = _list_rights(login, objects, before, running, tally)
+        rights = _take_sample(login, rights, MAX_RIGHTS // len(logins), tally)
+        refused = _find_refused(stage, f"{STAND_IN}-{number}", login, running, rights)
+        if refused is None:
+            tally.note_untried("its rights, because its vhost admits no connection", [str(login)])
+            continue
+        tally.kept += len(rights) - len(refused)
+        if deployed.series.name == tested.series.name:
+            refused -= _select_misread(login, refused, before, running, tally)
+        unforeseen = [right for right in rights if right in refused and after.allows(login, right) is not False]
+        tally.lost_as_planned += len(refused) - len(unforeseen)
+        tally.lost_on_broker += len(unforeseen)
+        if unforeseen:
+            tally.losses.append(_describe_loss(login, unforeseen, deployed, tested))
     return tally
 
 
@@ -199,10 +198,10 @@ def _choose_logins(
     return logins[:MAX_LOGINS]
 
 
-def _choose_rights(
-    login: Login, objects: _Objects, before: Permissions, running: Permissions, most: int, tally: Tally
+def _list_rights(
+    login: Login, objects: _Objects, before: Permissions, running: Permissions, tally: Tally
 ) -> list[Right]:
-    """Return the login and a sample of the user's deployed rights, first those that the broker may refuse."""
+    """Return the user's deployed rights within the vhost, first those that the broker may refuse."""
     candidates = [Right(vhost=login.vhost, action=Action.WRITE, kind="exchange", name="amq.default")]
     candidates += objects.rights[login.vhost]
     for exchange in running.topics[login]:
@@ -213,26 +212,30 @@ def _choose_rights(
         tally.note_untried("some of its rights, because a deployed pattern cannot be read", [str(login)])
     rights = [right for right, is_allowed in allowed.items() if is_allowed]
     rights = interleave(rights, lambda right: (right.action, right.kind, right.key is None))
-    rights.sort(key=lambda right: bool(running.allows(login, right)))
+    return sorted(rights, key=lambda right: bool(running.allows(login, right)))
+
+
+def _take_sample(login: Login, rights: Sequence[Right], most: int, tally: Tally) -> list[Right]:
+    """Return the right to log in, and the first of the others."""
     if len(rights) > most:
         tally.note_untried(f"some of its rights, because at most {MAX_RIGHTS} are tried in all", [str(login)])
     return [Right(vhost=login.vhost, action=Action.LOG_IN, kind="vhost", name=login.vhost), *rights[:most]]
 
 
 @contextlib.contextmanager
-def _stand_in(stage: Stage) -> Iterator[str]:
+def _stand_in(stage: Stage, name: str) -> Iterator[str]:
     """Create the stand-in for the block, and yield its password. Its permissions are deleted with it."""
     __tracebackhide__ = True
     password = secrets.token_hex(16)
     try:
-        stage.cluster.any_answering().api.put_user(STAND_IN, password)
+        stage.cluster.any_answering().api.put_user(name, password)
         yield password
     finally:
-        delete(stage, "users", STAND_IN)
+        delete(stage, "users", name)
 
 
 def _find_refused(
-    stage: Stage, password: str, login: Login, running: Permissions, rights: Sequence[Right]
+    stage: Stage, stand_in: str, login: Login, running: Permissions, rights: Sequence[Right]
 ) -> set[Right] | None:
     """Return the rights that the broker refuses, or None if the vhost admits nobody."""
     __tracebackhide__ = True
@@ -240,17 +243,14 @@ def _find_refused(
         return set(rights)
 
     api = stage.cluster.any_answering().api
-    path = f"{quote(login.vhost, safe='')}/{STAND_IN}"
-    patterns = {action: f"{running.by_login[login][action] or '^$'}|^{ABSENT_NAME}$" for action in ACTIONS}
-    api.ask("PUT", f"permissions/{path}", patterns, TIMEOUT)
-    for exchange, topic in running.topics[login].items():
-        patterns = {action: _expand(topic[action], login) for action in TOPIC_ACTIONS}
-        api.ask("PUT", f"topic-permissions/{path}", {"exchange": exchange, **patterns}, TIMEOUT)
-
-    refused = api.try_rights(STAND_IN, password, login.vhost, rights)
-    if running.topics[login]:
-        api.ask("DELETE", f"topic-permissions/{path}", timeout=TIMEOUT)
-    return refused
+    path = f"{quote(login.vhost, safe='')}/{stand_in}"
+    with _stand_in(stage, stand_in) as password:
+        patterns = {action: f"{running.by_login[login][action] or '^$'}|^{ABSENT_NAME}$" for action in ACTIONS}
+        api.ask("PUT", f"permissions/{path}", patterns, TIMEOUT)
+        for exchange, topic in running.topics[login].items():
+            patterns = {action: _expand(topic[action], login) for action in TOPIC_ACTIONS}
+            api.ask("PUT", f"topic-permissions/{path}", {"exchange": exchange, **patterns}, TIMEOUT)
+        return api.try_rights(stand_in, password, login.vhost, rights)
 
 
 def _describe_loss(login: Login, rights: Sequence[Right], deployed: Revision, tested: Revision) -> Loss:

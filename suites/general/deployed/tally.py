@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from pytest_rmqha.testing import NOT_TESTED, Count, Note, Stage, Verdict, check, format_count
+from pytest_rmqha.testing import NOT_TESTED, Count, Note, Outcome, Stage, Verdict, check, format_count
 from pytest_rmqha.testing.files import Loss, QuotedLine, Revision, find_entry_line, quote_line, read_definitions
 from pytest_rmqha.testing.queues import TIMEOUT
 
@@ -28,6 +28,8 @@ class Tally:
     losses: list[Loss] = field(default_factory=list)
     """Those that only the broker shows."""
     notes: list[Note] = field(default_factory=list)
+    missing_evidence: list[str] = field(default_factory=list)
+    """A sentence for each question that the broker should have answered, and did not."""
 
     @property
     def tried(self) -> int:
@@ -39,6 +41,8 @@ class Tally:
 
     def summarise(self, name: str, noun: str) -> Verdict:
         """Return the check that states the counts."""
+        if self.missing_evidence:
+            return Verdict(Outcome.UNDECIDED, name, "; ".join(self.missing_evidence))
         parts = [f"the broker has kept {self.kept} of {format_count(self.tried, noun)} that the run has tried"]
         if self.lost_as_planned:
             parts.append(f"{self.lost_as_planned} lost, as the files show")

@@ -18,6 +18,7 @@ from pytest_rmqha.testing import (
     Diagnosis,
     Location,
     Note,
+    Outcome,
     Severity,
     Stage,
     Verdict,
@@ -25,7 +26,7 @@ from pytest_rmqha.testing import (
     format_count,
     format_list,
 )
-from pytest_rmqha.testing.diagnosis import BIND_ROUTE, LOST_ROUTE, UNBOUND_ROUTE, Finding, locate
+from pytest_rmqha.testing.diagnosis import BIND_ROUTE, UNBOUND_ROUTE, Finding, locate
 from pytest_rmqha.testing.files import (
     EXCHANGE,
     ROUTING_KEY,
@@ -36,6 +37,7 @@ from pytest_rmqha.testing.files import (
 )
 from pytest_rmqha.testing.queues import (
     ANY_WORD,
+    BUILT_IN,
     DEFAULT_EXCHANGE,
     MAX_LOCATED,
     DeadLetter,
@@ -60,6 +62,8 @@ from .routes import interleave, purge
 CHECK = "dead_letters_arrive"
 MAX_KINDS = 100
 MAX_WATCHED = 20
+MESSAGE_SIZE = 20  # bytes
+SHORT_TTL = 1000  # milliseconds
 UNTRIED = "where its dead letters go, because"
 UNKNOWN_MESSAGES = "that depends on keys, headers or bindings which the files do not show"
 
@@ -72,6 +76,11 @@ class Trial:
     receivers: frozenset[Queue]
     is_invented: bool
     """Whether the run has made up the queue, or what decides the dead letter's way."""
+
+    @property
+    def is_guess(self) -> bool:
+        """Whether a real dead letter may arrive although this one will not."""
+        return self.is_invented and not self.receivers
 
     @property
     def route_name(self) -> str:
@@ -93,22 +102,34 @@ class DeadLetters:
 
     arrived: list[Trial] = field(default_factory=list)
     vanished: list[Trial] = field(default_factory=list)
+    undelivered: list[Trial] = field(default_factory=list)
+    """Those that should have been delivered and were not, which leaves their queues without evidence."""
     notes: list[Note] = field(default_factory=list)
 
-    def note_untried(self, why: str, queues: Sequence[Queue]) -> None:
+    def note_untried(self, why: str, queues: Sequence[Queue | str]) -> None:
         self.notes.append(Note(NOT_TESTED, f"{UNTRIED} {why}", tuple(map(str, queues))))
 
     def add(self, trial: Trial, letter: DeadLetter) -> None:
         if not letter.is_rejected:
             self.note_untried("the test message was not delivered, and so could not be rejected", trial.target.kind)
+            if _must_be_delivered(trial.target):
+                self.undelivered.append(trial)
         elif letter.receiver is not None:
             self.arrived.append(trial)
             text = f"a rejected message arrived in queue {quote_name(letter.receiver)}"
             self.notes.append(Note(TESTED, text, (str(trial.target.queue),)))
-        elif trial.is_invented and not trial.receivers:
+        elif trial.is_guess:
             self.note_untried(UNKNOWN_MESSAGES, trial.target.kind)
         else:
             self.vanished.append(trial)
+
+
+def _must_be_delivered(target: Target) -> bool:
+    """Return whether neither a limit of the queue nor a plugin's exchange can keep the message from a consumer."""
+    router = target.router
+    passes_plugin = any(router.exchanges[name]["type"] not in BUILT_IN for name in router.reach(target.route).exchanges)
+    may_drop = target.queue.limit("message-ttl") < SHORT_TTL or target.queue.capacity(MESSAGE_SIZE) < 1
+    return not passes_plugin and not may_drop
 
 
 def follow_dead_letters(stage: Stage) -> DeadLetters:
@@ -116,8 +137,11 @@ def follow_dead_letters(stage: Stage) -> DeadLetters:
     letters = DeadLetters()
     with user_queues(stage) as declared:
         sources = [queue for queue in declared.queues if _has_dead_lettering(queue) and is_judged(stage, queue)]
+        if declared.unread:
+            letters.note_untried("the broker did not report its settings", declared.unread)
         if not sources:
             return letters
+        letters.notes += declared.notes
         inventory = read_inventory(stage, declared.queues)
         trials = _choose_trials(_list_trials(stage, inventory, sources), inventory, letters)
         try:
@@ -176,8 +200,8 @@ def _choose_trials(candidates: Iterator[Trial], inventory: Inventory, letters: D
         if obstacle := _find_obstacle(trial, inventory):
             letters.note_untried(obstacle, [queue])
         else:
-            is_guess = trial.is_invented and not trial.receivers
-            kinds[*_describe_family(trial), queue.setting(ROUTING_KEY), bool(trial.receivers), is_guess].append(trial)
+            fate = (bool(trial.receivers), trial.is_guess)
+            kinds[_describe_family(trial), queue.setting(ROUTING_KEY), fate].append(trial)
 
     trials = []
     for kind in kinds.values():
@@ -267,41 +291,45 @@ def check_dead_letters(
     A route that the plan already names keeps its standing: a defect is the same failure, which the same entry of the
     agreement accepts, and a risk stays a condition, because the copy lacks the application that may bind the route.
     """
-    planned = {finding.subject: finding for finding in findings if finding.rule in (UNBOUND_ROUTE, LOST_ROUTE)}
-    route_defects = [defect for defect in defects if defect.defect in (UNBOUND_ROUTE, LOST_ROUTE)]
-    shown_defects: dict[Verdict, None] = {}
+    doubts = {finding.subject: finding.depends_on for finding in findings if finding.rule == UNBOUND_ROUTE}
+    route_defects = [defect for defect in defects if defect.defect == UNBOUND_ROUTE]
+    verdicts: list[Verdict] = []
     conditions = []
     unexplained: dict[Queue, Trial] = {}
     for trial in letters.vanished:
-        names = {trial.route_name, *map(str, trial.target.kind)}
-        for defect in route_defects:
-            if not names.isdisjoint(defect.subjects.failed):
-                shown_defects[defect] = None
-        for queue in trial.target.kind:
-            finding = planned.get(str(queue)) or planned.get(trial.route_name)
-            if finding is None:
+        if same_failures := [defect for defect in route_defects if trial.route_name in defect.subjects.failed]:
+            verdicts += same_failures
+        elif doubt := doubts.get(trial.route_name):
+            text = f"a rejected message reached no queue in the copy; the harm depends on {doubt}"
+            conditions.append(Note(CONDITION, text, tuple(map(str, trial.target.kind))))
+        else:
+            for queue in trial.target.kind:
                 unexplained.setdefault(queue, trial)
-            elif finding.depends_on:
-                text = f"a rejected message reached no queue in the copy; the harm depends on {finding.depends_on}"
-                conditions.append(Note(CONDITION, text, (str(queue),)))
 
-    verdicts = list(shown_defects)
-    if unexplained or letters.arrived:
-        verdicts.append(_check_arrivals(letters.arrived, unexplained, files))
-    return verdicts, conditions
+    if letters.undelivered and not unexplained:
+        queues = format_list([str(trial.target.queue) for trial in letters.undelivered])
+        reason = f"{queues} did not deliver the test message in time, so it could not be rejected. Repeat the run"
+        verdicts.append(Verdict(Outcome.UNDECIDED, CHECK, reason))
+    elif unexplained or letters.arrived:
+        verdicts.append(_check_arrivals(letters, unexplained, files))
+    return list(dict.fromkeys(verdicts)), conditions
 
 
-def _check_arrivals(arrived: Sequence[Trial], vanished: dict[Queue, Trial], files: Sequence[ConfigFile]) -> Verdict:
+def _check_arrivals(letters: DeadLetters, vanished: dict[Queue, Trial], files: Sequence[ConfigFile]) -> Verdict:
+    """Fail for the queues in ``vanished``, whose losses the plan does not name."""
     if vanished:
         reason = format_list([_describe_loss(trial) for trial in dict.fromkeys(vanished.values())], separator="; ")
     else:
-        reason = f"a rejected message reached its next queue from {format_count(len(arrived), 'kind')} of queue"
+        arrivals = format_count(len(letters.arrived), "kind")
+        reason = f"a rejected message reached its next queue from {arrivals} of queue"
+        if letters.vanished:
+            reason += f", and none from {format_count(len(letters.vanished), 'kind')} whose route the plan reports"
 
     locations: list[Location] = []
     for queue in list(vanished)[:MAX_LOCATED]:
         locations += _locate_route(queue, files)
     passed: list[Queue] = []
-    for trial in arrived:
+    for trial in letters.arrived:
         passed += trial.target.kind
     verdict = check(
         CHECK,
@@ -328,9 +356,13 @@ def _locate_route(queue: Queue, files: Sequence[ConfigFile]) -> Iterator[Locatio
         if queue.setting(setting) is None:
             continue
         if f"x-{setting}" in queue.arguments:
-            section, name, key = "queues", queue.name, f"x-{setting}"
+            section = "queues"
+            name = queue.name
+            key = f"x-{setting}"
         else:
-            section, name, key = "policies", queue.policy, setting
+            section = "policies"
+            name = queue.policy
+            key = setting
         text = f"{key} {quote_name(queue.setting(setting))}"
         for file in files:
             for entry in read_definitions(file).get(section, ()):

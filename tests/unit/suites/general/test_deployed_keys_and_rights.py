@@ -11,7 +11,9 @@ import pytest
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.definitions import Definitions
+from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.releases.series import Series
+from suites.general.deployed import keys
 from suites.general.deployed.keys import publish_deployed_keys
 from suites.general.deployed.rights import STAND_IN, try_deployed_rights
 from tests.support.inputs.definitions import bind, exchange, export, queue
@@ -35,6 +37,7 @@ class Broker:
         self.definitions = export(*entries)
         self.reached, self.refused, self.error = reached, refused, error
         self.tried, self.requests, self.evaluated = [], [], []
+        self.stand_ins = []
 
     def answers(self):
         return True
@@ -59,7 +62,7 @@ class Broker:
     def try_rights(self, user, _password, _vhost, rights):
         if self.error:
             raise self.error
-        assert user == STAND_IN
+        self.stand_ins.append(user)
         self.tried += map(str, rights)
         return {right for right in rights if str(right) in self.refused}
 
@@ -118,6 +121,31 @@ def test_unchanged_route_is_lost_only_by_another_series():
     assert count(upgraded) == (0, 0, 1)
 
 
+@pytest.mark.parametrize(("arguments", "is_lost"), [({}, False), ({"alternate-exchange": "rest"}, True)])
+def test_new_binding_can_take_a_route_only_from_an_alternate(arguments, is_lost):
+    events = ("exchanges", {"name": "events", "type": "topic", "arguments": arguments})
+    old = [events, queue("orders"), PAID]
+
+    tally = publish(old, [*old, queue("new"), bind("events", "new", "order.sent")])
+
+    assert bool(tally.losses) is is_lost
+
+
+def test_keys_of_a_changed_exchange_are_published_first(monkeypatch):
+    monkeypatch.setattr(keys, "MAX_MESSAGES", 1)
+    unchanged = [exchange("audit"), bind("audit", "orders", "seen"), *OBJECTS]
+
+    (loss,) = publish([*unchanged, PAID], [*unchanged, WIDENED]).losses
+
+    assert "order.paid" in loss.subject
+
+
+def test_tracer_that_reports_nothing_leaves_the_routes_undecided():
+    tally = publish([*OBJECTS, PAID], [*OBJECTS, WIDENED], reached=None)
+
+    assert tally.summarise("routes", "route").outcome is Outcome.UNDECIDED
+
+
 def test_retired_queue_is_not_tried():
     tally = publish([*OBJECTS, PAID], [exchange("events", "topic")])
 
@@ -166,7 +194,17 @@ def test_deployed_rights_are_tried_with_the_permissions_on_the_broker():
     _user, permission, topic_permission, *removals = broker.requests
     assert permission[2]["write"] == ".*|^rmqha-absent$"
     assert topic_permission[2]["write"] == "^app|paid"
-    assert [path for _, path, _ in removals] == [f"topic-permissions/shop/{STAND_IN}", f"users/{STAND_IN}"]
+    assert [path for _, path, _ in removals] == [f"users/{STAND_IN}-0"]
+
+
+def test_no_stand_in_serves_two_users():
+    other = [("users", {"name": "other"}), ("permissions", {**permit()[1], "user": "other"})]
+    files = [*OBJECTS, USER, permit(), *other]
+    broker = Broker(files)
+
+    run(try_deployed_rights, broker, files, files)
+
+    assert len(set(broker.stand_ins)) == 2
 
 
 def test_right_that_the_files_lose_is_left_to_the_plan():
@@ -205,4 +243,4 @@ def test_stand_in_is_deleted_after_an_error():
     with pytest.raises(ToolFailed):
         run(try_deployed_rights, broker, files, files)
 
-    assert broker.requests[-1] == ("DELETE", f"users/{STAND_IN}", None)
+    assert broker.requests[-1] == ("DELETE", f"users/{STAND_IN}-0", None)

@@ -166,11 +166,37 @@ def test_queue_that_cannot_be_followed_gets_no_verdict(entries, why, monkeypatch
     assert why in result.untested
 
 
-def test_message_that_was_never_rejected_shows_nothing():
+def test_message_that_was_never_delivered_leaves_the_promise_undecided():
     result = follow(*DEAD, ORDERS, fate=DeadLetter(False))
+
+    assert [verdict.outcome for verdict in result.verdicts] == [Outcome.UNDECIDED]
+
+
+@pytest.mark.parametrize("limit", [{"message_ttl": 0}, {"max_length": 0}])
+def test_queue_that_need_not_deliver_is_listed_as_untested(limit):
+    orders = queue("orders", dead_letter_exchange="dlx", dead_letter_routing_key="paid", **limit)
+
+    result = follow(*DEAD, orders, fate=DeadLetter(False))
 
     assert not result.verdicts
     assert "could not be rejected" in result.untested
+
+
+def test_finding_without_a_verdict_or_a_doubt_excuses_no_loss():
+    finding = Finding("definitions.json", 3, WARNING, "unbound", rule=UNBOUND_ROUTE, subject=UNBOUND_NAME)
+
+    result = follow(*DEAD, UNBOUND, findings=[finding])
+
+    assert [verdict.outcome for verdict in result.verdicts] == [Outcome.BROKEN]
+
+
+def test_pass_beside_a_condition_says_that_a_message_has_vanished():
+    risk = Finding("f", 3, WARNING, "unbound", rule=UNBOUND_ROUTE, subject=UNBOUND_NAME, depends_on="an application")
+    bound = queue("bills", dead_letter_exchange="dlx", dead_letter_routing_key="paid")
+
+    (verdict,) = follow(*DEAD, UNBOUND, bound, findings=[risk]).verdicts
+
+    assert verdict.reason.endswith("from 1 kind of queue, and none from 1 kind whose route the plan reports")
 
 
 def test_dead_letter_that_no_purge_removes_has_the_stack_rebuilt():

@@ -1,0 +1,33 @@
+"""The promise that dead-lettering works. It publishes to the user's queues, so it never runs on servers."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_rmqha.testing import experiment, judge
+from pytest_rmqha.testing.run import Run, deselect
+
+from .queues.dead_letters import check_dead_letters, follow_dead_letters
+
+pytestmark = pytest.mark.rmq_safety_checks
+
+NOTHING_TO_REJECT = "requires a queue whose dead letters can be followed to another"
+
+
+@pytest.mark.rmq_scenario(
+    "G26", title="a rejected message reaches its dead-letter queue", situation="messages rejected", traits=["no_fault"]
+)
+@experiment(seconds=1, faults=[])
+def test_rejected_message_reaches_its_dead_letter_queue(request, rmq_stage, rmq_note):
+    """One message is rejected on each kind of the user's queues that has dead-lettering. It must reach a queue."""
+    run = Run(request.config)
+    defects, _conditions = run.check_defects()
+
+    letters = follow_dead_letters(rmq_stage)
+
+    files = rmq_stage.stack.configuration.definitions
+    verdicts, conditions = check_dead_letters(letters, run.findings, defects, files)
+    if not verdicts:
+        deselect(request.node, NOTHING_TO_REJECT, [*conditions, *letters.notes])
+    rmq_note(*conditions, *letters.notes)
+    judge(*verdicts)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import lru_cache
 
 from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, ROUTING_KEY
 from pytest_rmqha.formats.definitions.declared_queues import DeclaredQueue, EntryName, get_name, get_object
@@ -12,7 +13,7 @@ from pytest_rmqha.formats.definitions.definitions import Entry
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.queues.queue import DEAD_LETTER_STRATEGY, Queue, quote_name
-from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE
+from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE, Router
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.entries import DefinedEntry, find_policy_doubt, list_defined
@@ -45,6 +46,10 @@ def find_downgraded_dead_lettering(context: Context) -> Iterator[Place]:
     series = context.stack.series
     if series is not None and releases.SAFE_DEAD_LETTERING.is_missing_from(series.name):
         return
+    matching_policies: set[EntryName] = set()
+    for declared in context.stack.queues:
+        matching_policies.update(map(get_name, (*declared.candidates, *declared.outranked)))
+
     for source in list_defined(context, "queues", "policies"):
         for declared in source.list_queues(context):
             queue = declared.queue
@@ -58,19 +63,16 @@ def find_downgraded_dead_lettering(context: Context) -> Iterator[Place]:
                 if "reject-publish" in queue.stated_overflows:
                     doubt = "whether this release prefers the overflow setting of the argument, or that of the policy"
                 yield replace(source.place(key, detail, depends_on=doubt), subject=str(queue))
-        if source.section == "policies" and _downgrades_undeclared_queues(source, context):
+        if source.section == "policies" and _asks_in_vain(source) and get_name(source.entry) not in matching_policies:
             detail = f"a quorum queue under {source.subject} can lose dead letters when a broker fails: {FALLS_BACK}"
             yield source.place(DEAD_LETTER_STRATEGY, detail, depends_on="the queues that applications declare")
 
 
-def _downgrades_undeclared_queues(policy: DefinedEntry, context: Context) -> bool:
-    """Return whether the policy asks in vain, in a vhost whose queues the definitions do not show."""
+def _asks_in_vain(policy: DefinedEntry) -> bool:
+    """Return whether the policy asks quorum queues to dead-letter at least once, without the overflow for that."""
+    covers_quorum_queues = policy.entry.get("apply-to", "all") in ("all", "queues", "quorum_queues")
     is_asked = policy.settings.get(DEAD_LETTER_STRATEGY) == "at-least-once"
-    if not is_asked or policy.settings.get("overflow") == "reject-publish":
-        return False
-    vhost, _name = get_name(policy.entry)
-    router = context.stack.routers.get(vhost)
-    return router is None or not router.queues
+    return covers_quorum_queues and is_asked and policy.settings.get("overflow") != "reject-publish"
 
 
 def _build_two_policies(cap: dict[str, object]) -> FileTexts:
@@ -136,15 +138,32 @@ def _find_hidden_policy(queue: Queue, declared: DeclaredQueue, context: Context)
 
 
 def _receives_dead_letters(queue: Queue, definition: Entry, context: Context) -> bool:
-    """Return whether the policy dead-letters to this queue, which is then exempt on purpose, to avoid a cycle."""
-    exchange = definition[EXCHANGE]
+    """Return whether the policy may dead-letter to this queue, which is then exempt on purpose, to avoid a cycle."""
+    exchange = str(definition[EXCHANGE])
     if exchange == DEFAULT_EXCHANGE:
         return definition.get(ROUTING_KEY) == queue.name
-    for binding in context.stack.definitions.list_entries("bindings"):
-        ends = (binding.get("vhost"), binding.get("source"), binding.get("destination"))
-        if ends == (queue.vhost, exchange, queue.name):
-            return True
-    return False
+    return queue.name in _collect_queues_behind(context.stack.routers[queue.vhost], exchange)
+
+
+@lru_cache(maxsize=64)
+def _collect_queues_behind(router: Router, exchange: str) -> frozenset[str]:
+    """Return the queues that some key can reach from an exchange, through bindings and alternate exchanges."""
+    queues = set()
+    passed = set()
+    pending = [exchange]
+    while pending:
+        name = pending.pop()
+        if name in passed or name not in router.exchanges:
+            continue
+        passed.add(name)
+        if alternate := router.get_alternate(name):
+            pending.append(alternate)
+        for binding in router.list_bindings(name):
+            if binding["destination_type"] == "queue":
+                queues.add(binding["destination"])
+            else:
+                pending.append(binding["destination"])
+    return frozenset(queues)
 
 
 def _drops_when_full(queue: Queue) -> bool:

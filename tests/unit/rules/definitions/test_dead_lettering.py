@@ -74,3 +74,30 @@ def test_policy_is_judged_if_applications_declare_all_queues(tmp_path, overflow,
     findings = list_stated(tmp_path, queues=[], policies=[policy({**AT_LEAST_ONCE, "overflow": overflow})])
 
     assert [finding.kind for finding in findings if finding.rule == DOWNGRADED] == kinds
+
+
+@pytest.mark.parametrize(("apply_to", "kinds"), [("queues", ["risk"]), ("classic_queues", [])])
+def test_policy_that_matches_no_declared_queue_is_judged_beside_other_queues(tmp_path, apply_to, kinds):
+    findings = find(tmp_path, policy(AT_LEAST_ONCE, pattern="^billing", apply_to=apply_to))
+
+    assert [kind for rule, kind, _subject in findings if rule == "downgraded-dead-lettering"] == kinds
+
+
+def bind(source, destination, key, kind="queue"):
+    return {"vhost": "/", "source": source, "destination": destination, "destination_type": kind, "routing_key": key}
+
+
+@pytest.mark.parametrize(
+    "bindings",
+    [
+        pytest.param([bind("dlx", "late", "a", "exchange"), bind("late", "failed", "a")], id="two exchanges"),
+        pytest.param([bind("amq.fanout", "failed", ""), bind("dlx", "amq.fanout", "a", "exchange")], id="built in"),
+    ],
+)
+def test_queue_behind_the_dead_letter_exchange_is_exempt(tmp_path, bindings):
+    exchanges = [{"vhost": "/", "name": name, "type": "direct"} for name in ("dlx", "late")]
+    policies = policy({"dead-letter-exchange": "dlx"}, "dlx"), policy(CAP, "cap", priority=10)
+
+    findings = find(tmp_path, *policies, exchanges=exchanges, bindings=bindings)
+
+    assert findings == [("hidden-dead-lettering", "defect", "queue orders in vhost /")]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -35,7 +36,13 @@ CLIENT_KEYWORDS = (
 )
 """The lines of haproxy.cfg that concern only the connections of clients, and the log."""
 ROUTING_SECTIONS = ("exchanges", "queues", "bindings", "policies")
-"""A check that logs in depends on every section of the definitions but these."""
+"""Only a check that asks about queues depends on these sections of the definitions."""
+GRANTING_SECTIONS = ("users", "vhosts", "permissions", "topic_permissions")
+"""A further entry in these takes nothing from a check that logs in. In another section, it may be a limit."""
+ASKS_ABOUT_QUEUES = re.compile(r"aliveness-test|api/queues|(quorum|sync)[-_]critical")
+"""For example, "GET /api/health/checks/node-is-quorum-critical"."""
+ON_SAME_HOST = re.compile(r"(ipv[46]@)?(127\.|localhost|\[?::1\b)|/|unix@|abnsz?@")
+"""For example, "127.0.0.1:5673" or "abns@tls"."""
 
 _Lines = list[Sequence[str]]
 
@@ -58,7 +65,7 @@ def find_reach(step: RolloutStep, old: Configuration, new: Configuration) -> Rea
     if step.phase == BROKERS:
         return Reach(backends=all_backends)
     if step.phase == DEFINITIONS:
-        return Reach(backends=all_backends, has_tracked_checks=True) if _alters_logins(old, new) else Reach()
+        return Reach(backends=all_backends, has_tracked_checks=True) if _may_fail_checks(old, new) else Reach()
 
     before = old.members[step.member]
     after = new.members[step.member]
@@ -71,6 +78,8 @@ def find_reach(step: RolloutStep, old: Configuration, new: Configuration) -> Rea
     changed = {key for key in old_sections | new_sections if old_sections.get(key) != new_sections.get(key)}
     if all(kind in PROXY_KINDS for kind, _name in changed):
         backends = all_backends.intersection(name for _kind, name in changed)
+        if changed:
+            backends |= _list_chained_backends([*_read_sections(before), *_read_sections(after)])
     else:
         backends = all_backends
     return Reach(backends=backends, has_tracked_checks=has_election or bool(changed), has_election=has_election)
@@ -87,17 +96,40 @@ def _list_backends(balancers: Iterable[Sequence[ConfigFile]]) -> frozenset[str]:
     return frozenset(names)
 
 
-def _alters_logins(old: Configuration, new: Configuration) -> bool:
-    """Return whether the change does more than add to the users, the virtual hosts and their settings."""
-    return not _list_login_entries(old) <= _list_login_entries(new)
+def _list_chained_backends(sections: Iterable[Section]) -> set[str]:
+    """Return the backends whose checks may pass through another section of the same HAProxy."""
+    names = set()
+    for section in sections:
+        if any(ON_SAME_HOST.match(server.value_of("addr") or server.address) for server in section.servers):
+            names.add(section.name)
+    return names
 
 
-def _list_login_entries(configuration: Configuration) -> set[str]:
-    entries: set[str] = set()
+def _may_fail_checks(old: Configuration, new: Configuration) -> bool:
+    """Return whether a check of HAProxy or of keepalived can depend on what the new definitions change."""
+    if _asks_about_queues(old) or _asks_about_queues(new):
+        return True
+    before = _list_entries(old)
+    after = _list_entries(new)
+    removed_from = {section for section, _entry in before - after}
+    added_to = {section for section, _entry in after - before}
+    changed_sections = removed_from | added_to.difference(GRANTING_SECTIONS)
+    return not changed_sections.issubset(ROUTING_SECTIONS)
+
+
+def _asks_about_queues(configuration: Configuration) -> bool:
+    for balancer in configuration.balancers.values():
+        if any(ASKS_ABOUT_QUEUES.search(file.bare_text) for file in balancer):
+            return True
+    return False
+
+
+def _list_entries(configuration: Configuration) -> set[tuple[str, str]]:
+    """Return the section and the text of each entry of the definitions."""
+    entries: set[tuple[str, str]] = set()
     for file in configuration.definitions:
         for section, objects in read_definitions(file).items():
-            if section not in ROUTING_SECTIONS:
-                entries.update(f"{section} {sorted(entry.items())}" for entry in objects)
+            entries.update((section, str(sorted(entry.items()))) for entry in objects)
     return entries
 
 

@@ -13,7 +13,7 @@ from pytest_rmqha.importers.compose.selection.files import read_project
 from pytest_rmqha.importers.compose.topology_file import from_compose
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.rollout.duration import estimate_rollout
-from pytest_rmqha.rollout.steps import list_obstacles, plan_start, plan_steps
+from pytest_rmqha.rollout.steps import DEFINITIONS, RolloutStep, list_obstacles, plan_start, plan_steps
 from pytest_rmqha.rollout.timers import time_health_checks, time_step, time_vrrp
 from tests.support.inputs.configurations import read_configuration
 
@@ -187,6 +187,31 @@ def test_step_awaits_only_the_timers_that_govern_its_change(edited, pattern, old
     timers = time_step(plan_steps(deployed, tested)[0], deployed, tested)
 
     assert (timers.next_check, timers.keepalived) == (next_check, keepalived)
+
+
+def test_new_limit_in_the_definitions_awaits_the_checks(edited):
+    limit = '{"vhost": "/", "component": "vhost-limits", "name": "limits", "value": {"max-connections": 0}}'
+    deployed = edited()
+    tested = edited("definitions.json", '"users": [', f'"parameters": [{limit}], "users": [')
+
+    assert time_step(plan_steps(deployed, tested)[0], deployed, tested).next_check == 4
+
+
+def test_new_policy_awaits_a_check_that_publishes(edited):
+    checking = edited("check_haproxy.sh", "/alive", "/api/aliveness-test/%2F")
+    changed = edited("definitions.json", '"priority": 1', '"priority": 2')
+
+    assert time_step(RolloutStep(DEFINITIONS, "", ()), checking, changed).keepalived == 8
+
+
+def test_check_that_passes_through_a_changed_frontend_is_awaited(project):
+    chained = HAPROXY + "listen outer\n  bind :5671\n  server inner 127.0.0.1:5672 check inter 30s\n"
+    deployed = project(*IN_A_FOLDER, haproxy=chained)
+    tested = project(*IN_A_FOLDER, haproxy=chained.replace("bind :5672", "bind :5672 accept-proxy"))
+
+    (step,) = plan_steps(deployed, tested)
+
+    assert time_step(step, deployed, tested).next_check == 60
 
 
 def test_slow_check_of_an_unchanged_backend_is_not_awaited(project):

@@ -43,7 +43,8 @@ _MODES_OF_SYMPTOMS: Mapping[str, FailureMode] = {
     Symptom.SYNCHRONISED: FailureMode.LEADER_NOT_SYNCHRONISED,
 }
 """What the check of steady state reports."""
-_RECOVERY_CHECKS = (RECOVERS, "whole_again")
+RECOVERY_CHECKS = (RECOVERS, "whole_again")
+"""These judge the stack after its fault is over."""
 CROWD_CHECKS = frozenset({"survivors_accept_clients", "new_clients_are_served"})
 """These count the new clients that were served during a fault. Any link before the queues can fail them."""
 
@@ -54,7 +55,7 @@ def find_mode_of_check(name: str, symptoms: Collection[str]) -> FailureMode | No
         return FailureMode.PROXY_KEPT_BROKER
     if name == "the_vip_moves_once" and symptoms:
         return FailureMode.VIP_MOVED_AGAIN if Symptom.RETURN in symptoms else FailureMode.VIP_NOT_MOVED
-    if name in _RECOVERY_CHECKS:
+    if name in RECOVERY_CHECKS:
         return find_mode_of_symptoms(symptoms)
     return _MODES_OF_CHECKS.get(name)
 

@@ -9,19 +9,29 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import cast
 
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.checkers.availability.ordinary import HANG_FIX
 from pytest_rmqha.checkers.availability.ordinary_waits import WAIT_FIX
+from pytest_rmqha.checkers.messages.delivery import APPLICATION_LOSS
 from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
-from pytest_rmqha.results.links.states import Observations, has_split_only_the_vip, list_failed_periods
+from pytest_rmqha.results.links.states import (
+    Observations,
+    has_split_only_the_vip,
+    list_failed_periods,
+    list_fault_kinds,
+)
 from pytest_rmqha.results.model import CONNECTION_CHECKS, FAILED, Check, Error, ScenarioRecord
 from pytest_rmqha.results.verdict.ranking import RatedProblem
-from pytest_rmqha.scenarios.watched_links import CROWD_CHECKS, find_mode_of_check, find_mode_of_symptoms
+from pytest_rmqha.scenarios.watched_links import (
+    CROWD_CHECKS,
+    RECOVERY_CHECKS,
+    find_mode_of_check,
+    find_mode_of_symptoms,
+)
 
 MIN_SHARE_OF_WAIT = 0.5
 """A link explains a wait only if it failed for this share of it."""
@@ -83,6 +93,17 @@ def _read_watched_mode(problem: Check | Error) -> FailureMode | None:
     return find_mode_of_check(problem.check, problem.symptoms) or find_mode_of_symptoms(problem.symptoms)
 
 
+def _is_failed_recovery(problem: Check | Error) -> bool:
+    if isinstance(problem, Check):
+        return problem.name in RECOVERY_CHECKS
+    return problem.is_failed_recovery or problem.check in RECOVERY_CHECKS
+
+
+def _has_lost_confirmed(problem: Check | Error) -> bool:
+    """Return whether a queue has lost what it had confirmed. An application may log unconfirmed messages as sent."""
+    return isinstance(problem, Check) and problem.counts_lost and problem.name != APPLICATION_LOSS
+
+
 class _LinkFinder:
     def __init__(
         self, record: ScenarioRecord, observations: Observations | None, siblings: Sequence[ScenarioRecord]
@@ -90,8 +111,9 @@ class _LinkFinder:
         self._record = record
         self._observations = observations
         self._periods = list_failed_periods(observations) if observations else []
-        checks = [check for test in (record, *siblings) for check in test.checks if check.outcome == FAILED]
-        self._watched_modes = {_read_watched_mode(check) for check in checks}
+        self._watched_modes: set[FailureMode | None] = set()
+        for test in (record, *siblings):
+            self._watched_modes.update(_read_watched_mode(check) for check in test.checks if check.outcome == FAILED)
         if observations and any(event.data.get("stopped_waiting") for event in observations.own_events):
             self._watched_modes.add(FailureMode.BROKER_DID_NOT_WAIT)
 
@@ -101,13 +123,13 @@ class _LinkFinder:
             return self._add_details(mode, problem)
         severity = RatedProblem(self._record, problem).severity
         if severity is Severity.LOSS:
-            return self._explain_loss()
+            return self._explain_loss(problem)
         is_connecting = isinstance(problem, Check) and problem.name in _CONNECTING_CHECKS
         if not self._has_faults or not (severity is Severity.OUTAGE or is_connecting):
             return None
         if self._record.campaign:  # a period may belong to another of its faults
             return _UNKNOWN
-        if isinstance(problem, Error) and problem.is_failed_recovery:  # no period of the fault explains that
+        if _is_failed_recovery(problem):  # no period of the fault explains that
             return self._find_split_cluster() or _UNKNOWN
         return self._explain_wait(problem, is_connecting=is_connecting)
 
@@ -166,16 +188,18 @@ class _LinkFinder:
     def _find_split_cluster(self) -> BrokenLink | None:
         return next((BrokenLink(mode) for mode in _SPLITS_CLUSTER if mode in self._watched_modes), None)
 
-    def _explain_loss(self) -> BrokenLink | None:
+    def _explain_loss(self, problem: Check | Error) -> BrokenLink | None:
         if split := self._find_split_cluster():
             return split
         if self._observations is None:
             return None
+        if not _has_lost_confirmed(problem):
+            return _UNKNOWN if self._has_faults else None
         if self._record.campaign:
             return _UNKNOWN
         events = self._observations.own_events
         if any(event.data.get("stops_cluster") for event in events):
             has_recovered = any(event.kind == EventKind.FAULT_GONE for event in events)
             return BrokenLink(FailureMode.DISK_LOST_DATA) if has_recovered else _UNKNOWN
-        is_partitioned = any(FaultKind.LINKS in cast("Sequence[str]", event.data.get("kinds", ())) for event in events)
+        is_partitioned = FaultKind.LINKS in list_fault_kinds(self._observations)
         return _UNKNOWN if is_partitioned else BrokenLink(FailureMode.LEADER_LOST_MESSAGES)

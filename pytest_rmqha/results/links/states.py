@@ -13,6 +13,7 @@ from typing import cast
 
 from pytest_rmqha.base.timeline import UNANSWERED, Event, EventKind
 from pytest_rmqha.client.events import ClientEventKind
+from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
 from pytest_rmqha.results.metrics.events import carries_load, get_proxy, is_client_event
 from pytest_rmqha.workload.fault_intervals import find_fault_intervals
@@ -48,12 +49,44 @@ class Observations:
         return next((event.data for event in self.own_events if event.kind == EventKind.SCENARIO_BEGIN), {})
 
 
-def _list_victims(event: Event) -> list[str]:
-    """Return the members that an injection strikes. Both ends of a cut link are among them."""
-    if event.kind != EventKind.FAULT_INJECTED:
-        return []
-    targets = cast("Sequence[str]", event.data.get("targets", ()))
-    return [member for target in targets for member in target.split("→")]
+@dataclass(frozen=True)
+class _Injection:
+    """A fault, as the timeline has it."""
+
+    targets: Sequence[str]
+    """Members, and links such as "mq1→mq2"."""
+    kinds: Sequence[str]
+    is_healed: bool = False
+    stops_cluster: bool = False
+
+    @staticmethod
+    def of(event: Event) -> _Injection:
+        targets = cast("Sequence[str]", event.data.get("targets", ()))
+        return _Injection(targets, cast("Sequence[str]", event.data.get("kinds", ())))
+
+    @property
+    def victims(self) -> set[str]:
+        """The members that it strikes. Both ends of a link are among them."""
+        members = set()
+        for target in self.targets:
+            members.update(target.split("→"))
+        return members
+
+    @property
+    def failed_members(self) -> set[str]:
+        """The victims that a proxy should stop using. A fault of the link between two brokers singles out neither."""
+        if FaultKind.LINKS in self.kinds and len(self.targets) > 1:
+            return set()
+        return self.victims.intersection(self.targets)
+
+
+def list_fault_kinds(observations: Observations) -> set[str]:
+    """Return what the experiment's faults have struck, as values of ``FaultKind``."""
+    kinds: set[str] = set()
+    for event in observations.own_events:
+        if event.kind == EventKind.FAULT_INJECTED:
+            kinds.update(_Injection.of(event).kinds)
+    return kinds
 
 
 @dataclass(frozen=True)
@@ -77,10 +110,8 @@ class _Stack:
     servers: dict[str, _Server] = field(default_factory=dict)
     failing_checks: dict[tuple[str, str], str] = field(default_factory=dict)
     """keepalived's line, by the balancer and the name of the check."""
-    victims_by_fault: dict[str, list[str]] = field(default_factory=dict)
-    """Of each fault that has not been repaired."""
-    recovering: dict[str, list[str]] = field(default_factory=dict)
-    """The same until the recovery was confirmed."""
+    faults: dict[str, _Injection] = field(default_factory=dict)
+    """By its title, each fault until the recovery from it was confirmed."""
     blocked_clients: set[str] = field(default_factory=set)
     marked_down: set[tuple[str, str]] = field(default_factory=set)
     """The balancers and brokers since the last injection. A broker that is UP again has returned."""
@@ -104,16 +135,24 @@ class _Stack:
         elif event.kind == EventKind.FAULT_INJECTED:
             self.first_holders = self.first_holders or self.holders
             self.marked_down.clear()
-            self.victims_by_fault[event.subject] = _list_victims(event)
-            self.recovering[event.subject] = _list_victims(event)
-        elif event.kind == EventKind.FAULT_HEALED:
-            self.victims_by_fault.pop(event.subject, None)
-        elif event.kind == EventKind.FAULT_GONE:
-            self.recovering.pop(event.subject, None)
+            self.faults[event.subject] = _Injection.of(event)
+        elif event.subject in self.faults:
+            self._apply_fault_event(event, self.faults[event.subject])
         elif is_client_event(event, ClientEventKind.BLOCKED):
             self.blocked_clients.add(event.subject)
         elif is_client_event(event, ClientEventKind.UNBLOCKED, ClientEventKind.DISCONNECTED):
             self.blocked_clients.discard(event.subject)
+
+    def _apply_fault_event(self, event: Event, fault: _Injection) -> None:
+        if event.data.get("stops_cluster"):
+            self.faults[event.subject] = replace(fault, stops_cluster=True)
+        elif event.kind == EventKind.FAULT_HEALED:
+            self.faults[event.subject] = replace(fault, is_healed=True)
+        elif event.kind == EventKind.FAULT_GONE:
+            del self.faults[event.subject]
+            for name, server in self.servers.items():
+                if fault.stops_cluster or server.broker in fault.victims:  # the fault itself had failed that check
+                    self.servers[name] = replace(server, check="")
 
     def _apply_server_state(self, event: Event) -> None:
         earlier = self.servers.get(event.subject)
@@ -135,24 +174,35 @@ class _Stack:
                 return
 
     @property
+    def active_faults(self) -> list[_Injection]:
+        return [fault for fault in self.faults.values() if not fault.is_healed]
+
+    @property
     def victims(self) -> set[str]:
-        return {victim for victims in self.victims_by_fault.values() for victim in victims}
+        return set().union(*(fault.victims for fault in self.active_faults))
 
     @property
     def unrecovered(self) -> set[str]:
-        return {victim for victims in self.recovering.values() for victim in victims}
+        return set().union(*(fault.victims for fault in self.faults.values()))
 
     @property
     def holders(self) -> list[str]:
         return sorted(member for member, event in self.vip_states.items() if event.data.get("held"))
 
     def list_failures(self) -> Iterator[BrokenLink]:
+        if any(fault.stops_cluster for fault in self.faults.values()):  # no link can absorb that
+            return
         yield from self._list_vip_failures()
         # Without a holder, the proxies may show why the VIP was given up.
         for balancer in self.holders or sorted({server.balancer for server in self.servers.values()}):
             yield from self._list_proxy_failures(balancer)
-        if self.blocked_clients:
+        if self.blocked_clients and not self._may_have_injected_alarm():
             yield BrokenLink(FailureMode.BROKER_BLOCKED)
+
+    def _may_have_injected_alarm(self) -> bool:
+        """Return whether a fault may have struck a broker's memory or disk."""
+        brokers = self.observations.brokers.keys()
+        return any(FaultKind.HOST in fault.kinds and brokers & fault.victims for fault in self.faults.values())
 
     def _list_vip_failures(self) -> Iterator[BrokenLink]:
         spared = sorted(self.vip_states.keys() - self.unrecovered)
@@ -191,8 +241,9 @@ class _Stack:
         for server in running:
             if self._has_other_address(server):
                 yield BrokenLink(FailureMode.PROXY_OTHER_ADDRESS, (balancer,), server.address)
-        if spared:
-            for broker in sorted({server.broker for server in running} & self.victims):
+        if spared and not self.blocked_clients:  # an alarm blocks the publishers on every broker
+            failed = set().union(*(fault.failed_members for fault in self.active_faults))
+            for broker in sorted({server.broker for server in running} & failed):
                 if (balancer, broker) not in self.marked_down:
                     yield BrokenLink(FailureMode.PROXY_KEPT_BROKER, (balancer,), broker)
 
@@ -214,7 +265,7 @@ def _explain_no_server(balancer: str, spared: Sequence[_Server]) -> BrokenLink:
     """Blame the brokers if those that the fault had spared accept no connection, and otherwise the health check."""
     results = sorted({server.check for server in spared if server.check})
     if results == [CONNECTION_REFUSED]:
-        brokers = sorted({server.broker for server in spared})
+        brokers = sorted({server.broker for server in spared if server.check})
         return BrokenLink(FailureMode.BROKER_REFUSED, tuple(brokers), reason=CONNECTION_REFUSED)
     return BrokenLink(FailureMode.PROXY_NO_SERVER, (balancer,), reason="; ".join(results))
 
@@ -226,10 +277,12 @@ def list_failed_periods(observations: Observations) -> list[BrokenLink]:
 
 
 def has_split_only_the_vip(observations: Observations) -> bool:
-    """Return whether two balancers held the VIP at once, while no broker and no proxy was disturbed."""
-    for event in observations.own_events:
-        if event.kind == EventKind.BACKEND or observations.brokers.keys() & _list_victims(event):
-            return False
+    """Return whether two balancers held the VIP at once for want of adverts, while no proxy was disturbed."""
+    kinds = list_fault_kinds(observations)
+    if not kinds or not kinds.issubset((FaultKind.VRRP, FaultKind.KEEPALIVED)):
+        return False
+    if any(event.kind == EventKind.BACKEND for event in observations.own_events):
+        return False
     stack = _Stack(observations)
     for event in observations.events:
         stack.apply(event)

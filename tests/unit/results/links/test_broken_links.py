@@ -9,7 +9,9 @@ import pytest
 from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.base.timeline import Event, Timeline
 from pytest_rmqha.checkers.availability.ordinary import HANG_FIX
+from pytest_rmqha.client.events import ClientEventKind
 from pytest_rmqha.model.findings.links import FailureMode
+from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.results.links.finding import add_broken_links
 from pytest_rmqha.results.links.states import Observations
 from pytest_rmqha.results.model import Check
@@ -58,6 +60,8 @@ def find(*events, **options):
 
 BROKER_KILLED = [*fault("mq1"), *servers(12, "lb1", "DOWN", ["mq1"])]
 BOOTED_ALONE = Event(42, "note", "mq1", data={"stopped_waiting": True})
+BLOCKED = Event(11, "client", "publisher", ClientEventKind.BLOCKED)
+REFUSED = "Layer4 connection problem"
 HOLDER_KILLED = [*fault("lb1", kind="host"), vip(10.1, "lb1", "unanswered"), *servers(11, "lb1", "unanswered")]
 
 
@@ -114,10 +118,54 @@ def test_queue_without_a_leader_precedes_a_slow_health_check():
         pytest.param([*BROKER_KILLED, *servers(15, "lb1", "UP", ["mq1"])], id="a broker that has restarted"),
         pytest.param([*fault(*BROKERS), *servers(12, "lb1", "DOWN")], id="a fault of all brokers"),
         pytest.param([*fault(*BROKERS, "lb1", "lb2"), vip(11, "lb1", "not held")], id="a fault of all hosts"),
+        pytest.param(
+            [*fault("mq1", "mq2", stops_cluster=True), *servers(12, "lb1", "DOWN", check=REFUSED)],
+            id="a fault of the majority, which pauses the rest",
+        ),
+        pytest.param(
+            [*fault(*BROKERS, stops_cluster=True), vip(12, "lb1", "not held"), vip(45, "lb1", "held")],
+            id="a VIP that is given up while the cluster is stopped",
+        ),
+        pytest.param([*fault("mq1", kind="host"), BLOCKED], id="an injected alarm"),
+        pytest.param(fault("mq1→mq2", kind="host"), id="a slow link between brokers"),
+        pytest.param(fault("mq1", "mq2", kind="links"), id="a cut between two brokers that both reach the third"),
+        pytest.param([*HOLDER_KILLED[:4], vip(13, "lb2", "held")], id="a second holder, with no advert dropped"),
     ],
 )
 def test_neither_the_fault_nor_a_short_failover_is_the_link(events):
     assert find(*events).mode is FailureMode.UNKNOWN
+
+
+def test_alarm_that_follows_a_kill_is_the_link():
+    assert find(*BROKER_KILLED, BLOCKED).mode is FailureMode.BROKER_BLOCKED
+
+
+def test_dropped_adverts_are_not_the_link():
+    events = [*fault("lb1", kind="vrrp"), vip(13, "lb2", "held"), vip(40, "lb2", "not held")]
+
+    assert find(*events).mode is FailureMode.VIP_NOT_FOUND
+
+
+def test_brokers_that_have_recovered_are_not_blamed_for_a_late_up_mark():
+    events = [*fault(*BROKERS, stops_cluster=True), *servers(12, "lb1", "DOWN", check=REFUSED)]
+
+    broken = find(*events, *servers(80, "lb1", "UP"))
+
+    assert (broken.mode, broken.reason, broken.seconds) == (FailureMode.PROXY_NO_SERVER, "", 35)
+
+
+def test_period_of_the_fault_does_not_explain_a_failed_recovery():
+    check = Check("the_stack_recovers", "failed", "unhealthy", value=30.0, unit="s", limit=15.0)
+
+    assert find(*fault("mq1"), check=check).mode is FailureMode.UNKNOWN
+
+
+def test_no_queue_is_said_to_have_lost_what_no_check_has_counted():
+    vanished = Check("dead_letters_arrive", "failed", "vanished", severity=Severity.LOSS)
+    logged = Check("application_loses_nothing", "failed", "lost", value=5, unit="messages", limit=0, total=9)
+
+    assert find(check=vanished) is None
+    assert find(*fault("mq1"), check=logged).mode is FailureMode.UNKNOWN
 
 
 def test_standby_with_another_port_explains_nothing_while_it_is_idle():

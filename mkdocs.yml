@@ -10,41 +10,29 @@ theme:
 plugins: [search, offline]
 nav:
   - index.md
-  - tutorial.md
-  - concepts.md
-  - troubleshooting.md
-  - limits.md
+  - verdicts.md
   - Guides:
       - deployments.md
-      - kubernetes.md
       - fix.md
-      - howto-2016.md
-      - rollouts.md
+      - health-checks.md
       - ci.md
+      - agreement.md
       - upgrading.md
-      - from-mirrored-to-quorum.md
       - servers.md
       - own-client.md
-      - applications.md
-      - campaigns.md
-      - agreement.md
-      - draining-an-isolated-node.md
-      - empty-disk.md
       - writing-a-scenario.md
   - Reference:
+      - gate.md
+      - copy.md
+      - limits.md
+      - results.md
       - commands.md
       - options.md
-      - results.md
-      - gate.md
       - scenarios.md
       - rules.md
-      - configuration.md
       - reference-stack.md
-      - copy.md
       - known-behaviour.md
-      - client-libraries.md
       - api.md
-      - compatibility.md
   - For contributors:
       - contributing/index.md
       - contributing/architecture.md

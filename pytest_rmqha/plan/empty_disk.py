@@ -14,7 +14,7 @@ from pytest_rmqha.settings.settings import Settings
 
 SECOND_CLUSTER = (
     "a broker that returns with an empty disk is expected to serve clients as a cluster of one, because {reason} "
-    "(see 'A broker that returns with an empty disk' in the manual)"
+    "(see 'Health checks' in the manual)"
 )
 
 

@@ -31,8 +31,7 @@ PROXIES = RolloutPhase.PROXIES
 BROKERS = RolloutPhase.BROKERS
 
 CREATE_MEMBER_USER = (
-    f"First create the user {MEMBER_USER}, or every broker goes out of service "
-    "(see 'A broker that returns with an empty disk' in the manual)."
+    f"First create the user {MEMBER_USER}, or every broker goes out of service (see 'Health checks' in the manual)."
 )
 REVISE_CHANGE = "Correct or revert this change. If it is right, apply it in a maintenance window instead of under load."
 

@@ -1,4 +1,4 @@
-"""Planned maintenance: moving from mirrored queues to quorum queues (docs/from-mirrored-to-quorum.md)."""
+"""Planned maintenance: moving from mirrored queues to quorum queues (docs/upgrading.md)."""
 
 from __future__ import annotations
 

@@ -51,8 +51,7 @@ OUTCOMES = {
 }
 ALONE_UNTIL_JOINED = "with an empty disk, it may accept clients as a cluster of one until its start script joins it"
 WITHOUT_HAPROXY = (
-    "Put HAProxy with a membership check before the brokers, or let them rejoin "
-    "(see 'A broker that returns with an empty disk' in the manual)."
+    "Put HAProxy with a membership check before the brokers, or let them rejoin (see 'Health checks' in the manual)."
 )
 OTHER_PROTOCOLS = "HAProxy sends their clients to a broker that has returned with an empty disk, as a cluster of one"
 

@@ -1,4 +1,4 @@
-"""A broker returns with an empty disk: what C17 finds, and whether the remedies of docs/empty-disk.md work.
+"""A broker returns with an empty disk: what C17 finds, and whether the remedies of docs/health-checks.md work.
 
 The cases on 3.13 need the imitation of its image, tagged as rabbitmq:3.13-management (see official/README.md).
 """
@@ -14,7 +14,7 @@ import pytest
 
 from tests.support.live_runs import ROOT, list_failed_checks, run_suites
 
-MANUAL = ROOT / "docs/empty-disk.md"
+MANUAL = ROOT / "docs/health-checks.md"
 CANNOT_REJOIN = [("3.10", True), ("3.13", False), ("4.3", True)]  # the series, and whether it is joined by hand
 LAST_STEP = "    tcp-check expect binary 01\n"
 
@@ -76,7 +76,7 @@ def test_broker_that_cannot_rejoin_gets_clients(tmp_path, series, is_joined_by_h
 @pytest.mark.parametrize(("series", "is_joined_by_hand"), CANNOT_REJOIN)
 def test_documented_health_check_keeps_clients_off_the_broker(tmp_path, series, is_joined_by_hand):
     stack = write_stack(tmp_path, series, is_joined_by_hand=is_joined_by_hand)
-    steps = re.search(r" *tcp-check connect port 15672\n.*\n.*\n", MANUAL.read_text())[0]
+    steps = re.search(r" *tcp-check connect port 15672\n.*/api/whoami.*\n.*\n", MANUAL.read_text())[0]
     login = base64.b64encode(b"cluster-member:only-for-this-test").decode()
     haproxy = tmp_path / "stack/haproxy.cfg"
     haproxy.write_text(haproxy.read_text().replace(LAST_STEP, LAST_STEP + steps.replace("LOGIN", login)))

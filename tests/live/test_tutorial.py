@@ -37,7 +37,7 @@ def unwrap(text):
 
 
 def test_commands_of_the_tutorial_print_what_it_shows(tmp_path):
-    page = (ROOT / "docs/tutorial.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/index.md").read_text(encoding="utf-8").partition("\n## Tutorial\n")[2]
     output = ""
 
     for language, block in BLOCK.findall(page):

@@ -17,7 +17,7 @@ from tests.plugin.conftest import CONFTEST, in_session
 from tests.support.doc_blocks import DOCS, Blocks, blocks, list_python_blocks
 
 SCENARIO = "writing-a-scenario.md"
-STACK = "configuration.md"
+STACK = "reference-stack.md"
 DISK_LIMIT = 500_000_000
 
 
@@ -137,9 +137,9 @@ def test_the_compose_file_of_the_page_is_a_topology() -> None:
 
 
 def test_a_word_of_the_glossary_is_there_once_and_takes_one_line() -> None:
-    glossary = (DOCS / "results.md").read_text(encoding="utf-8").partition("## Glossary")[2]
+    glossary = (DOCS / "verdicts.md").read_text(encoding="utf-8").partition("## Glossary")[2]
     rows = re.findall(r"^\| (.*?) \| (.*?) \|$", glossary, re.MULTILINE)
     terms = [term for term, _ in rows if term != "term"]
     words = ", ".join(terms).split(", ")
-    assert {"time limit", "verdict", "result", "deviation", "promise", "demonstration", "experiment"} <= set(words)
+    assert {"time limit", "cause", "defect", "risk", "lead", "assumption"} <= set(words)
     assert sorted(set(words)) == sorted(words)

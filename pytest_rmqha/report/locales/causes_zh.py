@@ -146,7 +146,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "haproxy.unexpanded-variable": ("HAProxy 未展开变量", "用双引号括起该词。"),
     "haproxy.no-membership-check": (
         "HAProxy 接受磁盘被清空后重新上线的节点",
-        "让健康检查以一个不由任何文件创建的用户登录（见手册中的 'A broker that returns with an empty disk'）。",
+        "让健康检查以一个不由任何文件创建的用户登录（见手册中的 'Health checks'）。",
     ),
     "haproxy.closed-server-port": ("HAProxy 转发到未开放的端口", "使用节点正在监听的端口。"),
     "haproxy.closed-check-port": ("HAProxy 检查未开放的端口", "让健康检查使用节点的 AMQP 端口。"),
@@ -162,7 +162,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "haproxy.read-only-check": (
         "HAProxy 将客户端转发到被隔离的节点",
         (
-            "改用通过管理 API 执行写入的健康检查。请先按照本项目的 docs/draining-an-isolated-node.md 创建其用户、"
+            "改用通过管理 API 执行写入的健康检查。请先按照手册中的 'Health checks' 创建其用户、"
             "设置 BROKER_CHECK 并缩短节点的选举时间，然后重启 HAProxy：否则该检查会使所有节点停止服务。"
         ),
     ),

@@ -241,7 +241,7 @@ rule(
     message="TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers",
     fix=(
         "Use a check that writes through the management API. First create its user, set BROKER_CHECK and shorten the "
-        "brokers' elections, as the project's docs/draining-an-isolated-node.md shows, and then restart HAProxy: "
+        "brokers' elections, as 'Health checks' in the manual shows, and then restart HAProxy: "
         "otherwise that check takes every broker out of service."
     ),
     edit=edits.check_by_writing,

@@ -330,7 +330,7 @@ def _draft_writing_check(match: Match, files: Configuration, login: str = _LOGIN
     has_conditions=True,
 )
 def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
-    """Draft the check of docs/draining-an-isolated-node.md, and elections that are short enough for it.
+    """Draft the writing check of docs/health-checks.md, and elections that are short enough for it.
 
     A check that outlasted an election with the default settings would notice a frozen broker too late.
     """
@@ -347,13 +347,13 @@ def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
     caution=(
         f"Create the user by hand, with the tag {MEMBER_TAG}, before you reload HAProxy and whenever you rebuild the "
         "cluster. Without it, or if the balancers cannot reach the management port, the check takes every broker out "
-        "of service. Follow 'A broker that returns with an empty disk' in the manual."
+        "of service. Follow 'Health checks' in the manual."
     ),
     question="May the health of the brokers depend on their management API, and on a user that no file creates?",
     tested_by="C17",
 )
 def check_membership(match: Match, files: Configuration) -> Iterator[Change]:
-    """Draft the check of docs/empty-disk.md. It involves no other node, so it also passes during a partition."""
+    """Draft the login check of docs/health-checks.md. It involves no other node, so it passes during a partition."""
     config = _get_config(match.context)
     section, _heading = _find_line(match)
     if all(server.value_of("track") for server in section.servers):  # the backend that they track gets the check

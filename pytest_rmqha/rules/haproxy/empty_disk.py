@@ -31,10 +31,7 @@ def _cannot_rejoin(match: Match) -> bool:
     claims={Certainty.RISK: _cannot_rejoin},
     depends_on="whether a broker ever returns with an empty disk",
     message="its health check passes on a broker that has started as a cluster of one",
-    fix=(
-        "Make the check log in as a user that no file creates "
-        "(see 'A broker that returns with an empty disk' in the manual)."
-    ),
+    fix=("Make the check log in as a user that no file creates (see 'Health checks' in the manual)."),
     edit=check_membership,
     example=Example(
         before=haproxy_cfg(),

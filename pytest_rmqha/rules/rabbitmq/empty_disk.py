@@ -1,4 +1,4 @@
-"""Predicts from the files what becomes of a broker that returns with an empty disk; see docs/empty-disk.md."""
+"""Predicts from the files what becomes of a broker that returns with an empty disk; see docs/health-checks.md."""
 
 from __future__ import annotations
 

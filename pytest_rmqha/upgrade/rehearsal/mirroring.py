@@ -17,7 +17,7 @@ KINDS = {"policies": "policy", "operator-policies": "operator_policy parameter"}
 """Maps each collection of the management API to the words with which a ``State`` describes its entries."""
 TIMEOUT = 30
 MIGRATE = (
-    "Move the queues to quorum queues (see 'Leaving mirrored queues' in the manual). "
+    "Move the queues to quorum queues (see 'Upgrading' in the manual). "
     "Then remove the ha-* keys, and the policy if it has no others."
 )
 

@@ -15,7 +15,7 @@ from suites.membership.empty_disk import (
     returned_empty,
 )
 
-MANUAL = Path(__file__).resolve().parents[3] / "docs/empty-disk.md"
+MANUAL = Path(__file__).resolve().parents[3] / "docs/health-checks.md"
 STRAY_QUEUE_TYPES = ("classic", "quorum", "stream")
 DELAYED_TABLE = (
     "register(holder, spawn(fun() -> ets:insert(ets:new(rabbit_delayed_message_test, [named_table]), {key}), "

@@ -97,13 +97,13 @@ def prepare_folder(page: str, folder: Path) -> None:
     for run in SAMPLE_RUNS:
         write_run(folder / "reports", old_manifest(run))
 
-    if page == "docs/ci.md":
-        write_tutorials_run(folder / "reports" / "RUN")
     if page == "docs/writing-a-scenario.md":
         shutil.copytree(ROOT / "suites", folder / "suites")
     if page == "docs/servers.md":
         write_folder(read_fake_servers(), folder / "my-stack")
-    if page == "docs/rollouts.md":
+    if page == "docs/ci.md":
+        write_tutorials_run(folder / "reports" / "RUN")
+        (folder / "agreement.yaml").write_text("known_failures: []\n")
         assert cli.main(["config", "export", str(folder / "my-config"), "--version=4.3"]) == 0
         shutil.copytree(folder / "my-config", folder / "deployed")
         for file in folder.glob("deployed/*/keepalived.conf"):

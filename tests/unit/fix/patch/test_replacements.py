@@ -14,7 +14,7 @@ from pytest_rmqha.rules.engine.stack_findings import list_findings
 from tests.support.inputs.balancer_pair import EAST, HAPROXY, WEST, on_both, summarise_findings, write_pair
 from tests.support.inputs.fix_folders import apply_rules, open_workspace
 
-MANUAL = Path(__file__).parents[4] / "docs/draining-an-isolated-node.md"
+MANUAL = Path(__file__).parents[4] / "docs/health-checks.md"
 AMQP_CHECK = "    option tcp-check\n    tcp-check send-binary 414d515000000901\n    tcp-check expect binary 01\n"
 WEAK_BACKEND = [
     (HAPROXY, AMQP_CHECK, ""),

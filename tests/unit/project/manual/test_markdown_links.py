@@ -15,7 +15,7 @@ PATTERNS = ("*.md", "reports/README.md", *(f"{folder}/**/*.md" for folder in FOL
 PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern))
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```$", re.MULTILINE | re.DOTALL)
 NAMED_PAGE = re.compile(r"'([^'\n]+)' in the manual")
-"""Matches ``'Leaving mirrored queues' in the manual``."""
+"""Matches ``'Upgrading' in the manual``."""
 
 
 def read_prose(page: Path) -> str:

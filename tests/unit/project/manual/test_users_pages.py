@@ -10,7 +10,7 @@ import pytest
 from tests.support.doc_blocks import DOCS
 
 ROOT = DOCS.parent
-REFERENCE_PAGES = ("api.md", "commands.md", "compatibility.md", "configuration.md", "options.md")
+REFERENCE_PAGES = ("api.md", "commands.md", "options.md", "reference-stack.md")
 TEACHING_PAGES = [ROOT / "README.md", *sorted(page for page in DOCS.glob("*.md") if page.name not in REFERENCE_PAGES)]
 
 KIND_OPTION = re.compile(r"--(?:rmq-)?(?:config|topology|deployment)(?![\w-])")
@@ -26,7 +26,7 @@ def find_kind_options(text: str) -> list[str]:
 def test_only_the_reference_names_the_kind_of_a_folder(page: Path) -> None:
     options = find_kind_options(page.read_text(encoding="utf-8"))
 
-    assert options == [], "write 'rmqha COMMAND DIR', or link to configuration.md#naming-the-kind-of-a-folder"
+    assert options == [], "write 'rmqha COMMAND DIR', or link to reference-stack.md#naming-the-kind-of-a-folder"
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The lines to copy from docs/draining-an-isolated-node.md are those that the gate tests on RabbitMQ 4.3."""
+"""The lines to copy from docs/health-checks.md are those that the gate tests on RabbitMQ 4.3."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[4]
-PAGE = (ROOT / "docs/draining-an-isolated-node.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs/health-checks.md").read_text(encoding="utf-8")
 BLOCK = re.compile(r"^```\n# (\S+), on every \w+\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 

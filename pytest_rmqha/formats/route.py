@@ -32,6 +32,8 @@ class PortRoute:
     """Whether clients use TLS. None if their bytes reach the server as they are, so that its listener decides."""
     expects_proxy: bool = False
     requires_certificate: bool = False
+    tls13_line: int = 0
+    """The line that makes the proxy refuse TLS 1.2, if any."""
     is_selective: bool = False
     """Whether a rule may turn a test client away, or send it elsewhere."""
     is_in_range: bool = False

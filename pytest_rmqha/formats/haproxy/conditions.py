@@ -43,6 +43,8 @@ class ClientTraits:
     """What is known about the test clients: an address in their network, their use of TLS, and the port they use."""
 
     address: str = ""
+    is_exact_address: bool = False
+    """Whether ``address`` is the client's own. Otherwise a single-host network never denotes it."""
     tls: bool | None = None
     port: int | None = None
     may_send_names: bool = False
@@ -139,7 +141,7 @@ def _evaluate_test(test: Sequence[str], section: Section, client: ClientTraits) 
     name = _FETCH_NAME_END.split(fetch)[0]
 
     if name == "src" and client.address:
-        return _is_within(client.address, patterns)
+        return _is_within(client, patterns)
     if name == "dst_port" and client.port is not None:
         return _matches_port(client.port, patterns)
     if _COUNTS_CLIENTS.fullmatch(name) and _is_unreached_limit(patterns):
@@ -169,13 +171,15 @@ def _is_unreached_limit(patterns: Sequence[str]) -> bool:
     return False
 
 
-def _is_within(address: str, networks: Iterable[str]) -> bool | None:
-    """Return whether the address is in one of the networks. A single-host network never denotes a test client."""
+def _is_within(client: ClientTraits, networks: Iterable[str]) -> bool | None:
+    """Return whether the client's address is in one of the networks."""
     try:
         parsed = [ipaddress.ip_network(network, strict=False) for network in networks]
     except ValueError:
         return None
-    return any(ipaddress.ip_address(address) in network and network.num_addresses > 1 for network in parsed)
+    if not client.is_exact_address:
+        parsed = [network for network in parsed if network.num_addresses > 1]
+    return any(ipaddress.ip_address(client.address) in network for network in parsed)
 
 
 def _matches_port(port: int, patterns: Sequence[str]) -> bool | None:

@@ -30,6 +30,7 @@ from pytest_rmqha.formats.haproxy.parser import (
     index_sections,
     list_backend_rules,
     list_backends,
+    merge_global_sections,
     read_sections,
 )
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
@@ -78,7 +79,8 @@ def _follow_bind(route: PortRoute, bind: BindLine, sections: Sections, visited: 
     frontend = bind.section
     if route.tls is None and bind.terminates_tls:
         requires_certificate = find_option_value(bind.options, "verify") == "required"
-        route = replace(route, tls=True, requires_certificate=requires_certificate)
+        tls13_line = _find_tls13_line(bind, sections)
+        route = replace(route, tls=True, requires_certificate=requires_certificate, tls13_line=tls13_line)
     if "strict-sni" in bind.options or _may_refuse(frontend, route.port, tls=bind.terminates_tls):
         route = replace(route, is_selective=True)
 
@@ -100,6 +102,17 @@ def _follow_bind(route: PortRoute, bind: BindLine, sections: Sections, visited: 
         if backend is None or _may_catch_any_client(rule.words, frontend):
             route = replace(route, is_selective=True)
     yield from _follow_backend(route, frontend, sections, visited)
+
+
+def _find_tls13_line(bind: BindLine, sections: Sections) -> int:
+    """Return the line that refuses TLS 1.2 on a bind, or 0. The bind's own options override the global ones."""
+    defaults = merge_global_sections(sections).find_all("ssl-default-bind-options")
+    for line, options in [(bind.line, bind.options), *reversed(defaults)]:
+        if lowest := find_option_value(options, "ssl-min-ver"):
+            return line if lowest == "TLSv1.3" else 0
+        if "force-tlsv13" in options or "no-tlsv12" in options:
+            return line
+    return 0
 
 
 def _may_refuse(section: Section, port: int, tls: bool | None = None) -> bool:

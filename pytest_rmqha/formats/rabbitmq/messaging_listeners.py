@@ -38,6 +38,8 @@ class MessagingListener:
     """None for a default."""
     certificate_setting: BrokerSetting | None
     """The setting that makes it refuse a client without a certificate, if any."""
+    tls13_setting: BrokerSetting | None
+    """The setting that leaves it only TLS 1.3, if any."""
     proxy_setting: BrokerSetting | None
     """The setting that makes it expect a PROXY header, if any."""
 
@@ -64,6 +66,7 @@ def read_messaging_listeners(files: Sequence[ConfigFile]) -> Iterator[MessagingL
                         is_local=host.strip("[]").startswith(LOOPBACK),
                         setting=setting,
                         certificate_setting=_find_certificate_setting(settings, protocol) if tls else None,
+                        tls13_setting=_find_tls13_setting(settings, protocol) if tls else None,
                         proxy_setting=_find_proxy_setting(settings, protocol),
                     )
 
@@ -103,13 +106,22 @@ def _select_settings(settings: BrokerSettings, protocol: str, *, tls: bool) -> l
 
 def _find_certificate_setting(settings: BrokerSettings, protocol: str) -> BrokerSetting | None:
     """Erlang 26 and later need a certificate of a peer that they verify, unless a setting says otherwise."""
-    has_own_options = protocol != AMQP and ClientProtocol(protocol).uses_http
-    prefix = f"{ClientProtocol(protocol).prefix}.ssl" if has_own_options else "ssl_options"
+    prefix = _get_tls_prefix(protocol)
     verify = settings.values.get(f"{prefix}.verify")
     fail = settings.values.get(f"{prefix}.fail_if_no_peer_cert")
     if verify is None or verify.value != "verify_peer" or (fail and fail.value == "false"):
         return None
     return fail or verify
+
+
+def _find_tls13_setting(settings: BrokerSettings, protocol: str) -> BrokerSetting | None:
+    versions = settings.with_prefix(f"{_get_tls_prefix(protocol)}.versions.")
+    return versions[0] if {version.value for version in versions} == {"tlsv1.3"} else None
+
+
+def _get_tls_prefix(protocol: str) -> str:
+    has_own_options = protocol != AMQP and ClientProtocol(protocol).uses_http
+    return f"{ClientProtocol(protocol).prefix}.ssl" if has_own_options else "ssl_options"
 
 
 def _find_proxy_setting(settings: BrokerSettings, protocol: str) -> BrokerSetting | None:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.model.findings.loss import Loss
+from pytest_rmqha.rules.changes.connections.access_rules import find_refused_clients
 from pytest_rmqha.rules.changes.connections.broker_limits import find_cut_broker_limits
 from pytest_rmqha.rules.changes.connections.logins import find_lost_logins
 from pytest_rmqha.rules.changes.connections.other_ports import find_closed_other_ports
@@ -18,7 +19,9 @@ from pytest_rmqha.rules.changes.connections.ports import (
     find_unpublished_ports,
 )
 from pytest_rmqha.rules.changes.connections.proxy_limits import find_cut_node_limits, find_cut_proxy_limits
+from pytest_rmqha.rules.changes.connections.resources import find_cut_resources
 from pytest_rmqha.rules.changes.definitions.comparison import compare_definitions
+from pytest_rmqha.rules.changes.definitions.plugins import find_disabled_plugins
 from pytest_rmqha.rules.changes.revision import Revision
 
 Comparison = Callable[[Revision, Revision], Iterable[Loss]]
@@ -26,14 +29,17 @@ Comparison = Callable[[Revision, Revision], Iterable[Loss]]
 
 COMPARISONS: tuple[Comparison, ...] = (
     compare_definitions,
+    find_disabled_plugins,
     find_lost_addresses,
     find_closed_proxy_ports,
     find_unpublished_ports,
     find_closed_listeners,
+    find_refused_clients,
     find_lost_logins,
     find_cut_proxy_limits,
     find_cut_node_limits,
     find_cut_broker_limits,
+    find_cut_resources,
     find_closed_other_ports,
 )
 
@@ -43,7 +49,8 @@ def list_losses(deployed: Revision, tested: Revision) -> list[Loss]:
     losses: dict[str, Loss] = {}
     for compare in COMPARISONS:
         for loss in compare(deployed, tested):
-            losses.setdefault(loss.subject, mask_loss(loss))
+            sentence = loss.text[0].upper() + loss.text[1:]
+            losses.setdefault(loss.subject, mask_loss(replace(loss, text=sentence)))
     return list(losses.values())
 
 

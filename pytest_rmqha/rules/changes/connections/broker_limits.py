@@ -5,15 +5,15 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, BrokerSettings, read_settings
 from pytest_rmqha.formats.rabbitmq.sizes import parse_size
-from pytest_rmqha.model.findings.loss import Loss
+from pytest_rmqha.model.findings.loss import Loss, QuotedLine
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.rules.changes.connections.cuts import format_bytes, format_number, format_time, is_cut
 from pytest_rmqha.rules.changes.connections.hosts import compare_brokers, quote_setting
+from pytest_rmqha.rules.changes.cuts import format_bytes, format_number, format_time, is_cut
 from pytest_rmqha.rules.changes.revision import Revision
 
 MIB = 2**20
@@ -22,6 +22,7 @@ ASSUMED_MEMORY = 4 * 2**30
 USUAL_DISK_LIMIT = 10**9
 """RabbitMQ's default of 50 MB is too low for production, so raising it to a few gigabytes is no loss."""
 WATERMARK = "vm_memory_high_watermark"
+TOTAL_MEMORY = "total_memory_available_override_value"
 DISK_LIMIT = "disk_free_limit"
 NO_LIMIT = ("infinity", "undefined", "false")
 _SHARE = re.compile(r"\d+(?:\.\d+)?")
@@ -105,6 +106,13 @@ LIMITS = (
         example="a message of more than {} is refused, and its publisher loses the channel",
     ),
     ClientLimit(
+        key="mqtt.max_session_expiry_interval_seconds",
+        default=86_400,
+        generous=86_400,
+        format=format_time,
+        example="an MQTT client that is away for more than {} loses its subscriptions and their messages",
+    ),
+    ClientLimit(
         key="frame_max",
         default=131_072,
         generous=131_072,
@@ -137,7 +145,10 @@ class _Broker(NamedTuple):
 
     @property
     def stated_memory(self) -> int | None:
-        return parse_size(self.settings.get_value("total_memory_available_override_value") or "")
+        return parse_size(self.settings.get_value(TOTAL_MEMORY) or "")
+
+    def quote_memory(self) -> QuotedLine | None:
+        return quote_setting(self.settings.values.get(TOTAL_MEMORY))
 
 
 def find_cut_broker_limits(deployed: Revision, tested: Revision) -> Iterator[Loss]:
@@ -179,7 +190,10 @@ def _compare_watermarks(before: _Broker, after: _Broker) -> Iterator[Loss]:
     old = _read_threshold(WATERMARK, before, memory, _describe_share(before.default_watermark, before, memory))
     new = _read_threshold(WATERMARK, after, memory, _describe_share(after.default_watermark, after, memory))
     if old and new and is_cut(old.amount, new.amount, generous=0):
-        yield _describe(WATERMARK, "falls", old, new, f"all publishers are blocked once a broker uses {new.text}")
+        loss = _describe(WATERMARK, "falls", old, new, f"all publishers are blocked once a broker uses {new.text}")
+        if old.setting is None and new.setting is None:  # so the memory itself has changed
+            loss = replace(loss, before=before.quote_memory(), after=after.quote_memory())
+        yield loss
 
 
 def _compare_disk_limits(before: _Broker, after: _Broker) -> Iterator[Loss]:

@@ -11,7 +11,7 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.facts.local_proxies import find_local_proxies
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.routes import read_routes
-from pytest_rmqha.formats.keepalived.vrrp import normalise_address, read_balancers
+from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, normalise_address, read_balancers
 from pytest_rmqha.formats.nginx.nginx_routes import read_nginx_routes
 from pytest_rmqha.formats.rabbitmq.messaging_listeners import AMQP, MessagingListener, read_messaging_listeners
 from pytest_rmqha.formats.route import PortRoute
@@ -30,6 +30,7 @@ class Demand(StrEnum):
     """What a port demands of its clients, worded to follow "needs"."""
 
     TLS = "TLS"
+    TLS_13 = "TLS 1.3"
     PLAIN = "a connection without TLS"
     CERTIFICATE = "a client certificate"
     PROXY_HEADER = "a PROXY header"
@@ -63,6 +64,8 @@ def _enter(listener: MessagingListener) -> Entrance:
     demands: dict[Demand, QuotedLine | None] = {Demand.TLS if listener.tls else Demand.PLAIN: None}
     if listener.certificate_setting:
         demands[Demand.CERTIFICATE] = quote_setting(listener.certificate_setting)
+    if listener.tls13_setting:
+        demands[Demand.TLS_13] = quote_setting(listener.tls13_setting)
     header = Demand.PROXY_HEADER if listener.proxy_setting else Demand.NO_PROXY_HEADER
     demands[header] = quote_setting(listener.proxy_setting)
     return Entrance(
@@ -80,18 +83,26 @@ def map_listeners(files: Configuration) -> dict[int, Entrance]:
 
 
 def map_vips(files: Configuration) -> dict[str, QuotedLine | None]:
-    """Return each VIP with the line of its VRRP instance."""
+    """Return each VIP with its line."""
     proxies = files.topology.balancers
     members = {proxy.service: files.members[proxy.service] for proxy in proxies}
     vips: dict[str, QuotedLine | None] = {}
     for vrrp in read_balancers(members, {proxy.service: proxy.hostname for proxy in proxies}).values():
         for instance in vrrp.instances:
-            line = quote_line(instance.line.file, instance.line.number, f"vrrp_instance {instance.name}")
             for vip in sorted(instance.vips):
-                vips.setdefault(vip, line)
+                vips.setdefault(vip, _cite_vip(vip, instance))
     if files.topology.vip:
         vips.setdefault(files.topology.vip, None)
     return vips
+
+
+def _cite_vip(vip: str, instance: VrrpInstance) -> QuotedLine:
+    """Cite the first line after the instance's heading that begins with the address, or else that heading."""
+    file = instance.line.file
+    for number in range(instance.line.number + 1, len(file.lines) + 1):
+        if file.lines[number - 1].replace("/", " ").split()[:1] == [vip]:
+            return quote_own_line(file, number)
+    return quote_line(file, instance.line.number, f"vrrp_instance {instance.name}")
 
 
 def list_proxy_entrances(files: Configuration, service: str, listeners: Mapping[int, Entrance]) -> list[Entrance]:
@@ -154,10 +165,12 @@ def _list_demands(route: PortRoute, listener: Entrance | None) -> dict[Demand, Q
     if route.tls is not None:
         demands[Demand.TLS if route.tls else Demand.PLAIN] = None
     elif listener:  # the proxy passes the client's bytes on
-        passed_on = (Demand.TLS, Demand.PLAIN, Demand.CERTIFICATE)
+        passed_on = (Demand.TLS, Demand.TLS_13, Demand.PLAIN, Demand.CERTIFICATE)
         demands = {demand: line for demand, line in listener.demands.items() if demand in passed_on}
     if route.requires_certificate:
         demands[Demand.CERTIFICATE] = None
+    if route.tls13_line:
+        demands[Demand.TLS_13] = quote_own_line(route.file, route.tls13_line)
     demands[Demand.PROXY_HEADER if route.expects_proxy else Demand.NO_PROXY_HEADER] = None
     return demands
 

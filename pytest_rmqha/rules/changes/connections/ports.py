@@ -165,15 +165,19 @@ def find_unpublished_ports(deployed: Revision, tested: Revision) -> Iterator[Los
     new_listeners = old_listeners | map_listeners(tested.files)
     remaining = list(_list_published(tested.files, new_listeners))
     new_ports = tested.files.deployment.published_ports
+    former = list(_list_published(deployed.files, old_listeners))
+    former_texts = {published.line.text for published, _entrance in former}
+    added = [entrance for published, entrance in remaining if published.line.text not in former_texts]
 
-    for published, entrance in _list_published(deployed.files, old_listeners):
+    for published, entrance in former:
         # If only the port behind it has changed, that has been reported.
         if any(new.maps_like(published) for new in new_ports):
             continue
         successors = [other for new, other in remaining if new.serves_clients_of(published)]
         place = f"port {entrance.port} of {published.entry}"
         if loss := _compare_entrance(entrance, place, _select_same(entrance, successors)):
-            yield replace(loss, text=loss.text[0].upper() + loss.text[1:])
+            moved_line = next((other.line for other in added if other.protocol == entrance.protocol), None)
+            yield replace(loss, after=loss.after or moved_line)
 
 
 def _list_published(files: Configuration, listeners: dict[int, Entrance]) -> Iterator[tuple[PublishedPort, Entrance]]:

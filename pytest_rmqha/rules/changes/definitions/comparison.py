@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from pytest_rmqha.deployment.origin import LOAD_KEYS
 from pytest_rmqha.model.findings.loss import Loss
@@ -19,11 +18,8 @@ from pytest_rmqha.rules.changes.revision import Revision, quote_line
 
 
 def compare_definitions(deployed: Revision, tested: Revision) -> Iterator[Loss]:
-    for loss in _find_losses(Defined(deployed), Defined(tested)):
-        yield replace(loss, text=loss.text[0].upper() + loss.text[1:])
-
-
-def _find_losses(old: Defined, new: Defined) -> Iterator[Loss]:
+    old = Defined(deployed)
+    new = Defined(tested)
     if old.definitions.files and not new.definitions.files:
         yield _describe_unloaded(old)
         return

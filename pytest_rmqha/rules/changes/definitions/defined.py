@@ -2,25 +2,18 @@
 
 from __future__ import annotations
 
-import hashlib
-import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from functools import cached_property
 
 from pytest_rmqha.formats.definitions.declared_queues import EntryName
 from pytest_rmqha.formats.definitions.definitions import Definitions, find_entry_line, read_definitions
 from pytest_rmqha.formats.definitions.published_routes import list_published_routes, resolve_client_routers
 from pytest_rmqha.model.findings.loss import QuotedLine
-from pytest_rmqha.model.findings.notes import format_list
-from pytest_rmqha.model.queues.queue import quote_name
 from pytest_rmqha.model.queues.routing import Router
 from pytest_rmqha.model.queues.witnesses import Witness
 from pytest_rmqha.rules.changes.revision import Revision, quote_line
 from pytest_rmqha.rules.engine.entries import DefinedEntry, quote_member
 
-ORDER_OF_MAGNITUDE = 10
-MAX_NAMED = 3
-DIGEST_LENGTH = 6
 _EMPTY_ROUTER = Router(queues=(), exchanges=(), bindings=())
 
 
@@ -87,14 +80,3 @@ def cite(defined: DefinedEntry, key: str, *, value: object = None, shows_value: 
         value = defined.entry.get(key, defined.settings.get(key))
     is_quoted = shows_value and value is not None
     return quote_line(defined.file, number, quote_member(key, value) if is_quoted else "")
-
-
-def name_all(names: Iterable[str]) -> str:
-    """List names for the subject of a loss. A digest stands for those left out, so that each list has its own text."""
-    ordered = sorted(set(map(quote_name, names)))
-    text = format_list(ordered, MAX_NAMED)
-    return text if len(ordered) <= MAX_NAMED else f"{text} [{make_digest(ordered)}]"
-
-
-def make_digest(value: object) -> str:
-    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:DIGEST_LENGTH]

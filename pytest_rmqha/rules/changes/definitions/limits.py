@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -9,7 +10,8 @@ from typing import NamedTuple
 from pytest_rmqha.formats.definitions.declared_queues import get_object
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.queues.queue import quote_name
-from pytest_rmqha.rules.changes.definitions.defined import ORDER_OF_MAGNITUDE, Defined, cite
+from pytest_rmqha.rules.changes.cuts import is_cut
+from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
 from pytest_rmqha.rules.engine.entries import DefinedEntry
 
 GENEROUS_LIMITS = {"vhost": 1000, "user": 100}
@@ -35,10 +37,11 @@ def compare_limits(old: Defined, new: Defined) -> Iterator[Loss]:
     for limit_id, after in _list_limits(new).items():
         kind, name, key = limit_id
         before = old_limits.get(limit_id)
-        if name not in owners[kind] or (before and before.value <= after.value):
+        old_amount = before.value if before else math.inf
+        if name not in owners[kind] or old_amount <= after.value:
             continue
-        is_cut = after.value * ORDER_OF_MAGNITUDE <= before.value if before else after.value < GENEROUS_LIMITS[kind]
-        if is_cut or (key == "max-queues" and after.value < queue_counts[name]):
+        is_exceeded = key == "max-queues" and after.value < queue_counts[name]
+        if is_exceeded or is_cut(old_amount, after.value, generous=GENEROUS_LIMITS[kind]):
             owner = f"{kind} {quote_name(name)}"
             old_value = before.value if before else "unlimited"
             yield Loss(

@@ -14,7 +14,8 @@ from pytest_rmqha.formats.definitions.definitions import Entry, get_priority
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.queues.queue import describe, quote_name
 from pytest_rmqha.model.queues.shovel import URI
-from pytest_rmqha.rules.changes.definitions.defined import Defined, cite, make_digest, name_all
+from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
+from pytest_rmqha.rules.changes.subjects import make_digest, name_all
 
 _SHOVEL_ENDS = ("src-queue", "src-exchange", "src-address", "dest-queue", "dest-exchange", "dest-address")
 _SHOVEL_KEYS = ("src-exchange-key", "dest-exchange-key")

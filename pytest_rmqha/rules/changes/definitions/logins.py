@@ -15,8 +15,9 @@ from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.findings.loss import Loss, QuotedLine
 from pytest_rmqha.model.queues.queue import quote_name
 from pytest_rmqha.rules.changes.definitions.access import Access
-from pytest_rmqha.rules.changes.definitions.defined import Defined, cite, make_digest, name_all
+from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
 from pytest_rmqha.rules.changes.revision import quote_line
+from pytest_rmqha.rules.changes.subjects import make_digest, name_all
 from pytest_rmqha.rules.engine.entries import DefinedEntry
 from pytest_rmqha.rules.engine.stack_context import GUEST
 

@@ -26,8 +26,9 @@ from pytest_rmqha.model.queues.queue import Queue, quote_name
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.rules.changes.definitions.access import get_pattern
 from pytest_rmqha.rules.changes.definitions.broker_fed import is_delay_queue
-from pytest_rmqha.rules.changes.definitions.defined import Defined, cite, name_all
+from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
 from pytest_rmqha.rules.changes.definitions.weakenings import RunningQueue, Weakening, list_weakenings
+from pytest_rmqha.rules.changes.subjects import name_all
 from pytest_rmqha.rules.engine.stack_check import match_configuration
 
 _TYPES_BY_TARGET = {"classic_queues": "classic", "quorum_queues": "quorum", "streams": "stream"}

@@ -10,7 +10,8 @@ from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.example_names import list_alternatives, list_examples
 from pytest_rmqha.model.queues.queue import quote_name
 from pytest_rmqha.rules.changes.definitions.access import RIGHTS, Access, Objects, get_pattern
-from pytest_rmqha.rules.changes.definitions.defined import Defined, cite, make_digest, name_all
+from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
+from pytest_rmqha.rules.changes.subjects import make_digest, name_all
 from pytest_rmqha.rules.engine.entries import DefinedEntry
 
 DEFAULT_EXCHANGE = "amq.default"

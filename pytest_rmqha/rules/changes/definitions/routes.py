@@ -19,7 +19,8 @@ from pytest_rmqha.model.queues.queue import describe, quote_name
 from pytest_rmqha.model.queues.routing import BUILT_IN, UNBOUND_KEY, Route, Router
 from pytest_rmqha.model.queues.witnesses import Witness
 from pytest_rmqha.rules.changes.definitions.broker_fed import find_dead_letter_exchanges
-from pytest_rmqha.rules.changes.definitions.defined import Defined, cite, name_all
+from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
+from pytest_rmqha.rules.changes.subjects import name_all
 from pytest_rmqha.rules.engine.entries import DefinedEntry
 
 ALTERNATE = "alternate-exchange"
@@ -159,14 +160,24 @@ def _compare_lifetimes(old: Defined, new: Defined) -> Iterator[Loss]:
     """Yield the exchanges that the broker will now delete with their bindings."""
     for (vhost, name), before in old.exchanges.items():
         after = new.exchanges.get((vhost, name))
-        if after and before.entry.get("durable") is not False and after.entry.get("durable") is False:
-            exchange = describe("exchange", vhost, name)
+        if after is None:
+            continue
+        exchange = describe("exchange", vhost, name)
+        if before.entry.get("durable") is not False and after.entry.get("durable") is False:
             yield Loss(
                 subject=f"lifetime of {exchange}: durable -> transient",
                 text=f"{exchange} is no longer durable",
                 example="after a restart, it can be missing with its bindings",
                 before=cite(before, "durable"),
                 after=cite(after, "durable"),
+            )
+        if after.entry.get("auto_delete") and not before.entry.get("auto_delete"):
+            yield Loss(
+                subject=f"auto_delete of {exchange}: false -> true",
+                text=f"{exchange} is deleted when its last binding goes",
+                example="publishing to it then fails with NOT_FOUND",
+                before=cite(before, "auto_delete"),
+                after=cite(after, "auto_delete"),
             )
 
 

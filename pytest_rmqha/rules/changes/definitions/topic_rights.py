@@ -10,7 +10,8 @@ from pytest_rmqha.model.queues.example_names import list_examples
 from pytest_rmqha.model.queues.queue import describe, quote_name
 from pytest_rmqha.model.queues.routing import Route
 from pytest_rmqha.rules.changes.definitions.access import get_pattern
-from pytest_rmqha.rules.changes.definitions.defined import Defined, cite, name_all
+from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
+from pytest_rmqha.rules.changes.subjects import name_all
 from pytest_rmqha.rules.engine.entries import DefinedEntry
 
 EVERY_KEY = ".*"

@@ -10,8 +10,9 @@ from dataclasses import dataclass
 from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, ROUTING_KEY
 from pytest_rmqha.model.queues.overflow import LENGTH_LIMITS
 from pytest_rmqha.model.queues.queue import DEAD_LETTER_STRATEGY, Queue
-from pytest_rmqha.rules.changes.definitions.defined import ORDER_OF_MAGNITUDE, name_all
+from pytest_rmqha.rules.changes.cuts import is_cut
 from pytest_rmqha.rules.changes.effective_queues import EffectiveQueues, dead_letters_at_least_once
+from pytest_rmqha.rules.changes.subjects import name_all
 from pytest_rmqha.rules.definitions.dead_lettering import DOWNGRADED
 from pytest_rmqha.rules.definitions.dropping import DROPS_MESSAGES
 
@@ -20,6 +21,8 @@ DAY = 86_400_000
 DEFAULT_CONSUMER_TIMEOUT = 1_800_000
 SMALL_LENGTHS = {"max-length": 1000, "max-length-bytes": 1024 * 1024}
 """A limit that rejects messages where there was none is a loss below this."""
+FEW_DELIVERIES = 2
+"""Below this delivery-limit, the reconnections of one failover can dead-letter a sound message."""
 _MAX_AGE = re.compile(r"(\d{1,12})([YMDhms])")
 """Matches ``7D`` and ``30m``."""
 _AGE_UNITS = {"Y": 365 * DAY, "M": 30 * DAY, "D": DAY, "h": 3_600_000, "m": 60_000, "s": 1000}
@@ -60,6 +63,11 @@ class RunningQueue:
             return self.queue.stated_overflows == {"reject-publish"}
         return self.queue.type != "stream" and self.queue.rejects_publishes
 
+    @property
+    def drops_when_full(self) -> bool:
+        """Whether its length limit destroys messages that nobody has consumed. A stream's limit is a retention."""
+        return self.queue.type != "stream" and not self.rejects and not self.dead_letters
+
     def get_length_limit(self, key: str) -> float:
         if self.queue.type == "stream" and key == "max-length-bytes":
             return _get_lowest(self.queue, key)
@@ -86,6 +94,8 @@ def list_weakenings(old: RunningQueue, new: RunningQueue, *, is_delay_queue: boo
     yield from _compare_receivers(old, new, is_delay_queue=is_delay_queue)
     yield from _compare_strategies(old, new)
     yield from _compare_timers(old, new, is_delay_queue=is_delay_queue)
+    if is_delay_queue:
+        yield from _compare_delays(old, new)
     yield from _compare_delivery_limits(old, new)
     yield from _compare_consumer_timeouts(old, new)
     yield from _compare_replicas(old, new)
@@ -107,8 +117,8 @@ def _compare_lengths(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening
     for key in LENGTH_LIMITS:
         before = old.get_length_limit(key)
         after = new.get_length_limit(key)
-        is_generous = math.isinf(before) and new.rejects and after >= SMALL_LENGTHS[key]
-        if after < before and after * ORDER_OF_MAGNITUDE <= before and not is_generous:
+        drops_sooner = after < before and new.drops_when_full
+        if drops_sooner or is_cut(before, after, generous=SMALL_LENGTHS[key] if new.rejects else math.inf):
             action = "rejects new messages" if new.rejects else f"{fate} its oldest messages"
             yield Weakening(
                 key=key,
@@ -167,7 +177,7 @@ def _compare_timers(old: RunningQueue, new: RunningQueue, *, is_delay_queue: boo
         after = new.get_timer(key)
         if after >= min(before, DAY):
             continue
-        if key == "message-ttl" and is_delay_queue and after * ORDER_OF_MAGNITUDE > before:
+        if key == "message-ttl" and is_delay_queue and not is_cut(before, after):
             continue  # its messages only return a little earlier
         example = "its consumers miss messages if they are away for longer than that"
         if key == "message-ttl" and is_delay_queue:
@@ -182,18 +192,40 @@ def _compare_timers(old: RunningQueue, new: RunningQueue, *, is_delay_queue: boo
         )
 
 
+def _compare_delays(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening]:
+    """Yield the end of a delay queue's TTL. It has no consumers, so only expiry moves its messages on."""
+    if math.isinf(new.get_timer("message-ttl")):
+        receivers = name_all(queue.name for queue in old.stack.trace_dead_letters(old.queue).queues)
+        yield Weakening(
+            key="message-ttl",
+            before=_format_time(old.get_timer("message-ttl")),
+            after=_format_time(math.inf),
+            effect=f"has no message-ttl any more, so its messages no longer expire into {receivers}",
+            example="a message that is meant to be tried again stays there for ever",
+        )
+
+
 def _compare_delivery_limits(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening]:
     before = old.stack.get_delivery_limit(old.queue)
     after = new.stack.get_delivery_limit(new.queue)
-    if after < before and not new.dead_letters:
+    if new.dead_letters:
+        is_loss = after < FEW_DELIVERIES and is_cut(before, after)
+        fate = "dead-letters"
+        example = "a message leaves the queue once its consumers have failed on it more often than that"
+    else:
+        is_loss = after < before
+        fate = "drops"
+        example = "a message is gone once its consumers have failed on it more often than that"
+
+    if is_loss:
         is_default = new.queue.setting("delivery-limit") is None
         origin = ", the default of a quorum queue," if is_default else ""
         yield Weakening(
             key="delivery-limit",
             before=_format_limit(before),
             after=_format_limit(after),
-            effect=f"drops a message at a delivery-limit of {after}{origin} in place of {_format_limit(before)}",
-            example="a message is gone once its consumers have failed on it more often than that",
+            effect=f"{fate} a message at a delivery-limit of {after}{origin} in place of {_format_limit(before)}",
+            example=example,
         )
 
 
@@ -202,7 +234,7 @@ def _compare_consumer_timeouts(old: RunningQueue, new: RunningQueue) -> Iterator
         return  # the broker's own setting is compared with the other limits of rabbitmq.conf
     before = old.consumer_timeout
     after = new.consumer_timeout
-    if after < before and after * ORDER_OF_MAGNITUDE <= before:
+    if is_cut(before, after):
         yield Weakening(
             key="consumer-timeout",
             before=_format_time(before),

@@ -1,5 +1,7 @@
 """The deployed files show which ports, logins, limits and timeouts a change takes from clients, and which it keeps."""
 
+import json
+
 import pytest
 
 from pytest_rmqha.deployment.configuration import Configuration
@@ -54,6 +56,15 @@ def edit(old, new):
     return [(HAPROXY, old, new)]
 
 
+def admit(*networks):
+    return add_to_listener(f"acl known src {' '.join(networks)}\n    tcp-request connection reject unless known")
+
+
+def limit_unit(line):
+    drop_in = "etc/systemd/system/rabbitmq-server.service.d/limits.conf"
+    return [(f"{host}/{drop_in}", "", f"[Service]\n{line}\n") for host in ("mq1", "mq2", "mq3")]
+
+
 def add_to_listener(line):
     return edit("bind :5672", f"bind :5672\n    {line}")
 
@@ -84,6 +95,16 @@ def add_to_listener(line):
             conf("disk_free_limit.absolute = 2GB"),
             conf("disk_free_limit.absolute = 20GB"),
             "disk_free_limit: 2 GB -> 20 GB",
+        ),
+        (
+            conf(BROKER_TLS),
+            conf(BROKER_TLS, "ssl_options.versions.1 = tlsv1.3"),
+            "AMQP with TLS at port 5671: needs TLS 1.3",
+        ),
+        (
+            [],
+            conf("mqtt.max_session_expiry_interval_seconds = 60"),
+            "mqtt.max_session_expiry_interval_seconds: 24 h -> 1 min",
         ),
         (conf(BROKER_TLS), [], "AMQP with TLS at port 5671: closed"),
         ([], conf(BROKER_TLS, "listeners.tcp = none"), "AMQP at port 5672: closed"),
@@ -127,6 +148,21 @@ def test_change_of_the_brokers_is_one_loss(compare, deployed, tested, subject):
             add_to_listener(f"{TLS_BIND} verify required"),
             f"AMQP with TLS at port 5671 of {VIP}: needs a client certificate",
         ),
+        (
+            add_to_listener(TLS_BIND),
+            add_to_listener(TLS_BIND) + edit("global", "global\n    ssl-default-bind-options ssl-min-ver TLSv1.3"),
+            f"AMQP with TLS at port 5671 of {VIP}: needs TLS 1.3",
+        ),
+        ([], edit("connect 3s", "connect 3"), "time to reach a broker from port 5672: 3 s -> 0.003 s"),
+        ([], add_to_listener("rate-limit sessions 5"), "new connections per second to port 5672: unlimited -> 5"),
+        ([], edit("global", "global\n    maxconnrate 9"), "new connections per second to port 5672: unlimited -> 9"),
+        (
+            [],
+            admit("198.18.5.0/24"),
+            "clients of port 5672 from 0.0.0.0 to 198.18.4.255, 198.18.6.0 to 255.255.255.255: refused",
+        ),
+        (admit("198.18.5.0/24", "198.19.0.7"), admit("198.18.5.0/24"), "clients of port 5672 from 198.19.0.7: refused"),
+        ([], admit("-f", "/etc/haproxy/known.lst"), "clients of port 5672 from any address: may be refused"),
         ([*plugins("mqtt"), MQTT_PROXY], plugins("mqtt"), f"MQTT at port 1883 of {VIP}: closed"),
     ],
 )
@@ -138,6 +174,15 @@ def test_change_of_the_balancers_is_one_loss(compare, deployed, tested, subject)
     ("deployed", "tested"),
     [
         ([], edit("maxconn 4000", "maxconn 401")),
+        ([], edit("connect 3s", "connect 200ms")),
+        ([], add_to_listener("rate-limit sessions 500")),
+        (admit("198.18.5.0/24"), admit("198.18.0.0/16", "198.19.0.7")),
+        (
+            admit("198.18.4.0/24", "198.18.5.0/24"),
+            add_to_listener("tcp-request connection accept if { src 198.18.4.0/23 }\n  tcp-request connection reject"),
+        ),
+        ([], edit("mode http", "mode http\n    tcp-request connection reject unless { src 127.0.0.1 }")),
+        (add_to_listener(TLS_BIND), add_to_listener(f"{TLS_BIND} ssl-min-ver TLSv1.2")),
         (add_to_listener("maxconn 500"), add_to_listener("maxconn 500") + edit("4000", "400")),
         (edit("    maxconn 4000\n", ""), []),
         (conf("connection_max = 100000"), conf("connection_max = 5000")),
@@ -178,7 +223,36 @@ def test_loss_on_one_host_names_it(compare):
 
 
 def test_moved_vip_is_one_loss(compare):
-    assert name(compare([], on_both(VIP, "198.18.5.101"))) == [f"the VIP {VIP}: gone"]
+    (loss,) = compare([], on_both(VIP, "198.18.5.101"))
+    assert loss.subject == f"the VIP {VIP}: gone"
+    assert loss.before.text.startswith(VIP)
+    assert loss.after.text.startswith("198.18.5.101")
+
+
+@pytest.mark.parametrize(
+    ("deployed", "tested", "subjects"),
+    [
+        ("LimitNOFILE=65536", "LimitNOFILE=1024:4096", ["open files of the process: 65536 -> 1024"]),
+        ("LimitNOFILE=1048576", "LimitNOFILE=65536", []),
+        ("MemoryMax=8G", "MemoryMax=8M", ["memory of the process: 8 GiB -> 8 MiB"]),
+        ("Restart=always", "MemoryMax=4G", []),
+    ],
+)
+def test_limits_of_the_brokers_unit_are_compared(compare, deployed, tested, subjects):
+    files = {name: text for name, text in FILES.items() if name != CONF}
+    files |= {f"{host}/etc/rabbitmq/{CONF}": FILES[CONF] for host in ("mq1", "mq2", "mq3")}
+    losses = compare(limit_unit(deployed), limit_unit(tested), files)
+    assert name(losses) == [subject + BROKERS for subject in subjects]
+
+
+@pytest.mark.parametrize(
+    ("remaining", "subjects"), [((), [f"plugin rabbitmq_shovel: disabled{BROKERS}"]), (("shovel_management",), [])]
+)
+def test_plugin_that_the_definitions_need_must_stay(compare, remaining, subjects):
+    ends = {"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"}
+    shovel = {"vhost": "/", "component": "shovel", "name": "copy", "value": ends}
+    export = [("export.json", "", json.dumps({"rabbit_version": "3.13.7", "queues": [], "parameters": [shovel]}))]
+    assert name(compare(export + plugins("shovel", "federation"), export + plugins(*remaining))) == subjects
 
 
 def test_moved_ports_for_management_and_statistics_are_only_listed(compare):
@@ -236,6 +310,8 @@ UNPUBLISHED = "AMQP at port 5672 of the Docker host: closed"
         ('"5672:5672"', "{target: 5672, published: 5672, host_ip: 0.0.0.0}", []),
         ('"5672:5672"', '"5671-5672:5671-5672/tcp"', []),
         ("15672:15672", "8080:15672", []),
+        ("    ports:", "    mem_limit: 128m\n    ports:", [f"memory of the process: unlimited -> 128 MiB{BROKERS}"]),
+        ("    ports:", "    mem_limit: 1.5g\n    ulimits: {nofile: {soft: 65536, hard: 65536}}\n    ports:", []),
     ],
 )
 def test_published_port_of_compose_is_compared(compare, old, new, subjects):
@@ -255,6 +331,7 @@ def test_port_that_the_owner_of_a_shared_network_publishes_is_compared(compare):
     files = {"compose.yaml": COMPOSE + proxy, HAPROXY: "listen amqp\n  bind :5672\n  server mq mq:5672 check\n"}
     (loss,) = compare([], [("compose.yaml", "5000:", "5001:")], files)
     assert (loss.subject, loss.before.position) == (UNPUBLISHED.replace("5672", "5000"), "compose.yaml:12")
+    assert loss.after.text == "ports: 5001:5672"
 
 
 SERVICE = """\

@@ -23,7 +23,7 @@ WORK = {
 
 
 def queue(name, kind="quorum", settings=None):
-    arguments = {f"x-{key}": value for key, value in (settings or {}).items()}
+    arguments = {f"x-{key}": value for key, value in (settings or {}).items() if value is not None}
     return {"vhost": "/", "name": name, "durable": True, "arguments": {"x-queue-type": kind, **arguments}}
 
 
@@ -175,6 +175,7 @@ HARMFUL = [
     ({"exchanges.later": {"internal": True}}, "to audit: exchange internal"),
     ({"exchanges.later": {"name": "soon"}, "bindings.later": {"source": "soon"}}, "to audit: exchange removed"),
     ({"exchanges.later": {"durable": False}}, "lifetime of exchange later"),
+    ({"exchanges.later": {"auto_delete": True}}, "auto_delete of exchange later"),
     ({"parameters.shovel": None}, "shovel copy in vhost /: removed"),
     ({"parameters.shovel": shovel(destination="archiv")}, "shovel copy in vhost /: other ends"),
     ({"parameters.upstream": None}, "federation upstream west in vhost /: tagged"),
@@ -192,6 +193,8 @@ HARMFUL = [
         {"parameters.x": parameter("operator_policy", "cap", policy("cap", "^audit", {"max-length": 9000}))},
         "max-length of queue audit in vhost /: none -> 9000, dropping",
     ),
+    (work(delivery_limit=1), "delivery-limit of queue work.mail, work.orders in vhost /: 20 -> 1"),
+    ({"queues.retry": retry_queue(ttl=None)}, "message-ttl of queue retry in vhost /: 30 s -> no limit"),
     ({"queues.retry": retry_queue(ttl=30)}, "30 s -> 0.03 s"),
     (
         {"queues.retry": retry_queue(key="mail.paid")},
@@ -257,6 +260,15 @@ def test_harmless_change_is_no_loss(losses, changes):
 )
 def test_harm_that_a_rule_reports_as_a_new_defect_is_not_reported_again(losses, changes):
     assert losses(changes) == []
+
+
+def test_any_lower_cap_is_a_loss_if_the_queue_drops_its_messages_there(tmp_path):
+    def build(length):
+        return apply({"policies.x": policy("cap", "^audit", {"max-length": length})})
+
+    (loss,) = list_losses(read(tmp_path / "old", build(9000)), read(tmp_path / "new", build(4500)))
+
+    assert loss.subject == "max-length of queue audit in vhost /: 9000 -> 4500, dropping"
 
 
 def test_lost_route_has_both_lines_and_a_key(losses):

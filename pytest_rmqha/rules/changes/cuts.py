@@ -5,11 +5,10 @@ from __future__ import annotations
 import math
 
 ORDER_OF_MAGNITUDE = 10
-GENEROUS_CONNECTIONS = 1000
 _ROUNDING = 1e-9
 
 
-def is_cut(old: float, new: float, *, generous: float) -> bool:
+def is_cut(old: float, new: float, *, generous: float = math.inf) -> bool:
     """Return whether a limit falls to a tenth. One that was infinite may become any value from ``generous`` up."""
     if math.isinf(old):
         return new < generous

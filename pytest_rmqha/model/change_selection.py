@@ -12,12 +12,12 @@ class Area(StrEnum):
     # A healthy stack shows all that these can break.
     MONITORING = auto()
     WEB_PORTS = auto()
-    CERTIFICATES = auto()
     ACCESS = auto()
     ROUTES = auto()
     TESTED_QUEUES = auto()
 
     # These need some of the faults.
+    CERTIFICATES = auto()
     QUEUES = auto()
     CLIENT_TIMEOUTS = auto()
     CAPACITY = auto()

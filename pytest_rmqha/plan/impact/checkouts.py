@@ -12,11 +12,20 @@ PINNING_FILES = (
     "*.lock",
     "requirements*.txt",
     "constraints*.txt",
+    "requirements/*.txt",
+    "Pipfile",
     "pyproject.toml",
     "pytest.ini",
+    "tox.ini",
+    "Makefile",
     "Jenkinsfile",
+    "azure-pipelines.yml",
+    "bitbucket-pipelines.yml",
+    ".circleci/config.yml",
     ".gitlab-ci.yml",
+    ".gitlab/**/*.yml",
     ".github/workflows/*",
+    ".github/actions/*/action.yml",
 )
 """Such a file can choose the version of this package, its images and its options, if ``_OUR_NAME`` is in it."""
 _OUR_NAME = b"rmqha"

@@ -23,6 +23,7 @@ from pytest_rmqha.formats.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.model.change_selection import Area
 from pytest_rmqha.plan.impact.keepalived import read_commands
 from pytest_rmqha.plan.impact.placing import Placement, list_changed_keys, mentions, place
+from pytest_rmqha.rules.changes.connections.proxy import Proxy, get_route
 from pytest_rmqha.rules.leads.settings import group_options
 
 
@@ -36,6 +37,7 @@ class Role(Enum):
     """keepalived or a proxy for AMQP may depend on it."""
     WEB = auto()
     OTHER_TCP = auto()
+    """It is in ``mode tcp``, or carries messages over WebSockets."""
     WEB_OF_BROKERS = auto()
     """Its servers are brokers, so the scenarios judge how soon it marks a failed one DOWN."""
     OTHER_TCP_OF_BROKERS = auto()
@@ -128,9 +130,11 @@ def _assign_roles(files: Configuration, balancer: str) -> dict[Section, Role]:
     watched |= {section for section in sections if _is_named_in(references, section)}
 
     unrelated_servers = files.servers_elsewhere(balancer)
+    messaging_names = _name_messaging_sections(Proxy(files, balancer))
     roles = {}
     for section in sections:
         servers = {name for server in section.servers for name in section.qualify_names(server)}
+        is_web = section.is_http and section.name not in messaging_names
         if section.kind not in PROXIES:
             roles[section] = Role.PROCESS
         elif section in amqp_sections:
@@ -138,10 +142,18 @@ def _assign_roles(files: Configuration, balancer: str) -> dict[Section, Role]:
         elif section in watched:
             roles[section] = Role.WATCHED
         elif servers - unrelated_servers:
-            roles[section] = Role.WEB_OF_BROKERS if section.is_http else Role.OTHER_TCP_OF_BROKERS
+            roles[section] = Role.WEB_OF_BROKERS if is_web else Role.OTHER_TCP_OF_BROKERS
         else:
-            roles[section] = Role.WEB if section.is_http else Role.OTHER_TCP
+            roles[section] = Role.WEB if is_web else Role.OTHER_TCP
     return roles
+
+
+def _name_messaging_sections(proxy: Proxy) -> set[str]:
+    """Return the sections that messages pass. Those of Web MQTT and Web STOMP speak HTTP, like a web page's."""
+    names = set()
+    for entrance in proxy.entrances:
+        names |= {section.name for section in proxy.list_sections(get_route(entrance))}
+    return names
 
 
 def _list_connected(chosen: set[Section], sections: Sequence[Section]) -> set[Section]:

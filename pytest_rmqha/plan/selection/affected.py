@@ -30,10 +30,11 @@ _VIP_FAULTS = {*_EACH_BALANCER, "V1", "V2", "V4", "V6", "G23"}
 SCENARIOS: Mapping[Area, Collection[str]] = {
     Area.MONITORING: (),
     Area.WEB_PORTS: (),
-    Area.CERTIFICATES: (),
     Area.ACCESS: (),
     Area.ROUTES: (),
     Area.TESTED_QUEUES: (),
+    # No other scenario shakes hands on each port with TLS.
+    Area.CERTIFICATES: _EACH_PORT,
     Area.QUEUES: _USER_QUEUES,
     # A proxy's timeout also ends the sessions of a frozen broker.
     Area.CLIENT_TIMEOUTS: {*_IDLE_CLIENTS, "V12"},
@@ -72,13 +73,17 @@ def rank_by_change(experiment: ExperimentGroup, areas: Collection[Area]) -> tupl
     return not is_first, not (is_first or _is_in(SCENARIOS, experiment, areas))
 
 
+def can_show(name: str, areas: Collection[Area]) -> bool:
+    """Return whether a shipped scenario can tell a change of these areas from the deployed files."""
+    return name not in _LISTED or any(area not in SCENARIOS or name in SCENARIOS[area] for area in areas)
+
+
 def list_unaffected(tests: Sequence[CollectedTest], areas: Collection[Area]) -> list[CollectedTest]:
     """Return the tests that cannot show the change. One that observes an affected experiment is free, and stays."""
-    if list_unplaced(areas):
-        return []
     unaffected: list[CollectedTest] = []
     for experiment in group_by_experiment(tests):
-        if all(map(_is_listed, experiment.tests)) and not _is_in(SCENARIOS, experiment, areas):
+        is_affected = any(can_show(name, areas) for name in experiment.ids)
+        if not is_affected and all(map(_is_shipped, experiment.tests)):
             unaffected += experiment.tests
     return unaffected
 
@@ -87,8 +92,7 @@ def _is_in(lists: Mapping[Area, Collection[str]], experiment: ExperimentGroup, a
     return any(name in lists.get(area, ()) for area in areas for name in experiment.ids)
 
 
-def _is_listed(test: CollectedTest) -> bool:
+def _is_shipped(test: CollectedTest) -> bool:
     """Return whether the lists know what the test does. A user's own test can have a shipped id."""
     code = getattr(test.function, "__code__", None)
-    is_shipped = code is not None and Path(code.co_filename).resolve().is_relative_to(suites_folder().resolve())
-    return is_shipped and _LISTED.issuperset(test.marks.ids)
+    return code is not None and Path(code.co_filename).resolve().is_relative_to(suites_folder().resolve())

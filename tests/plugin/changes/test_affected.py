@@ -93,6 +93,20 @@ def test_more_shards_than_experiments_pass_and_so_does_their_merge(session, pyte
     assert (merged.exit_code, merged.verdict) == (0, RunVerdict.INCOMPLETE)
 
 
+def test_merge_fails_for_a_new_failure_and_does_not_pass_without_its_shard(session, pytester):
+    for side, interval in (("old", 30), ("new", 20)):
+        write_files(pytester.path / side, {"conf.d/30-clients.conf": f"heartbeat = {interval}\n"})
+    scenarios = SCENARIOS.replace("test_idle(): holds()", "test_idle(): broken()")
+    for index in (1, 2):
+        session(scenarios, *OPTIONS, "--rmq-fail-on-new", f"--rmq-shard={index}/2")
+
+    passed, failed = sorted(read_manifests(pytester), key=lambda shard: assess(shard).exit_code)
+
+    assert failed.selection.left_out == ("V4",)
+    assert assess(merge([passed, failed], "merged")).exit_code == 1
+    assert assess(merge([passed], "merged")).exit_code == 3
+
+
 def test_merge_refuses_shards_with_different_selections(session, pytester):
     session(SCENARIOS, *OPTIONS, "--rmq-shard=1/2")
     write_files(pytester.path / "old", {"conf.d/20-log.conf": "heartbeat = 30\n"})

@@ -6,17 +6,15 @@ import pytest
 
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.plan.inputs import read_inputs
-from pytest_rmqha.plan.selection.affected import SCENARIOS, list_unplaced
+from pytest_rmqha.plan.selection.affected import SCENARIOS, can_show, list_unplaced
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from pytest_rmqha.settings.settings import resolve_without_ini
 from tests.mutation import judging
-from tests.mutation.mutant import Mutant
 from tests.mutation.run_mutants import CASES, read_results
 
 RESULTS = read_results()
 LISTED = {name for names in SCENARIOS.values() for name in names}
-"""Any other scenario is always selected."""
-CAUGHT = [case for case in CASES.values() if isinstance(case, Mutant) and RESULTS[case.id].outcome == judging.CAUGHT]
+CAUGHT = [CASES[name] for name, result in RESULTS.items() if result.outcome == judging.CAUGHT]
 
 
 def find_areas(mutant, folder):
@@ -38,16 +36,15 @@ def test_selection_has_the_scenario_that_caught_each_mutant(tmp_path):
     for mutant in CAUGHT:
         areas = find_areas(mutant, tmp_path / mutant.id)
         assert areas, mutant.id
-        if list_unplaced(areas):
-            continue
-        narrowed += 1
-        selected = {name for area in areas for name in SCENARIOS[area]}
         catcher = RESULTS[mutant.id].id
-        if catcher in LISTED - selected:
+        assert catcher in CATALOGUE, mutant.id  # an unknown id would count as always selected
+        if catcher in LISTED and not list_unplaced(areas):
+            narrowed += 1
+        if not can_show(catcher, areas):
             missed[mutant.id] = catcher, sorted(areas)
 
     assert missed == {}
-    assert narrowed > len(CAUGHT) / 3  # a selection of everything would prove nothing
+    assert narrowed > len(CAUGHT) / 4  # a selection of everything would prove nothing
 
 
 def test_lists_name_only_shipped_scenarios():

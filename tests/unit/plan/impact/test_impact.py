@@ -136,6 +136,18 @@ def test_health_check_of_another_port_of_the_brokers_needs_their_faults(old, new
     assert find_impact().areas == {Area.BROKER_FAILOVER}
 
 
+@pytest.mark.parametrize(("port", "areas"), [(15674, {Area.PORTS}), (15672, {Area.WEB_PORTS})])
+def test_web_port_that_carries_messages_is_a_messaging_port(old, new, find_impact, port, areas):
+    sections = (
+        f"frontend ws\n mode http\n bind :81\n default_backend b\nbackend b\n mode http\n server a mq1:{port}\n"
+    )
+    for checkout in (old, new):
+        checkout.replace("enabled_plugins", "[", "[rabbitmq_web_stomp,")
+        checkout.append("haproxy.cfg", sections)
+    new.replace("haproxy.cfg", "bind :81", "bind :81\n http-request deny")
+    assert find_impact().areas == areas
+
+
 def test_change_of_one_balancer_needs_its_turn_as_the_holder(new, find_impact):
     shutil.copy(new.config / "haproxy.cfg", new.config / "edge2")
     new.replace("edge2/haproxy.cfg", "maxconn 8000", "maxconn 9000")
@@ -183,6 +195,15 @@ def test_agreement_and_pin_are_compared_with_the_deployed_checkout(old, new, fin
     impact = find_impact(agreement=new.root / "agreement.yaml")
 
     assert (sorted(impact.areas), impact.not_compared) == (areas, ())
+
+
+@pytest.mark.parametrize("name", ["azure-pipelines.yml", "Makefile", ".gitlab/ci/rabbitmq.yml"])
+def test_other_pipeline_pins_the_version_too(old, new, find_impact, name):
+    for checkout, version in ((old, 1), (new, 2)):
+        file = checkout.root / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(f"pip install pytest-rmqha=={version}\n")
+    assert find_impact().areas == {Area.HARNESS}
 
 
 def test_agreement_in_the_repository_is_unknown_without_a_deployed_checkout(tmp_path, old, new, find_impact):

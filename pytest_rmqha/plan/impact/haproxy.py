@@ -219,7 +219,9 @@ def _read_settings(roles: Mapping[Section, Role], former_names: Mapping[str, str
         for key, arguments in lines:
             settings.setdefault(_Setting(role, name, key), []).append(_normalise(key, arguments))
 
-    all_lines = [tuple(line.words) for section in sections for line in section.lines if line.words]
+    all_lines: Values = []
+    for section in sections:
+        all_lines += [tuple(line.words) for line in section.lines if line.words]
     if any(words[0].startswith(".") for words in all_lines):  # under ".if", a line may be void
         settings[_Setting(Role.PROCESS, "", "conditional lines")] = all_lines
     return settings

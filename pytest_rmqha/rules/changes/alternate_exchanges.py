@@ -24,7 +24,10 @@ class Alternate:
 
 def find_alternates(definitions: Definitions) -> Iterator[Alternate]:
     for vhost, router in resolve_routers(definitions).items():
-        targets = {name: target for name in router.exchanges if (target := router.get_alternate(name))}
+        targets = {}
+        for name in router.exchanges:
+            if target := router.get_alternate(name):
+                targets[name] = target
         policies = match_exchange_policies(definitions, [(vhost, name) for name in targets])
         for name, target in targets.items():
             if target != name:

@@ -219,7 +219,8 @@ def _read_threshold(key: str, broker: _Broker, memory: float, default: _Value) -
 
 def _describe_share(share: float, broker: _Broker, memory: float) -> _Value:
     whole = format_bytes(broker.stated_memory) if broker.stated_memory else "its memory"
-    return _Value(share * (broker.stated_memory or memory), f"{format_number(share * 100)}% of {whole}")
+    available = broker.stated_memory or memory
+    return _Value(share * available, f"{format_number(share * 100)}% of {whole}")
 
 
 def _describe(key: str, verb: str, old: _Value, new: _Value, example: str) -> Loss:

@@ -46,9 +46,11 @@ class Proxy:
         frontend = self.find_frontend(route)
         if frontend is None:
             return []
-        lines = {server.line for server in route.servers}
-        paths = iter_paths(frontend, self.sections)
-        return [path for path in paths if not lines or any(server.line in lines for server in path[-1].servers)]
+        paths = list(iter_paths(frontend, self.sections))
+        if not route.servers:
+            return paths
+        backends = {self._sections_by_line[server.line] for server in route.servers}
+        return [path for path in paths if path[-1] in backends]
 
     def list_sections(self, route: PortRoute) -> list[Section]:
         """Return each section on those ways once."""

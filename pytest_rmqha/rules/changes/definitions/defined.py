@@ -35,7 +35,11 @@ class Defined:
 
     def index(self, section: str, *keys: str) -> dict[tuple[str, ...], DefinedEntry]:
         """Return the entries of a section by the values of these keys. As in an import, the last one counts."""
-        return {tuple(str(each.entry.get(key)) for key in keys): each for each in self.list_entries(section)}
+        entries = {}
+        for defined in self.list_entries(section):
+            values = tuple(str(defined.entry.get(key)) for key in keys)
+            entries[values] = defined
+        return entries
 
     def index_parameters(self, component: str) -> dict[tuple[str, ...], DefinedEntry]:
         parameters = self.index("parameters", "component", "vhost", "name")

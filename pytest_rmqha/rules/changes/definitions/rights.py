@@ -73,8 +73,11 @@ def _compare_patterns(right: str, before: DefinedEntry, after: DefinedEntry, acc
             after=cite(after, right),
         )
     elif lost := allowed - still_allowed:
-        by_routes = sorted(sorted(lost), key=lambda name: -access.count_routes(vhost, name))
-        ordered = sorted(by_routes, key=lambda name: not _is_usual(right, name, remaining))
+
+        def rank_as_example(name: str) -> tuple[bool, int, str]:
+            return not _is_usual(right, name, remaining), -access.count_routes(vhost, name), name
+
+        ordered = sorted(lost, key=rank_as_example)
         listed = format_list([quote_name(name) for name in ordered])
         yield Loss(
             subject=f"{subject}: {name_all(lost)}",

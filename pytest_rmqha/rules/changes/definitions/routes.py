@@ -237,10 +237,12 @@ class _Wording:
         before = self._old.exchanges.get((step.vhost, step.source))
         after = self._new.exchanges.get((step.vhost, step.source))
         change = "internal" if after else "removed"
+        state = "now internal" if after else "removed"
+        error = "ACCESS_REFUSED" if after else "NOT_FOUND"
         return Loss(
             subject=f"routes from {source} to {name_all(cut.queues)}: exchange {change}",
-            text=f"{source} is {'now ' if after else ''}{change}, so its publishers no longer reach {queues}",
-            example=f"{_describe_message(cut.example)} fails with {'ACCESS_REFUSED' if after else 'NOT_FOUND'}",
+            text=f"{source} is {state}, so its publishers no longer reach {queues}",
+            example=f"{_describe_message(cut.example)} fails with {error}",
             before=cite(before, "name") if before else None,
             after=cite(after, "internal") if after else None,
         )

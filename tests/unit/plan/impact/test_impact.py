@@ -138,9 +138,7 @@ def test_health_check_of_another_port_of_the_brokers_needs_their_faults(old, new
 
 @pytest.mark.parametrize(("port", "areas"), [(15674, {Area.PORTS}), (15672, {Area.WEB_PORTS})])
 def test_web_port_that_carries_messages_is_a_messaging_port(old, new, find_impact, port, areas):
-    sections = (
-        f"frontend ws\n mode http\n bind :81\n default_backend b\nbackend b\n mode http\n server a mq1:{port}\n"
-    )
+    sections = f"frontend ws\n mode http\n bind :81\n default_backend b\nbackend b\n mode http\n server a mq1:{port}\n"
     for checkout in (old, new):
         checkout.replace("enabled_plugins", "[", "[rabbitmq_web_stomp,")
         checkout.append("haproxy.cfg", sections)

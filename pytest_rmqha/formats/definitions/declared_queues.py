@@ -190,7 +190,8 @@ def _merge(definition: Entry, operator_definition: Entry) -> Entry:
     merged = dict(definition)
     for key, value in operator_definition.items():
         if isinstance(value, int) and isinstance(merged.get(key), int):
-            choose = max if key == "ha-params" else min
+            has_unlimited = min(value, merged[key]) < 0  # a negative delivery-limit yields (rabbit_policies.erl)
+            choose = max if key == "ha-params" or has_unlimited else min
             merged[key] = choose(value, merged[key])
         else:
             merged[key] = value

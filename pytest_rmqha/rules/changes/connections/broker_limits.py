@@ -191,7 +191,7 @@ def _compare_watermarks(before: _Broker, after: _Broker) -> Iterator[Loss]:
     new = _read_threshold(WATERMARK, after, memory, _describe_share(after.default_watermark, after, memory))
     if old and new and is_cut(old.amount, new.amount, generous=0):
         loss = _describe(WATERMARK, "falls", old, new, f"all publishers are blocked once a broker uses {new.text}")
-        if old.setting is None and new.setting is None:  # so the memory itself has changed
+        if before.stated_memory != after.stated_memory:
             loss = replace(loss, before=before.quote_memory(), after=after.quote_memory())
         yield loss
 

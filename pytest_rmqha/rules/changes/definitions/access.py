@@ -53,7 +53,7 @@ class Access:
         queues = _select_usable(permission, before.queues)
         exchanges = _select_usable(permission, before.exchanges)
         if self.is_removed(vhost):
-            return self._find_moved(queues | exchanges)
+            return self.find_moved(queues | exchanges)
         if not queues and not exchanges:
             return f"vhost {vhost}"  # its client declares what it needs
 
@@ -65,7 +65,7 @@ class Access:
                 return describe("exchange", vhost, exchange)
         return ""
 
-    def _find_moved(self, names: AbstractSet[str]) -> str:
+    def find_moved(self, names: AbstractSet[str]) -> str:
         """Return one of the objects that is now in a new vhost, as it is after a renaming."""
         for vhost in sorted(self._new.vhosts - self._old.vhosts):
             if moved := names & self.after[vhost].names:

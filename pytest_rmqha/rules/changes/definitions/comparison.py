@@ -11,7 +11,7 @@ from pytest_rmqha.rules.changes.definitions.limits import compare_limits
 from pytest_rmqha.rules.changes.definitions.links import compare_links
 from pytest_rmqha.rules.changes.definitions.logins import compare_logins
 from pytest_rmqha.rules.changes.definitions.protections import compare_protections
-from pytest_rmqha.rules.changes.definitions.rights import compare_rights
+from pytest_rmqha.rules.changes.definitions.rights import compare_rights, find_renamed_vhosts
 from pytest_rmqha.rules.changes.definitions.routes import compare_routes
 from pytest_rmqha.rules.changes.definitions.topic_rights import compare_topic_rights
 from pytest_rmqha.rules.changes.revision import Revision, quote_line
@@ -27,8 +27,12 @@ def compare_definitions(deployed: Revision, tested: Revision) -> Iterator[Loss]:
     yield from compare_logins(old, new)
     is_equal = _list_digests(old) == _list_digests(new)
     if not is_equal:
-        for compare in (compare_rights, compare_topic_rights, compare_routes, compare_links, compare_limits):
-            yield from compare(old, new)
+        yield from find_renamed_vhosts(old, new)
+        yield from compare_rights(old, new)
+        yield from compare_topic_rights(old, new)
+        yield from compare_routes(old, new)
+        yield from compare_links(old, new)
+        yield from compare_limits(old, new)
     if not is_equal or old.revision.queues.defaults != new.revision.queues.defaults:
         yield from compare_protections(old, new)
 

@@ -16,6 +16,8 @@ from pytest_rmqha.rules.engine.entries import DefinedEntry
 
 GENEROUS_LIMITS = {"vhost": 1000, "user": 100}
 """A limit where there was none is a loss below these, since the files do not show how much clients use."""
+GENEROUS_QUEUES = 100
+"""The same for the queues of a vhost, if the definitions show how many it has."""
 _COUNTED = {"max-connections": "connection", "max-channels": "channel", "max-queues": "queue"}
 
 
@@ -40,8 +42,9 @@ def compare_limits(old: Defined, new: Defined) -> Iterator[Loss]:
         old_amount = before.value if before else math.inf
         if name not in owners[kind] or old_amount <= after.value:
             continue
-        is_exceeded = key == "max-queues" and after.value < queue_counts[name]
-        if is_exceeded or is_cut(old_amount, after.value, generous=GENEROUS_LIMITS[kind]):
+        declared = queue_counts[name] if key == "max-queues" else 0
+        generous = GENEROUS_QUEUES if declared else GENEROUS_LIMITS[kind]
+        if after.value < declared or is_cut(old_amount, after.value, generous=generous):
             owner = f"{kind} {quote_name(name)}"
             old_value = before.value if before else "unlimited"
             yield Loss(

@@ -52,6 +52,21 @@ def compare_rights(old: Defined, new: Defined) -> Iterator[Loss]:
         )
 
 
+def find_renamed_vhosts(old: Defined, new: Defined) -> Iterator[Loss]:
+    """Yield those on which the definitions give no permission. Their users come from elsewhere."""
+    access = Access(old, new)
+    with_permission = {vhost for _user, vhost in old.index("permissions", "user", "vhost")}
+    for vhost in sorted(old.vhosts - new.vhosts - with_permission):
+        if moved := access.find_moved(access.before[vhost].names):
+            entry = old.index("vhosts", "name").get((vhost,))
+            yield Loss(
+                subject=f"vhost {quote_name(vhost)}: removed",
+                text=f"clients can no longer connect to vhost {quote_name(vhost)}, although {moved} stays",
+                example="their next connection is refused with NOT_ALLOWED",
+                before=cite(entry, "name") if entry else None,
+            )
+
+
 def _compare_patterns(right: str, before: DefinedEntry, after: DefinedEntry, access: Access) -> Iterator[Loss]:
     old_pattern = get_pattern(before.entry, right)
     new_pattern = get_pattern(after.entry, right)

@@ -99,10 +99,12 @@ def list_weakenings(old: RunningQueue, new: RunningQueue, *, is_delay_queue: boo
     yield from _compare_delivery_limits(old, new)
     yield from _compare_consumer_timeouts(old, new)
     yield from _compare_replicas(old, new)
+    yield from _compare_types(old, new)
 
 
 def _compare_lengths(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening]:
     fate = "dead-letters" if new.dead_letters else "drops"
+    manner = "dead-lettering" if new.dead_letters else "dropping"
     was_bounded = any(math.isfinite(old.get_length_limit(key)) for key in LENGTH_LIMITS)
     is_bounded = any(math.isfinite(new.get_length_limit(key)) for key in LENGTH_LIMITS)
     if was_bounded and is_bounded and old.rejects and not new.rejects:
@@ -123,7 +125,7 @@ def _compare_lengths(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening
             yield Weakening(
                 key=key,
                 before=_format_limit(before),
-                after=_format_limit(after) + ("" if new.rejects else ", dropping"),
+                after=str(after) if new.rejects else f"{after}, {manner}",
                 effect=f"{action} at a {key} of {after}, in place of {_format_limit(before)}",
                 example="that happens when its consumers fall so far behind",
                 rules=(DROPS_MESSAGES,),
@@ -257,6 +259,21 @@ def _compare_replicas(old: RunningQueue, new: RunningQueue) -> Iterator[Weakenin
             example="its messages are out of reach while one broker is down",
             rules=("definitions.classic-queue", "definitions.unmirrored-queue", "definitions.small-quorum"),
         )
+
+
+def _compare_types(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening]:
+    """Yield a change to or from a stream, which its consumers read in another way than a queue."""
+    before = old.queue.type
+    after = new.queue.type
+    if before == after or "stream" not in (before, after):
+        return
+    if after == "stream":
+        effect = "becomes a stream"
+        example = "a consumer that names no offset misses the messages that were published while it was away"
+    else:
+        effect = "is no longer a stream"
+        example = "a message that one consumer has acknowledged is gone for all others"
+    yield Weakening(key="queue-type", before=before, after=after, effect=effect, example=example)
 
 
 def _get_lowest(queue: Queue, key: str) -> float:

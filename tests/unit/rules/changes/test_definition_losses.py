@@ -200,6 +200,11 @@ HARMFUL = [
         {"queues.retry": retry_queue(key="mail.paid")},
         "queue retry in vhost /: work.orders -> work.mail",
     ),
+    (
+        {"parameters.x": parameter("operator_policy", "cap", policy("cap", "^dead", {"delivery-limit": 3}))},
+        "delivery-limit of queue dead in vhost /: none -> 3",
+    ),
+    ({"queues.audit": queue("audit", "stream")}, "queue-type of queue audit in vhost /: classic -> stream"),
     ({"queues.audit": {"auto_delete": True}}, "auto_delete of queue audit"),
     ({"queues.log": queue("log", "stream", {"max-age": "7m"})}, "604800 s -> 420 s"),
 ]
@@ -220,6 +225,7 @@ HARMLESS = {
     "hash is written in clear": {"users.shop": {"password": SECRET}},
     "higher tag": {"users.watch": {"tags": "administrator"}},
     "limit halved": {"users.watch": {"limits": {"max-channels": 250}}},
+    "room for queues": {"parameters.x": parameter("vhost-limits", "limits", {"max-queues": 200})},
     "pattern rewritten": {"permissions.shop": {"read": r"^work\.|^tmp\."}},
     "pattern names all queues": {"permissions.shop": {"read": r"^work\.(orders|mail)$|^tmp\."}},
     "topic permission allows all keys": topic_permission(write="^(order|mail|log|rmqha)"),
@@ -300,6 +306,15 @@ def test_vhost_may_be_retired_but_not_renamed(tmp_path):
     assert list_losses(old, read(tmp_path / "retired", build("a"))) == []
     (loss,) = list_losses(old, read(tmp_path / "renamed", build("a", "c")))
     assert loss.subject == "permission of user shop on vhost b: removed"
+
+
+def test_renamed_vhost_is_a_loss_if_its_users_come_from_elsewhere(tmp_path):
+    def build(vhost):
+        return {"vhosts": [{"name": vhost}], "queues": [queue("jobs") | {"vhost": vhost}]}
+
+    (loss,) = list_losses(read(tmp_path / "old", build("a")), read(tmp_path / "new", build("b")))
+
+    assert loss.text == "Clients can no longer connect to vhost a, although jobs, now in vhost b, stays"
 
 
 def test_policy_is_compared_for_queues_that_clients_declare(tmp_path):

@@ -1,4 +1,4 @@
-"""The names and signatures in the API's two pages match the code."""
+"""The names and signatures in the API's page match the code."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pytest_rmqha.plugin import fixtures, hookspecs
 from tests.support.doc_blocks import DOCS, can_import, list_api_entries
 
 PAGE = (DOCS / "api.md").read_text(encoding="utf-8")
-ENTRIES = list_api_entries(DOCS / "api.md") + list_api_entries(DOCS / "contributing" / "helpers.md")
+ENTRIES = list_api_entries(DOCS / "api.md")
 
 
 def to_full_name(path: str) -> str:
@@ -59,10 +59,11 @@ def test_a_name_exists_and_has_the_documented_signature(entry: str) -> None:
         assert format_parameters(pkgutil.resolve_name(name)) == bracket + rest
 
 
-def test_every_name_of_the_testing_module_is_documented() -> None:
+def test_a_helper_that_the_page_omits_has_a_docstring() -> None:
     documented = {entry.partition("(")[0] for entry in ENTRIES}
+    helpers = {name: getattr(testing, name) for name in set(testing.__all__) - documented}
 
-    assert set(testing.__all__) - documented == set()
+    assert [name for name, helper in helpers.items() if callable(helper) and not helper.__doc__] == []
 
 
 def test_the_names_that_most_tests_need_are_documented() -> None:

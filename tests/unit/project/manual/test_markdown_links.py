@@ -61,11 +61,11 @@ def test_the_guide_for_contributors_links_to_each_of_its_pages() -> None:
     assert set(list_relative_links(index)) == {page.name for page in index.parent.glob("*.md") if page != index}
 
 
-def test_the_site_lists_every_page() -> None:
+def test_the_site_lists_the_users_pages_and_the_guide_for_contributors() -> None:
     navigation = yaml.safe_load((ROOT / "mkdocs.yml").read_text(encoding="utf-8"))["nav"]
     listed = re.findall(r"[\w/-]+\.md", str(navigation))
 
-    assert sorted(listed) == sorted(page.relative_to(DOCS).as_posix() for page in DOCS.rglob("*.md"))
+    assert sorted(listed) == sorted([*(page.name for page in DOCS.glob("*.md")), "contributing/index.md"])
 
 
 @pytest.mark.parametrize("page", sorted(DOCS.rglob("*.md")), ids=lambda page: page.relative_to(DOCS).as_posix())

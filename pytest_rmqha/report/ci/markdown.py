@@ -24,6 +24,7 @@ from pytest_rmqha.report.wording.selection import describe_selection
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
 from pytest_rmqha.results.model import ACCEPTED, FAILED, UNDECIDED, FileChange
+from pytest_rmqha.results.runs.saved_config import IMPORTED
 from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.results.verdict.exit_code import SAFE, UNSAFE
 from pytest_rmqha.rollout.runbook import RunbookStep
@@ -288,7 +289,10 @@ def _format_causes(words: Words, causes: Sequence[CauseText]) -> Iterator[str]:
 
 def _format_change(doc: Document, change: FileChange) -> str:
     """Return a collapsed diff of a file that differs from the deployed configuration."""
-    summary = _escape(doc.words("file_of", file=change.name, members=" ".join(change.members)))
+    title = change.name
+    if change.members != (IMPORTED,):  # imported definitions belong to no member
+        title = doc.words("file_of", file=change.name, members=" ".join(change.members))
+    summary = _escape(title)
     if change.lines:
         content = f"{_format_diff(change.lines)}\n\n{_escape(change.note)}"
     else:

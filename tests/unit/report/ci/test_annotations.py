@@ -122,6 +122,13 @@ def test_summary_shows_the_result_the_causes_and_the_change(tmp_path: Path, caps
     assert "S3cret" not in out
 
 
+def test_summary_names_imported_definitions_without_a_host(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    change = {"name": "export.json", "members": ["imported"], "what": "changed", "lines": ["+{}"], "note": ""}
+    manifest = old_manifest("one", measured(), config_changes=[change])
+
+    assert "<summary>export.json</summary>" in run_report(capsys, "summary", write_run(tmp_path, manifest))
+
+
 def test_the_summary_of_a_passing_run_is_short(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     out = run_report(capsys, "summary", write_run(tmp_path, old_manifest("one")), "--lang=zh")
     assert out.startswith("## ✓ RabbitMQ: 安全（SAFE）\n\nSAFE: every promise passed.")

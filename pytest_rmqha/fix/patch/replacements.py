@@ -35,7 +35,10 @@ def draft_replacements(files: Configuration, series: Series, findings: Sequence[
     """Return a replacement for each place in which at least two causes are repaired."""
     if select_errors(findings):  # a file that its program refuses may be misread
         return []
-    rules = _select_rules(findings)
+    stated = {finding.rule for finding in findings}
+    # A block would repeat the broken line, and undo its repair.
+    broken_programs = {rule.program for rule in ALL_RULES if rule.id in stated and rule.hides_settings}
+    rules = [rule for rule in _select_rules(findings) if rule.program not in broken_programs]
     causes_by_program = Counter(program for program, _cause in {(rule.program, rule.cause) for rule in rules})
     rules = [rule for rule in rules if causes_by_program[rule.program] > 1]
 

@@ -89,6 +89,15 @@ def management_ports(members: Iterable[Sequence[ConfigFile]]) -> tuple[int, ...]
     return tuple(sorted(ports))
 
 
+def list_local_management_ports(settings: BrokerSettings) -> set[int]:
+    """Return the ports of the management listeners that accept connections only from the broker's own host."""
+    ports = set()
+    for kind in ("listener", "tcp", "ssl"):
+        if (settings.get_value(f"management.{kind}.ip") or "").startswith(LOOPBACK):
+            ports.add(_read_management_port(settings, kind))
+    return ports
+
+
 def tls_ports(members: Iterable[Sequence[ConfigFile]]) -> frozenset[int]:
     """Return the AMQP and management ports that have TLS, given the files of each member."""
     listeners = []
@@ -157,9 +166,10 @@ def _find_management_listeners(settings: BrokerSettings) -> list[ServiceEndpoint
         kinds = ["tcp", "ssl"]
 
     uses_tls = {"listener": settings.get_value("management.listener.ssl") == "true", "tcp": False, "ssl": True}
-    listeners = []
-    for kind in kinds:
-        stated_port = settings.get_value(f"management.{kind}.port") or ""
-        port = int(stated_port) if stated_port.isdecimal() else MANAGEMENT.port
-        listeners.append(ServiceEndpoint(port, uses_tls[kind], prefix))
+    listeners = [ServiceEndpoint(_read_management_port(settings, kind), uses_tls[kind], prefix) for kind in kinds]
     return sorted(listeners, key=lambda listener: listener.tls)
+
+
+def _read_management_port(settings: BrokerSettings, kind: str) -> int:
+    stated_port = settings.get_value(f"management.{kind}.port") or ""
+    return int(stated_port) if stated_port.isdecimal() else MANAGEMENT.port

@@ -37,7 +37,13 @@ from pytest_rmqha.formats.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.formats.keepalived.vrrp import Vrrp, VrrpInstance, normalise_address, read_vrrp
 from pytest_rmqha.formats.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSettings, read_settings
-from pytest_rmqha.formats.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports, tls_ports
+from pytest_rmqha.formats.rabbitmq.listeners import (
+    amqp_ports,
+    list_local_management_ports,
+    management_ports,
+    plugin_ports,
+    tls_ports,
+)
 from pytest_rmqha.formats.rabbitmq.plugin_listeners import list_messaging_ports
 from pytest_rmqha.model.balancer_system import BalancerSystem
 from pytest_rmqha.model.objectives import HEARTBEAT
@@ -143,6 +149,11 @@ class StackContext:
     def management_ports(self) -> tuple[int, ...]:
         """The ports on which the brokers serve the management API."""
         return management_ports(self.members)
+
+    @cached_property
+    def local_management_ports(self) -> set[int]:
+        """Those of them on which a broker listens only at a loopback address."""
+        return {port for broker in self.brokers for port in list_local_management_ports(broker)}
 
     @cached_property
     def tls_ports(self) -> frozenset[int]:

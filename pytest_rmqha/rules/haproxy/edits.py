@@ -299,7 +299,7 @@ def _require_plain_port(section: Section, context: Context) -> str:
 
 def _draft_writing_check(match: Match, files: Configuration, login: str = _LOGIN_FROM_VARIABLE) -> Iterator[Change]:
     config = _get_config(match.context)
-    management = _require_plain_management(files)
+    management = _require_plain_management(match, files)
     backends = _list_backends_without(WRITING_CHECK, match.context)
     if backends != _list_amqp_backends(match.context):
         raise NotEditable("another section already has a check that writes; copy that one")
@@ -335,6 +335,8 @@ def check_by_writing(match: Match, files: Configuration) -> Iterator[Change]:
     A check that outlasted an election with the default settings would notice a frozen broker too late.
     """
     check = list(_draft_writing_check(match, files, _draft_login(WRITING_USER)))
+    if check:
+        _refuse_existing_user(WRITING_USER, match, files)
     password = draft_password(WRITING_USER)
     for file in _find_files_for_user(files):
         yield from append_entries(file, "users", [{"name": WRITING_USER, "password": password, "tags": "policymaker"}])
@@ -358,19 +360,17 @@ def check_membership(match: Match, files: Configuration) -> Iterator[Change]:
     section, _heading = _find_line(match)
     if all(server.value_of("track") for server in section.servers):  # the backend that they track gets the check
         return
-    management = _require_plain_management(files)
-    is_declared = MEMBER_USER in list_declared_users(match.context.stack)
-    password = draft_password(MEMBER_USER)
-    is_drafted = find_login(files.balancers.values(), MEMBER_USER) == CheckLogin(MEMBER_USER, password)
-    if is_declared and not is_drafted:
-        raise NotEditable(f"your files already create the user {MEMBER_USER}")
+    management = _require_plain_management(match, files)
+    _refuse_existing_user(MEMBER_USER, match, files)
     if any(server.find_last("check", "no-check") != "check" for server in section.servers):
         raise NotEditable(f"a server of {section.name} has no health check of its own")
     if any(_checks_elsewhere(server, section) for server in section.servers):
         raise NotEditable(f"the check of {section.name} goes to another address or port, which it would replace")
 
     export = find_export_of_users(match.context.stack)
+    is_declared = MEMBER_USER in list_declared_users(match.context.stack)
     if export and not is_declared:  # without the user, it would prove that the check fails
+        password = draft_password(MEMBER_USER)
         yield from append_entries(export, "users", [{"name": MEMBER_USER, "password": password, "tags": MEMBER_TAG}])
 
     request = rf"GET {management.prefix}/api/whoami HTTP/1.0\r\n{_draft_login(MEMBER_USER)}\r\n\r\n"
@@ -382,14 +382,23 @@ def check_membership(match: Match, files: Configuration) -> Iterator[Change]:
     yield insert_before(config, section.servers[0].line, lines)
 
 
+def _refuse_existing_user(user: str, match: Match, files: Configuration) -> None:
+    """Raise NotEditable if the user is not the draft's own, because the draft would replace its password."""
+    is_drafted = find_login(files.balancers.values(), user) == CheckLogin(user, draft_password(user))
+    if user in list_declared_users(match.context.stack) and not is_drafted:
+        raise NotEditable(f"your files already create the user {user}")
+
+
 def _checks_elsewhere(server: BackendServer, section: Section) -> bool:
     has_other_port = server.value_of("port") not in ("", server.address.rpartition(":")[2])
     return bool(server.value_of("addr")) or (has_other_port and not section.find_last("tcp-check", "connect"))
 
 
-def _require_plain_management(files: Configuration) -> ServiceEndpoint:
+def _require_plain_management(match: Match, files: Configuration) -> ServiceEndpoint:
     if files.services.management.tls:
         raise NotEditable("it needs the management API without TLS")
+    if files.services.management.port in match.context.stack.local_management_ports:
+        raise NotEditable("it needs the management API, which listens only on a loopback address")
     return files.services.management
 
 

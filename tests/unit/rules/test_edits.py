@@ -479,6 +479,16 @@ def test_writing_check_gets_its_user_and_its_timing_where_the_files_have_neither
     assert haproxy.count("timeout check 2s") == 1
 
 
+def test_writing_check_does_not_replace_the_password_of_an_existing_user(tmp_path):
+    folder = copy_example(TYPICAL_PAIR, tmp_path)
+    definitions = json.loads((folder / "definitions.json").read_text())
+    definitions["users"] = [{"name": "balancer-check", "password": "example-only", "tags": "policymaker"}]
+    (folder / "definitions.json").write_text(json.dumps(definitions))
+
+    with pytest.raises(NotEditable, match="already create the user balancer-check"):
+        apply_rules(open_workspace(tmp_path / "copy", folder), "haproxy.read-only-check", series="4.3")
+
+
 def list_matching_rules(workspace):
     matches = match_configuration(ALL_RULES, workspace.files, Series("4.3"))
     return {match.rule.id for match in matches}

@@ -78,6 +78,16 @@ def test_writing_check_has_the_values_and_the_login_of_the_manual(tmp_path):
 
 
 @pytest.mark.slow
+def test_block_does_not_ask_a_management_api_that_listens_on_loopback(tmp_path):
+    local_api = ("rabbitmq.conf", "", "management.tcp.ip = 127.0.0.1\n")
+
+    (replacement,) = draft(write_pair(tmp_path, [*WEAK_BACKEND, *KHEPRI, local_api]))
+
+    assert set(replacement.rules) == set(BACKEND_RULES)
+    assert "15672" not in join_lines(replacement)
+
+
+@pytest.mark.slow
 def test_secret_divides_a_block_and_stays_in_the_file(tmp_path):
     folder = write_pair(tmp_path, WEAK_INSTANCE)
 
@@ -111,6 +121,7 @@ def test_comment_is_not_shown(tmp_path):
         pytest.param(WEAK_BACKEND[:1], id="one finding"),
         pytest.param([*WEAK_BACKEND[:1], *on_both("    garp_master_refresh 5\n", "")], id="two places"),
         pytest.param([*WEAK_BACKEND, (HAPROXY, "    bind :5672\n", "    bind :5672\n.if 1\n.endif\n")], id="no edit"),
+        pytest.param([*WEAK_BACKEND, (HAPROXY, "listen amqp", "Listen amqp")], id="misspelt heading"),
     ],
 )
 def test_other_findings_get_no_block(changes, tmp_path):

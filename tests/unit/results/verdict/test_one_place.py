@@ -37,7 +37,7 @@ def test_causes_of_one_backend_are_one_with_its_block(manifest):
 
     assert {part.rule for part in list_parts(cause)} >= set(RULES)
     assert {RULES_BY_ID[rule].title for rule in RULES} <= {line.why for line in text.lines}
-    assert RULES_BY_ID[WRITING_CHECK].fix in text.fix
+    assert text.fix.index(RULES_BY_ID[WRITING_CHECK].fix) < text.fix.index("Paste the lines")
     assert format_cause(1, text, width=70)[-2:] == ["      listen mq", f"      {LONG_LINE}"]
 
 

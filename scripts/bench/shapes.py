@@ -159,6 +159,33 @@ def vrrp_instances(count: int) -> Texts:
     return texts
 
 
+@shape(small=20)
+def tracked_checks(count: int) -> Texts:
+    texts = _make_stack()
+    checks = "".join(CHECK.replace("haproxy", f"service{number}") for number in range(count))
+    names = "".join(f"    service{number}\n" for number in range(count))
+    for name in BALANCERS:
+        path = f"{name}/keepalived.conf"
+        texts[path] = checks + texts[path].replace("track_script {\n", f"track_script {{\n{names}")
+    return texts
+
+
+@shape(small=50)
+def variables(count: int) -> Texts:
+    """Return a stack whose servers have their addresses in variables. Every other one is not set."""
+    lines = [f'  server web{number} "${{WEB{number}}}:8080" check\n' for number in range(count)]
+    assignments = "".join(f"WEB{number}={_make_address(number)}\n" for number in range(0, count, 2))
+    texts = _make_stack("listen web\n  bind :80\n" + "".join(lines))
+    return texts | {f"{name}/etc/default/haproxy": assignments for name in BALANCERS}
+
+
+@shape(small=500)
+def host_entries(count: int) -> Texts:
+    texts = _make_stack()
+    texts["hosts"] += "".join(f"{_make_address(number)} web{number}.example web{number}\n" for number in range(count))
+    return texts
+
+
 @shape(small=100)
 def settings(count: int) -> Texts:
     lines = [f"default_limits.vhosts.group{number}.pattern = ^team{number}$\n" for number in range(count)]
@@ -191,6 +218,23 @@ def bindings(count: int) -> Texts:
 def exchanges(count: int) -> Texts:
     entries = [_define(f"x{number}", type="fanout") for number in range(count)]
     return _make_stack(exchanges=entries, bindings=[_define_binding(f"x{n}", "orders", "") for n in range(count)])
+
+
+@shape(small=50)
+def chained_exchanges(count: int) -> Texts:
+    entries = [_define(f"x{number}", type="fanout") for number in range(count + 1)]
+    links = [_define_binding(f"x{n}", f"x{n + 1}", "") | {"destination_type": "exchange"} for n in range(count)]
+    return _make_stack(exchanges=entries, bindings=[*links, _define_binding(f"x{count}", "orders", "")])
+
+
+@shape(small=100)
+def shovels(count: int) -> Texts:
+    entries = []
+    for number in range(count):
+        ends = {"src-uri": "amqp://", "src-queue": f"q{number}", "dest-uri": "amqp://", "dest-queue": "orders"}
+        value = ends | {"ack-mode": "on-publish"}
+        entries.append({"vhost": "/", "component": "shovel", "name": f"s{number}", "value": value})
+    return _make_stack(queues=_define_queues(count, QUORUM), parameters=entries)
 
 
 @shape(small=100)

@@ -282,7 +282,11 @@ haproxy.unchecked-server:
 
 haproxy.invalid-duration:
   source: haproxy -c of HAProxy 2.6
-  note: It refuses 5S, 1.5s and -1. It refuses 5sec too, which is a risk, because old releases stop reading at the unit.
+  note: It refuses 5S, 1.5s and -1, also as the value of a variable. It reads 5sec as 5s with a warning, and so does the source of 3.5.
+
+keepalived.misspelt-block:
+  source: keepalived -t of keepalived 2.2.7
+  note: It reports Vrrp_instance, and each line of that block, as an unknown keyword.
 
 haproxy.misspelt-keyword:
   source: haproxy -c of HAProxy 2.6

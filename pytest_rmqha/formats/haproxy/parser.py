@@ -178,6 +178,10 @@ def expand_variables(word: str, environment: Mapping[str, str]) -> str:
     return _VARIABLE.sub(substitute, word)
 
 
+def list_variable_names(word: str) -> list[str]:
+    return [variable["braced"] or variable["bare"] for variable in _VARIABLE.finditer(word)]
+
+
 def has_unexpanded_variable(line: str) -> bool:
     """Return whether a ``${NAME}`` stays unexpanded because it is neither in double quotes nor in an address."""
     words = _tokenise(line)
@@ -200,7 +204,7 @@ def expand_words(line: str, environment: Mapping[str, str]) -> list[str]:
             expanded += value.split()
         else:
             expanded.append(value)
-    return expanded
+    return correct_durations(expanded)
 
 
 class VariableUse(NamedTuple):

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_rmqha.formats.haproxy.parser import (
     Section,
     SectionLine,
+    expand_variables,
     get_word,
     iter_condition_depths,
     list_backend_rules,
-    parse_duration,
+    list_variable_names,
     split_as_written,
 )
-from pytest_rmqha.formats.haproxy.spelling import COMMON_HEADINGS, correct_keyword, list_duration_indexes
+from pytest_rmqha.formats.haproxy.spelling import (
+    COMMON_HEADINGS,
+    NUMBER_WITH_UNIT,
+    correct_keyword,
+    list_duration_indexes,
+)
 
 _LITERAL_NAME = re.compile(r"[\w.:-]+")
 """Matches ``brokers``, but not ``mq_%[dst_port]``, ``${BACKEND}`` or the numeric id ``#3``."""
@@ -23,15 +28,8 @@ _SPACE_AT_KEYWORD = re.compile(r"[ \t]*+[\w.-]*+[\u00a0\u3000]")
 """Matches the start of a line that has a no-break or an ideographic space before or after its first word."""
 _PLAIN_VALUE = re.compile(r"[-.]?\d[\w.,;]*")
 """Matches ``5S`` and ``1.5s``, but no variable or placeholder."""
-_AFTER_UNIT = re.compile(r"\d+(?:us|[smhd]).+")
-"""Matches ``5sec`` and ``1m30s``."""
-
-
-class InvalidDuration(NamedTuple):
-    number: int
-    written: str
-    has_valid_start: bool
-    """Whether a number and a unit come first. An old HAProxy ignores the rest."""
+_MEANT_AS_DURATION = re.compile(r"[-.]?\d|\$")
+"""Matches the start of ``5000 # five seconds`` and ``$TIMEOUT``, but not of a value that has been masked."""
 
 
 def list_certain_lines(sections: Sequence[Section]) -> list[SectionLine]:
@@ -67,15 +65,37 @@ def find_misspelt_keywords(sections: Sequence[Section]) -> Iterator[tuple[int, s
             yield line.number, "no keyword has capital letters"
 
 
-def find_invalid_durations(sections: Sequence[Section]) -> Iterator[InvalidDuration]:
-    """Yield the first such duration of each line."""
-    for line in list_certain_lines(sections):
+def find_invalid_durations(sections: Sequence[Section], environment: Mapping[str, str]) -> Iterator[tuple[int, str]]:
+    """Yield the line and a description of the first such duration in each line."""
+    lines = list_certain_lines(sections)
+    reassigned = {get_word(line.words, 1) for line in lines if line.words[0] == "setenv"}
+    known = {name: value for name, value in environment.items() if name not in reassigned}
+    for line in lines:
         words = split_as_written(line.text)
         for index in list_duration_indexes(words):
-            word = words[index]
-            if _PLAIN_VALUE.fullmatch(word) and parse_duration(word) is None:
-                yield InvalidDuration(line.number, word, has_valid_start=bool(_AFTER_UNIT.fullmatch(word)))
+            if description := _describe_invalid_duration(words[index], known):
+                yield line.number, description
                 break
+
+
+def _describe_invalid_duration(word: str, environment: Mapping[str, str]) -> str:
+    """Return "" if the word is a duration, or may be one. A variable's value is not quoted."""
+    if _PLAIN_VALUE.fullmatch(word):
+        return "" if _is_duration(word) else f"{word} is not a duration"
+    names = list_variable_names(word)
+    if not names or not environment.keys() >= set(names):
+        return ""
+    value = expand_variables(word, environment)
+    if _is_duration(value) or not _MEANT_AS_DURATION.match(value):
+        return ""
+    description = f"the value of {' and '.join(names)} is not a duration"
+    if "$" in value or "#" in value:
+        description += " (systemd expands no variable in an environment file, and keeps a comment after a value)"
+    return description
+
+
+def _is_duration(word: str) -> bool:
+    return word.isdecimal() or bool(NUMBER_WITH_UNIT.match(word))
 
 
 def find_unmatched_conditions(sections: Sequence[Section]) -> Iterator[tuple[int, str]]:

@@ -123,6 +123,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "节点发现未列出任何节点",
         f"在 cluster_formation.classic_config.nodes 中列出各节点的节点名。{_JOINING_ERASES}",
     ),
+    "haproxy.check-of-local-port": (
+        "HAProxy 的健康检查所访问的端口只有节点本机才能连接",
+        "让管理 API 监听负载均衡器可以访问的地址，或者只检查 AMQP 端口。",
+    ),
     "haproxy.check-plugin-missing": (
         "HAProxy 的健康检查所访问的插件未启用",
         "在每个节点上运行 'rabbitmq-plugins enable rabbitmq_management'，它会把该插件加入 enabled_plugins。",
@@ -250,6 +254,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "在每个节点上设置 raft.adaptive_failure_detector.poll_interval = 1000。",
     ),
     "keepalived.broken-structure": ("keepalived.conf 的结构有误", "为每个左花括号配一个右花括号，并解决合并冲突。"),
+    "keepalived.misspelt-block": (
+        "keepalived.conf 中某个配置块的关键字拼写有误",
+        "按照 keepalived 手册的写法，用小写字母书写该关键字。",
+    ),
     "keepalived.ignored-include": (
         "keepalived 忽略了一条 include",
         "提供被包含的文件且不赋予其执行权限，或者修正或删除该 include。",

@@ -358,11 +358,11 @@ def _refuses_mirroring_keys(match: Match) -> bool:
     ),
 )
 def find_mirroring_keys(context: Context) -> Iterator[Place]:
-    """Yield the first mirroring key of each policy, on a release series without mirroring."""
+    """Yield the first mirroring key of each policy and operator policy, on a release series without mirroring."""
     series = context.stack.series
     if series is None or not releases.MIRRORS_REMOVED.is_in(series.name):
         return
-    for policy in list_defined(context, "policies"):
+    for policy in list_defined(context, "policies", "parameters"):
         keys = sorted(key for key in policy.settings if key.startswith("ha-"))
         if not keys:
             continue
@@ -374,7 +374,7 @@ def find_mirroring_keys(context: Context) -> Iterator[Place]:
             f"policy {policy.entry.get('name', '')} sets {', '.join(keys)}, but mirroring was removed in 4.0: "
             f"classic queues are not replicated, and {refusal}"
         )
-        yield policy.place(keys[0], detail)
+        yield replace(policy.place(keys[0], detail), harm=Severity.NO_START if is_loaded_at_boot else None)
 
 
 @finder_rule(

@@ -119,6 +119,7 @@ class Place:
     related_line: int = WHOLE_FILE  # for a missing setting: the line of ``file`` that makes it necessary, if any
     subject: str = ""  # what it is about, such as "queue orders in vhost /"; ``subjects.py`` has the default
     depends_on: str = ""  # what the files do not show about this place, which makes it a risk instead of a defect
+    harm: Severity | None = None  # if it is not the rule's usual one
 
     @classmethod
     def at_line(

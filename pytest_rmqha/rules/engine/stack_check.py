@@ -130,7 +130,7 @@ def make_warning(match: Match) -> Finding:
     else:
         finding = make_finding(match.file, match.number or match.related_line, text, rule.source, severity)
     finding = _attribute(finding, rule, name_subject(match))
-    return replace(finding, depends_on=match.depends_on, fix=match.fix)
+    return replace(finding, depends_on=match.depends_on, fix=match.fix, harm=match.harm or finding.harm)
 
 
 def _attribute(finding: Finding, rule: Rule, subject: str) -> Finding:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from pytest_rmqha.formats.haproxy.check_connections import CheckConnection
 from pytest_rmqha.formats.haproxy.parser import join_words
+from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.rules.engine.context import Context
@@ -110,6 +111,29 @@ def find_checks_that_mismatch_tls(context: Context) -> Iterator[Place]:
 def _speaks_http(connection: CheckConnection) -> bool:
     """Return whether it needs an HTTP reply. A check for AMQP can pass on the alert with which TLS rejects it."""
     return connection.is_http or any(" HTTP/1." in join_words(step.words) for step in connection.steps)
+
+
+@finder_rule(
+    id="haproxy.check-of-local-port",
+    title="HAProxy's health check asks a port that only the broker's own host can reach",
+    pattern=_CONNECTION,
+    symptoms=[Symptom.NOT_MARKED_UP, Symptom.CONNECTIONS_SERVED],
+    severity=Severity.OUTAGE,
+    claims={Certainty.RISK: evidence.serves_amqp},
+    depends_on="whether another program forwards that port",
+    message="the management API listens only on a loopback address, so this check marks its broker DOWN",
+    fix="Let the management API listen on an address that the balancers can reach, or check only the AMQP port.",
+    example=Example(
+        before=haproxy_cfg(_HTTP_CHECK, server=f"{SERVER_LINE} port 15672")
+        | rabbitmq_conf("management.tcp.ip = 127.0.0.1"),
+        after=haproxy_cfg(_HTTP_CHECK, server=f"{SERVER_LINE} port 15672")
+        | rabbitmq_conf("management.tcp.ip = 0.0.0.0"),
+    ),
+)
+def find_checks_of_local_ports(context: Context) -> Iterator[Place]:
+    local_ports = context.stack.local_management_ports
+    remote_checks = [check for check in context.broker_checks if not check.host.startswith(LOOPBACK)]
+    return _locate([check for check in remote_checks if check.port in local_ports], context)
 
 
 def _locate(connections: list[CheckConnection], context: Context) -> Iterator[Place]:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
 from pytest_rmqha.formats.config_file import ConfigFile, LineProblem, find_file
 from pytest_rmqha.formats.erlang.erlang_expressions import parse_expressions
@@ -20,6 +19,7 @@ from pytest_rmqha.formats.haproxy.structure import (
     list_certain_lines,
 )
 from pytest_rmqha.formats.keepalived.braces import find_unmatched_braces
+from pytest_rmqha.formats.keepalived.headings import find_misspelt_headings
 from pytest_rmqha.formats.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.severity import Severity
@@ -235,17 +235,9 @@ def find_misspelt_haproxy_keywords(context: Context) -> Iterator[Place]:
 def find_invalid_haproxy_durations(context: Context) -> Iterator[Place]:
     if context.member.is_broker or context.haproxy is None:
         return
-    refused = []
-    refused_today = []
-    for number, written, has_valid_start in find_invalid_durations(context.sections):
-        problem = LineProblem(context.haproxy, number, f"{written} is not a duration, so HAProxy does not start")
-        if has_valid_start:
-            refused_today.append(problem)
-        else:
-            refused.append(problem)
-    yield from _report(refused, context)
-    for place in _report(refused_today, context):
-        yield replace(place, depends_on="its version: 2.6 refuses this, but an old one ignores what follows the unit")
+    reasons = find_invalid_durations(context.sections, context.member.environment)
+    problems = [LineProblem(context.haproxy, number, f"{why}, so HAProxy does not start") for number, why in reasons]
+    yield from _report(problems, context)
 
 
 @finder_rule(
@@ -272,3 +264,23 @@ def find_broken_keepalived_structure(context: Context) -> Iterator[Place]:
             reason = "this line marks a merge conflict; keepalived skips it, and reads both sides"
             problems.append(LineProblem(line.file, line.number, reason))
     yield from _report(problems, context)
+
+
+@finder_rule(
+    id="keepalived.misspelt-block",
+    title="The keyword of a block in keepalived.conf is misspelt",
+    rank=FIRST,
+    source=KEEPALIVED_MANUAL,
+    severity=Severity.OUTAGE,
+    claims={Certainty.DEFECT: always, Certainty.WARNING: always},
+    hides_settings=True,
+    message="keepalived logs an unknown keyword, and starts without its block",
+    fix="Write the keyword as in keepalived's manual, in lower case.",
+    example=Example(
+        before={name: text.replace("vrrp_script", "Vrrp_script") for name, text in keepalived_conf().items()},
+        after=keepalived_conf(),
+    ),
+)
+def find_misspelt_keepalived_blocks(context: Context) -> Iterator[Place]:
+    if not context.member.is_broker:
+        yield from _report(list(find_misspelt_headings(context.keepalived.statements)), context)

@@ -9,6 +9,7 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.keepalived_changes import list_keepalived_changes
 from pytest_rmqha.formats.line_changes import apply_changes
 from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.engine.deployment_examples import compose_project
 from pytest_rmqha.rules.engine.examples import LOAD_DEFINITIONS, block
@@ -58,7 +59,17 @@ def test_mirroring_policy_stops_the_boot_of_every_4_x(tmp_path, series):
 
     [finding] = [each for each in findings if each.rule == "definitions.mirroring-removed"]
     assert finding.kind == "defect"
+    assert finding.harm is Severity.NO_START
     assert f"RabbitMQ {series} does not boot" in finding.text
+
+
+def test_mirroring_in_an_operator_policy_stops_the_boot_too(tmp_path):
+    policy = {"vhost": "/", "component": "operator_policy", "name": "ha", "value": MIRRORING}
+
+    findings = list_findings(load(tmp_path, with_definitions(parameters=[policy])), Series("4.2"))
+
+    [finding] = [each for each in findings if each.rule == "definitions.mirroring-removed"]
+    assert (finding.kind, finding.harm) == ("defect", Severity.NO_START)
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@ import yaml
 
 from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.formats.haproxy.parser import expand_words
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.catalogue import ALL_RULES
 from pytest_rmqha.rules.engine.stack_check import make_warning, match_configuration
@@ -13,6 +14,7 @@ from tests.support.inputs.balancer_pair import EAST, HAPROXY, HAPROXY_TEXT, writ
 from tests.support.inputs.server_folders import DISCOVERY, make_haproxy, write_and_load
 
 RULES = [rule for rule in ALL_RULES if rule.finder and rule.finder.__module__ == structure.__name__]
+ENVIRONMENT = "east/etc/default/haproxy"
 FRONTEND = "frontend more\nbind :5680\n"
 
 
@@ -34,6 +36,10 @@ def find(folder):
         (HAPROXY, "  Swordfish", "haproxy.misspelt-keyword", 22),
         (HAPROXY, "lisen web", "haproxy.misspelt-keyword", 22),
         (HAPROXY, "  option TCPlog", "haproxy.misspelt-keyword", 22),
+        (HAPROXY, "  tcp-check Connect", "haproxy.misspelt-keyword", 22),
+        (HAPROXY, "  server web 198.18.0.9:80 Check", "haproxy.misspelt-keyword", 22),
+        (EAST, "Vrrp_instance WEB {\nstate BACKUP\n}", "keepalived.misspelt-block", 19),
+        (EAST, "vrrp_scipt web {\ninterval 1\n}", "keepalived.misspelt-block", 19),
         (HAPROXY, "\u00a0 option tcplog", "haproxy.misspelt-keyword", 22),
         (HAPROXY, "timeout client 3H", "haproxy.invalid-duration", 22),
         (HAPROXY, "default-server inter 1.5s", "haproxy.invalid-duration", 22),
@@ -62,6 +68,11 @@ def test_broken_structure_is_a_defect(file, text, rule, line, tmp_path):
         {EAST: "~SEQ(N, 1, 1) global_defs {\n}"},
         {HAPROXY: FRONTEND + 'use_backend mq_%[dst_port]\ndefault_backend "$POOL"\nbalanse source'},
         {HAPROXY: 'timeout client "$IDLE"\nserver inter 5S:80 inter 500\n# Listen\n.if 0\nListen a\n.endif'},
+        {HAPROXY: "timeout client 3hours\nserver Check 198.18.0.9:80 inter 1m30s cookie Port"},
+        {HAPROXY: 'timeout client "$IDLE"', ENVIRONMENT: "IDLE=3m # minutes"},
+        {HAPROXY: 'timeout client "$IDLE"', ENVIRONMENT: "IDLE=***"},
+        {HAPROXY: 'timeout client "$IDLE$UNIT"', ENVIRONMENT: "IDLE=3"},
+        {EAST: "bfd_instance B {\nneighbor_ip 198.18.0.9\n}\nvrrp_track_process p {\nprocess haproxy\n}"},
         {HAPROXY: FRONTEND + "use_backend amqp\ndefault-server check\nbacklog 5"},
         {HAPROXY: FRONTEND + "default_backend gone\ndefault_backend amqp"},
         {HAPROXY: FRONTEND + "disabled\ndefault_backend gone"},
@@ -78,13 +89,26 @@ def test_valid_structure_is_not_reported(additions, tmp_path):
     assert find(write_pair(tmp_path, changes)) == []
 
 
-def test_text_after_a_unit_is_only_a_risk(tmp_path):
-    matches = find(write_pair(tmp_path, [(HAPROXY, "", "timeout client 3hours\n")]))
+@pytest.mark.parametrize("assignments", ["IDLE=180000 # three minutes", "BASE=3m\nIDLE=$BASE", "IDLE=3M"])
+def test_variable_that_holds_no_duration_is_a_defect(assignments, tmp_path):
+    changes = [(HAPROXY, "", 'timeout client "${IDLE}"\n'), (ENVIRONMENT, "", assignments)]
 
-    assert {(match.rule.id, match.kind) for match in matches} == {("haproxy.invalid-duration", "risk")}
+    (match,) = find(write_pair(tmp_path, changes))
+
+    assert (match.rule.id, match.number, match.kind) == ("haproxy.invalid-duration", 22, "defect")
+    assert match.detail.startswith("the value of IDLE is not a duration")
 
 
-@pytest.mark.parametrize(("right", "slip"), [("listen", "Listen"), ("listen", "lsiten"), ("5s", "5S"), ("5s", "5sec")])
+@pytest.mark.parametrize(
+    ("written", "read"), [("15min", "15m"), ("1m30s", "1m"), ("5mS", "5m"), ("5MS", "5ms"), ('"$IDLE"', "3m")]
+)
+def test_text_after_a_unit_is_ignored(written, read):
+    assert expand_words(f"timeout client {written}", {"IDLE": "3m # minutes"}) == ["timeout", "client", read]
+
+
+@pytest.mark.parametrize(
+    ("right", "slip"), [("listen", "Listen"), ("listen", "lsiten"), ("5s", "5S"), ("5s", "5sec"), ("inter", "Inter")]
+)
 def test_slip_neither_hides_nor_invents_other_findings(right, slip, tmp_path):
     text = "listen web\n  bind :80\n  mode http\n" + make_haproxy().replace(" check", " check inter 5s")
 

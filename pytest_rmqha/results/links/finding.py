@@ -110,11 +110,12 @@ class _LinkFinder:
     ) -> None:
         self._record = record
         self._observations = observations
+        self._events = observations.own_events if observations else []
         self._periods = list_failed_periods(observations) if observations else []
         self._watched_modes: set[FailureMode | None] = set()
         for test in (record, *siblings):
             self._watched_modes.update(_read_watched_mode(check) for check in test.checks if check.outcome == FAILED)
-        if observations and any(event.data.get("stopped_waiting") for event in observations.own_events):
+        if any(event.data.get("stopped_waiting") for event in self._events):
             self._watched_modes.add(FailureMode.BROKER_DID_NOT_WAIT)
 
     def find(self, problem: Check | Error) -> BrokenLink | None:
@@ -125,18 +126,22 @@ class _LinkFinder:
         if severity is Severity.LOSS:
             return self._explain_loss(problem)
         is_connecting = isinstance(problem, Check) and problem.name in _CONNECTING_CHECKS
-        if not self._has_faults or not (severity is Severity.OUTAGE or is_connecting):
+        is_failed_recovery = _is_failed_recovery(problem)
+        if not self._has_faults or not (severity is Severity.OUTAGE or is_connecting or is_failed_recovery):
             return None
         if self._record.campaign:  # a period may belong to another of its faults
             return _UNKNOWN
-        if _is_failed_recovery(problem):  # no period of the fault explains that
-            return self._find_split_cluster() or _UNKNOWN
+        if is_failed_recovery:
+            return self._explain_failed_recovery(problem)
         return self._explain_wait(problem, is_connecting=is_connecting)
 
     @property
     def _has_faults(self) -> bool:
-        events = self._observations.own_events if self._observations else ()
-        return any(event.kind == EventKind.FAULT_INJECTED for event in events)
+        return any(event.kind == EventKind.FAULT_INJECTED for event in self._events)
+
+    @property
+    def _has_stopped_cluster(self) -> bool:
+        return any(event.data.get("stops_cluster") for event in self._events)
 
     def _find_period(self, modes: Sequence[FailureMode], problem: Check | Error) -> BrokenLink | None:
         """Return the longest period of the first of these modes that has lasted long enough."""
@@ -162,6 +167,8 @@ class _LinkFinder:
             modes.append(FailureMode.VIP_UNHELD)
         if mode is FailureMode.PROXY_NOT_PASSING:
             modes = list(_BLOCKS_EVERY_CLIENT)
+        if mode is FailureMode.BROKER_NOT_JOINED and isinstance(problem, Check) and self._has_stopped_cluster:
+            modes = list(_BLOCKS_EVERY_CLIENT)  # the time until the stack is healthy includes its balancers
         period = self._find_period(modes, problem)
         if period is None and isinstance(problem, Check) and mode is FailureMode.VIP_SHARED:
             period = next((period for period in self._periods if period.mode in modes), _UNKNOWN)
@@ -185,6 +192,13 @@ class _LinkFinder:
             return BrokenLink(FailureMode.VIP_NOT_FOUND)
         return _UNKNOWN
 
+    def _explain_failed_recovery(self, problem: Check | Error) -> BrokenLink:
+        """No period of the fault explains it. After a stop of the cluster, all periods lie behind the fault."""
+        if split := self._find_split_cluster():
+            return split
+        period = self._find_period(_BLOCKS_EVERY_CLIENT, problem) if self._has_stopped_cluster else None
+        return period or _UNKNOWN
+
     def _find_split_cluster(self) -> BrokenLink | None:
         return next((BrokenLink(mode) for mode in _SPLITS_CLUSTER if mode in self._watched_modes), None)
 
@@ -197,9 +211,8 @@ class _LinkFinder:
             return _UNKNOWN if self._has_faults else None
         if self._record.campaign:
             return _UNKNOWN
-        events = self._observations.own_events
-        if any(event.data.get("stops_cluster") for event in events):
-            has_recovered = any(event.kind == EventKind.FAULT_GONE for event in events)
+        if self._has_stopped_cluster:
+            has_recovered = any(event.kind == EventKind.FAULT_GONE for event in self._events)
             return BrokenLink(FailureMode.DISK_LOST_DATA) if has_recovered else _UNKNOWN
         is_partitioned = FaultKind.LINKS in list_fault_kinds(self._observations)
         return _UNKNOWN if is_partitioned else BrokenLink(FailureMode.LEADER_LOST_MESSAGES)

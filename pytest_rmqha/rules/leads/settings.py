@@ -36,7 +36,16 @@ _FIRST_OPTION = {"bind": 2, "default-server": 1, "server": 3, "server-template":
 """The index of the first option, for the lines of HAProxy that have several."""
 _KEYWORD_GROUPS = ("option", "timeout", "stats", "monitor", "tcp-check", "http-check", "tcp-request", "http-request")
 """The first words of HAProxy's keywords that have two."""
-_ADDRESS_BLOCKS = ("virtual_ipaddress", "unicast_peer", "static_ipaddress", "notification_email", "group")
+_LIST_BLOCKS = (
+    "track_",
+    "virtual_r",
+    "virtual_ipaddress",
+    "unicast_peer",
+    "static_ipaddress",
+    "notification_email",
+    "group",
+)
+"""How the names of keepalived's blocks begin whose entries are names or addresses."""
 
 
 class Scope(StrEnum):
@@ -263,9 +272,7 @@ def _read_keepalived(files: Sequence[ConfigFile]) -> Iterator[ComparedSetting]:
         innermost = statement.block[-1] if statement.block else ""
         key = statement.keyword.removeprefix("vrrp_")  # global_defs has an instance's defaults under this prefix
         quote = _quote_statement(statement)
-        if innermost.startswith(
-            ("track_", "virtual_r", *_ADDRESS_BLOCKS)
-        ):  # its entries begin with a name or an address
+        if innermost.startswith(_LIST_BLOCKS):
             key = innermost
             quote = quote_setting(innermost, [OMITTED])
         yield ComparedSetting(

@@ -11,6 +11,7 @@ from pytest_rmqha.base.timeline import Event, Timeline
 from pytest_rmqha.checkers.availability.ordinary import HANG_FIX
 from pytest_rmqha.client.events import ClientEventKind
 from pytest_rmqha.model.findings.links import FailureMode
+from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.results.links.finding import add_broken_links
 from pytest_rmqha.results.links.states import Observations
@@ -152,6 +153,24 @@ def test_brokers_that_have_recovered_are_not_blamed_for_a_late_up_mark():
     broken = find(*events, *servers(80, "lb1", "UP"))
 
     assert (broken.mode, broken.reason, broken.seconds) == (FailureMode.PROXY_NO_SERVER, "", 35)
+
+
+def test_late_vip_after_a_cold_start_is_not_blamed_on_the_brokers():
+    late = Check(
+        "whole_again", "failed", "late", value=70.0, unit="s", limit=60.0, symptoms=(Symptom.CLUSTER_FORMATION,)
+    )
+    events = [*fault(*BROKERS, stops_cluster=True), vip(12, "lb1", "not held")]
+
+    assert find(*events, vip(110, "lb1", "held"), check=late).mode is FailureMode.VIP_UNHELD
+    assert find(*events, vip(46, "lb1", "held"), check=late).mode is FailureMode.BROKER_NOT_JOINED
+
+
+def test_vip_that_never_returns_after_a_cold_start_is_the_link():
+    symptoms = (Symptom.HELD_ONCE, Symptom.CLUSTER_FORMATION)
+    unhealthy = Check("whole_again", "failed", "unhealthy", limit=60.0, unit="s", symptoms=symptoms)
+    events = [*fault(*BROKERS, stops_cluster=True), vip(12, "lb1", "not held"), Event(110, "note", "gave up")]
+
+    assert find(*events, check=unhealthy).mode is FailureMode.VIP_UNHELD
 
 
 def test_period_of_the_fault_does_not_explain_a_failed_recovery():

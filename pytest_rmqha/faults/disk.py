@@ -78,8 +78,9 @@ def _cut_power(cluster: Cluster, crash: Fault, nodes: Sequence[Node], proxies: S
 
 
 def disk_filled(node: Node, *, leave: int = 0) -> Fault:
-    """Fill the broker's disk with a foreign file. ``leave`` bytes stay free; at 0, a write must fail with ENOSPC.
+    """Fill the broker's disk with a foreign file.
 
+    ``leave`` is the number of bytes that stay free. At 0, a write must fail with ENOSPC.
     The heal only deletes the file. After ENOSPC, a broker may need a restart as well (docs/known-behaviour.md).
     """
     disks = node.get_disks()

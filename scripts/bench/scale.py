@@ -46,7 +46,7 @@ def _read_children_time() -> float:
 
 def _run(command: str, folder: Path) -> str:
     """Return the command's output. Raise ToolFailed if it was refused or stopped, which would look fast."""
-    words = [sys.executable, "-m", "pytest_rmqha.cli", *COMMANDS[command]]
+    words = [sys.executable, "-P", "-m", "pytest_rmqha.cli", *COMMANDS[command]]  # -P starts it like the command
     if (folder / AGREEMENT).exists() and SAVED_PLAN not in words:
         words += ["--agreement", AGREEMENT]
     process = subprocess.run(words, cwd=folder, capture_output=True, text=True, preexec_fn=_limit_time)

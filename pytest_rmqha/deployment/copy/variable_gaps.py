@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from functools import cached_property
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.site_settings import locate_line
@@ -145,6 +146,7 @@ def map_hidden_settings(files: Configuration) -> dict[str, str]:
     return names
 
 
+@derived_once
 def list_variable_gaps(files: Configuration) -> list[VariableGap]:
     """Return a gap for each use of an unset variable, including those on which no promise depends."""
     gaps = []
@@ -202,7 +204,7 @@ class _GapFinder:
 
     def describe(self, variable: UnsetVariable) -> VariableGap:
         reach = _find_reach(variable)
-        section = self._find_section(variable)
+        section = self._sections_by_line[variable.section.lines[0].number]
         gap = self._make_gap(variable, [])
         if gap.may_prevent_start:
             return replace(gap, stops_run=True)
@@ -210,18 +212,22 @@ class _GapFinder:
             return gap
         if reach is _Reach.PAGE:
             pages = [other for other in self._sections if other.is_http and section in (other, *other.ancestors())]
-            page_ports = self._list_page_ports(self._list_dependents(pages))
+            page_ports = self._list_page_ports([dependent for page in pages for dependent in self._dependents[page]])
             return replace(gap, ports=page_ports, hides_page=bool(page_ports))
         if reach is _Reach.ADDRESS:
             return self._describe_address(variable, section)
 
-        dependents = self._list_dependents([section])
-        # A section of the test clients may also have a route to this one. Its own servers still count.
-        backends = [dependent for dependent in dependents if dependent not in self._client_sections]
-        servers = frozenset(_name_servers(backends))
         return replace(
-            self._make_gap(variable, dependents), servers=servers, stops_run=section in self._client_sections
+            self._make_gap(variable, self._dependents[section]),
+            servers=self._name_dependent_servers(section),
+            stops_run=section in self._client_sections,
         )
+
+    @derived_once
+    def _name_dependent_servers(self, section: Section) -> frozenset[str]:
+        # A section of the test clients may also have a route to this one. Its own servers still count.
+        backends = [dependent for dependent in self._dependents[section] if dependent not in self._client_sections]
+        return frozenset(_name_servers(backends))
 
     def _describe_address(self, variable: UnsetVariable, frontend: Section) -> VariableGap:
         """Without a host, HAProxy listens on all addresses and still serves its clients. It does need a port."""
@@ -247,9 +253,9 @@ class _GapFinder:
             hides_page=bool(page_ports),
         )
 
-    def _find_section(self, variable: UnsetVariable) -> Section:
-        first_number = variable.section.lines[0].number
-        return next(section for section in self._sections if section.lines and section.lines[0].number == first_number)
+    @cached_property
+    def _sections_by_line(self) -> dict[int, Section]:
+        return {section.lines[0].number: section for section in self._sections if section.lines}
 
     @cached_property
     def _client_sections(self) -> list[Section]:
@@ -269,8 +275,13 @@ class _GapFinder:
                 frontends.append(bind.section)
         return frontends
 
-    def _list_dependents(self, needed: Sequence[Section]) -> list[Section]:
-        return [section for section, own_needs in self._needs.items() if not own_needs.isdisjoint(needed)]
+    @cached_property
+    def _dependents(self) -> dict[Section, list[Section]]:
+        dependents: dict[Section, list[Section]] = {section: [] for section in self._sections}
+        for section, own_needs in self._needs.items():
+            for needed in own_needs:
+                dependents[needed].append(section)
+        return dependents
 
     @cached_property
     def _needs(self) -> dict[Section, set[Section]]:

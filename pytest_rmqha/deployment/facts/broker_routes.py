@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.routes import read_routes
 from pytest_rmqha.formats.nginx.nginx_routes import read_nginx_routes
@@ -85,9 +86,16 @@ def resolve(host: str, topology: Topology) -> list[str]:
     own_addresses = {topology.vip, *(member.address for member in topology.members)}
     if host in own_addresses:
         return [host]
-    name = host.lower().removesuffix(".")
-    addresses = [address for known, address in list_names(topology) if known.lower() == name]
+    addresses = _group_addresses_by_name(topology).get(host.lower().removesuffix("."), [])
     return [address for address in dict.fromkeys(addresses) if address in own_addresses]
+
+
+@derived_once
+def _group_addresses_by_name(topology: Topology) -> Mapping[str, list[str]]:
+    addresses: dict[str, list[str]] = {}
+    for name, address in list_names(topology):
+        addresses.setdefault(name.lower(), []).append(address)
+    return addresses
 
 
 def list_names(topology: Topology) -> Iterator[tuple[str, str]]:

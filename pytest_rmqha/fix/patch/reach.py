@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.editing.changes import NotEditable
 from pytest_rmqha.formats.haproxy.binds import WILDCARD_HOSTS, list_destinations, read_binds
@@ -94,6 +95,7 @@ def measure_reach(before: Configuration, after: Configuration) -> EditReach:
     )
 
 
+@derived_once
 def read_balancer_contexts(files: Configuration) -> dict[str, Context]:
     members = [*files.brokers.values(), *files.balancers.values()]
     stack = StackContext(members, facts=TopologyFacts.of_topology(files.topology))

@@ -109,7 +109,10 @@ class MemoryWorkspace:
         services = {}
         for name, service in deployment.services.items():
             services[name] = replace(service, files=tuple(map(self._revise, service.files)))
-        self.files = Configuration.of_deployment(replace(deployment, services=services))
+        revised = Configuration.of_deployment(replace(deployment, services=services))
+        # A member that has not changed keeps what the parsers have read from its files.
+        unchanged = {name: files for name, files in self.files.members.items() if files == revised.members[name]}
+        self.files = replace(revised, members={**revised.members, **unchanged})
 
     def apply(self, changes: Iterable[Change]) -> None:
         changes_by_name: dict[str, list[Change]] = {}

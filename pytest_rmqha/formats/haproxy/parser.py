@@ -13,7 +13,7 @@ import itertools
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import NamedTuple
 
 from pytest_rmqha.base.derived import derived_once
@@ -111,6 +111,7 @@ def split_as_written(line: str) -> list[str]:
     return [_SPECIAL_PART.sub(_unquote, word) for word in _WORD.findall(strip_haproxy_comment(line))]
 
 
+@lru_cache(maxsize=20_000)  # each balancer, and each edited version of a file, has mostly the same lines
 def _tokenise(line: str) -> tuple[str, ...]:
     """Split a line as ``split_words`` does, but keep the ``_PLAIN_DOLLAR`` placeholders."""
     if line.lstrip()[:1] in ("", "#"):

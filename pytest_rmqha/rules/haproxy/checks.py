@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.formats.haproxy.parser import (
     DEFAULT_FALL,
@@ -93,7 +94,7 @@ _CHECK_AMQP_WITH_HEADER = (
     ),
 )
 def uses_a_closed_port(line: str, context: Context) -> bool:
-    for server in _find_broker_servers(line, context):
+    for server in _find_broker_servers(context, line):
         checked_port = server.value_of("port") or server.address.rpartition(":")[2]
         if checked_port.isdecimal() and not _is_broker_port(int(checked_port), context):
             return True
@@ -150,7 +151,7 @@ def is_unchecked_amqp_server(line: str, context: Context) -> bool:
     example=Example(before=haproxy_cfg("server rmq2 rmq2:5672"), after=haproxy_cfg("server rmq2 rmq2:5672 check")),
 )
 def is_unchecked(line: str, context: Context) -> bool:
-    return any(not server.is_checked for server in _find_broker_servers(line, context))
+    return any(not server.is_checked for server in _find_broker_servers(context, line))
 
 
 @rule(
@@ -410,14 +411,18 @@ def rises_slowly(line: str, _: Context) -> bool:
     return interval * int(rise) > MAX_RISE_TIME
 
 
-def _find_broker_servers(line: str, context: Context) -> list[BackendServer]:
-    """Return the servers that the line declares, except those of services other than RabbitMQ."""
-    servers = []
+@derived_once
+def _find_broker_servers(context: Context, line: str) -> list[BackendServer]:
+    """Return the servers that the line declares, except those of services other than RabbitMQ.
+
+    Many sections can have the same line, so servers with equal options count once.
+    """
+    servers = {}
     for section, server in index_sections(context.sections).find_servers(split_words(line)):
         is_other_service = context.unrelated_servers.issuperset(section.qualify_names(server))
         if not is_other_service:
-            servers.append(server)
-    return servers
+            servers[tuple(server.options)] = server
+    return list(servers.values())
 
 
 def _is_broker_port(port: int, context: Context) -> bool:

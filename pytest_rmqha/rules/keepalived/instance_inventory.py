@@ -10,7 +10,7 @@ from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import list_bind_addresses, list_destinations
 from pytest_rmqha.formats.keepalived.fragile_commands import list_checks_that_need_bash, list_pidof_checks
-from pytest_rmqha.formats.keepalived.parser import Statement
+from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
 from pytest_rmqha.formats.keepalived.processes import read_tracked_processes
 from pytest_rmqha.formats.keepalived.vrrp import (
     CHECK_BLOCKS,
@@ -92,17 +92,34 @@ class InstanceInventory:
 
 
 def take_inventory(instance: VrrpInstance, context: Context) -> InstanceInventory:
+    """Return the inventory of one of the context's instances."""
+    return _take_inventories(context)[instance.line]
+
+
+@derived_once
+def _take_inventories(context: Context) -> dict[ReadLine, InstanceInventory]:
+    return {instance.line: _describe_instance(instance, context) for instance in context.instances}
+
+
+def _describe_instance(instance: VrrpInstance, context: Context) -> InstanceInventory:
     statements = context.keepalived.select_for_instance(instance.line)
     own = [statement for statement in statements if statement.heading == instance.line]
     own += find_sync_group(instance.name, statements)
-    tracking = [statement for statement in own if _get_inner_block(statement) in TRACKING_BLOCKS]
-    names = dict.fromkeys(statement.keyword for statement in tracking)
+    tracking: dict[str, list[Statement]] = {}
+    for statement in own:
+        if _get_inner_block(statement) in TRACKING_BLOCKS:
+            tracking.setdefault(statement.keyword, []).append(statement)
+    definitions: dict[str, list[Statement]] = {}
+    for statement in statements:
+        if statement.outer_kind in CHECK_BLOCKS:
+            definitions.setdefault(statement.outer_name, []).append(statement)
+    checks = [_describe_check(definitions.get(name, []), lines, instance, context) for name, lines in tracking.items()]
     notifying = [statement for statement in own if statement.keyword.startswith("notify") and statement.argument]
     notifying += [statement for statement in statements if statement.keyword.endswith("notify_fifo_script")]
     return InstanceInventory(
         settings=tuple((*statement.inner_blocks, *statement.words) for statement in own),
         global_settings=tuple(statement.words for statement in statements if statement.outer_kind == "global_defs"),
-        checks=tuple(_describe_check(name, instance, tracking, context) for name in names),
+        checks=tuple(checks),
         notify_commands=tuple(_describe_notify_command(statement, context) for statement in notifying),
         other_weights=tuple(statement.keyword for statement in own if _is_other_weight(statement)),
     )
@@ -119,14 +136,12 @@ def _is_other_weight(statement: Statement) -> bool:
     return "weight" in statement.words or block != "track_interface"  # a file has a weight by default
 
 
-def _describe_check(name: str, instance: VrrpInstance, tracking: Sequence[Statement], context: Context) -> TrackedCheck:
-    definition = []
-    for statement in context.keepalived.select_for_instance(instance.line):
-        if statement.outer_kind in CHECK_BLOCKS and statement.outer_name == name:
-            definition.append(statement)
-    own_tracking = [statement for statement in tracking if statement.keyword == name]
+def _describe_check(
+    definition: Sequence[Statement], tracking: Sequence[Statement], instance: VrrpInstance, context: Context
+) -> TrackedCheck:
+    name = tracking[0].keyword
     settings = [statement.words for statement in definition]
-    options = [statement.words[1:] for statement in own_tracking if statement.argument]
+    options = [statement.words[1:] for statement in tracking if statement.argument]
 
     commands = [statement.command for statement in definition if statement.keyword == "script"]
     commands += [f"pidof {statement.argument}" for statement in definition if statement.keyword == "process"]

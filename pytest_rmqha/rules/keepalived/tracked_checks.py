@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import list_bind_addresses
 from pytest_rmqha.formats.haproxy.parser import get_word
@@ -48,9 +49,14 @@ def find_block(file: ConfigFile | None, number: int, context: Context) -> Statem
     return None
 
 
+@derived_once
 def list_checks(context: Context) -> list[ScriptCheck]:
     statements = context.keepalived.statements
-    tracking = [statement for statement in statements if statement.inner_blocks == ("track_script",)]
+    trackers_by_check: dict[str, dict[str, ReadLine]] = {}
+    for statement in statements:
+        if statement.inner_blocks == ("track_script",):
+            trackers_by_check.setdefault(statement.keyword, {})[statement.outer_name] = statement.line
+
     checks = []
     for statement in statements:
         if statement.outer_kind != "vrrp_script" or statement.keyword != "script":
@@ -62,7 +68,7 @@ def list_checks(context: Context) -> list[ScriptCheck]:
                 name=name,
                 command=statement.line,
                 scripts=tuple(file for file in context.files if file.is_script and file.target in paths),
-                tracked_by={tracker.outer_name: tracker.line for tracker in tracking if tracker.keyword == name},
+                tracked_by=trackers_by_check.get(name, {}),
             )
         )
     return checks

@@ -127,8 +127,12 @@ class BalancerScripts:
             is_executed=statement.command.startswith(program),
             code=tuple(list_code(statement.command, self._context)),
             check=check,
-            may_lack_answer=any(old.removal.answers_checks for old in find_removed_keywords(self._context.sections)),
+            may_lack_answer=self._may_lack_answer,
         )
+
+    @cached_property
+    def _may_lack_answer(self) -> bool:
+        return any(old.removal.answers_checks for old in find_removed_keywords(self._context.sections))
 
     def find_script(self, call: ScriptCall) -> ConfigFile | None:
         return find_file_at(self._context.files, call.program)
@@ -182,7 +186,7 @@ class BalancerScripts:
         if call.check is not None and not call.program:  # it tracks a process, which needs neither file nor account
             blocks = read_tracked_processes(self.statements)
             return any(block.always_fails for block in blocks if block.name == call.check.name)
-        if self._is_broken_by_keepalived(call):
+        if call.line in self._lines_broken_by_keepalived:
             return True
         script = self.find_script(call)
         if script is not None:
@@ -197,13 +201,14 @@ class BalancerScripts:
             return is_complete and call.program.endswith(SCRIPT_SUFFIXES)
         if call.check is None:
             return False
-        return self._lacks_account() or find_fatal_request(call.code, self._context) is not None
+        return self._lacks_account or find_fatal_request(call.code, self._context) is not None
 
-    def _is_broken_by_keepalived(self, call: ScriptCall) -> bool:
+    @cached_property
+    def _lines_broken_by_keepalived(self) -> set[ReadLine]:
         failing = list_pidof_checks(self.statements) if self.balancer.system.breaks_pidof else []
         if self.balancer.system.has_bash_as_sh is False:
             failing += list_checks_that_need_bash(self.statements)
-        return any(check.line == call.line for check in (*failing, *self.disabled_checks))
+        return {check.line for check in (*failing, *self.disabled_checks)}
 
     def lacks_script(self, call: ScriptCall) -> bool:
         """Return whether the call names a file that is not in the folder, and that no package would provide."""
@@ -212,6 +217,7 @@ class BalancerScripts:
         is_own_script = not is_ordinary or call.program.endswith(SCRIPT_SUFFIXES)
         return call.program.startswith("/") and is_own_script and self.find_script(call) is None
 
+    @cached_property
     def _lacks_account(self) -> bool:
         """Return whether the host is known to lack an account without which keepalived disables its checks."""
         if self._relies_on_default_user and self.balancer.has_script_account is False:

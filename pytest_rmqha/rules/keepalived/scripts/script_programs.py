@@ -43,7 +43,8 @@ _BASE_SYSTEM = """
     id kill ln logger ls mkdir mktemp mv nice nohup printf readlink rm sed seq setsid sh sleep sort stat tail tee
     test timeout touch tr true uname uniq wc xargs
 """
-_ON_EVERY_HOST = frozenset([*_SHELL_WORDS.split(), *_BASE_SYSTEM.split(), "haproxy", "keepalived"])
+_BASE_PROGRAMS = frozenset(_BASE_SYSTEM.split())
+_ON_EVERY_HOST = frozenset([*_SHELL_WORDS.split(), *_BASE_PROGRAMS, "haproxy", "keepalived"])
 _BASE_FOLDERS = ("/bin", "/usr/bin")
 
 
@@ -125,14 +126,14 @@ def quote_command(command: str) -> str:
 
 def _is_part_of_secret(use: ProgramUse) -> bool:
     """Return whether it is the rest of an unquoted password with an ampersand, which the shell takes for a command."""
-    line = dict(use.file.bare_lines).get(use.line, "")
+    line = use.file.bare_lines[use.line - 1][1] if use.line else ""
     return f"&{use.program}" in line and f"&{use.program}" not in clean(line)
 
 
 def _is_on_every_host(program: str) -> bool:
     path = PurePosixPath(program)
     if path.is_absolute():
-        return str(path.parent) in _BASE_FOLDERS and path.name in _BASE_SYSTEM.split()
+        return str(path.parent) in _BASE_FOLDERS and path.name in _BASE_PROGRAMS
     return program in _ON_EVERY_HOST
 
 

@@ -129,6 +129,8 @@ def _edit_until_settled(workspace: AnyWorkspace, rule: Rule, edit: Edit, series:
 
 def _distinct(matches: Iterable[Match], edit: Edit) -> list[Match]:
     """Return one match for each member and line. An edit of definitions covers all their lines at once."""
+    if edit.covers_all_balancers:
+        return list(matches)[:1]
     by_place = {}
     for match in matches:
         line = None if match.rule.program == "definitions" else match.number

@@ -391,7 +391,7 @@ class Section:
     def is_backend(self) -> bool:
         return self.kind in ("backend", "listen")
 
-    @property
+    @cached_property
     def side(self) -> str:
         """Return the kind, but "frontend" for a ``listen`` section that passes every client to a backend."""
         if self.kind != "listen":

@@ -178,6 +178,7 @@ class Edit:
     make_block: MakeChanges | None = None  # for a block to paste: only its changes to the balancer, without a secret
     has_conditions: bool = False  # such a block needs the rule's ``fix`` beside it, for what the lines cannot say
     adds_to_all_backends: bool = False  # one call adds a missing setting to each AMQP backend of the balancer
+    covers_all_balancers: bool = False  # one call makes all its changes, whichever line has matched
 
 
 def edit(
@@ -189,6 +190,7 @@ def edit(
     make_block: MakeChanges | None = None,
     has_conditions: bool = False,
     adds_to_all_backends: bool = False,
+    covers_all_balancers: bool = False,
 ) -> Callable[[MakeChanges], Edit]:
     """Turn a function into an ``Edit`` with these fields."""
 
@@ -202,6 +204,7 @@ def edit(
             make_block=make_block,
             has_conditions=has_conditions,
             adds_to_all_backends=adds_to_all_backends,
+            covers_all_balancers=covers_all_balancers,
         )
 
     return declare

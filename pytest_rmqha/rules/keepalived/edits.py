@@ -99,6 +99,7 @@ def _remove_statement(line: ReadLine) -> Change:
     "Leave the VIP where it is when a balancer returns, and let a failed check release it.",
     caution=_WITHOUT_WEIGHT,
     has_conditions=True,
+    covers_all_balancers=True,
 )
 def stop_preempting(match: Match, _: Configuration) -> Iterator[Change]:
     """Add nopreempt, with the state that it needs, and without the weights that it disables."""
@@ -200,6 +201,7 @@ def _remove_weight(name: str, line: ReadLine, instance_name: str, context: Conte
     "Move the VIP when HAProxy stops answering, even if its process still exists.",
     caution=NEEDS_OF_REQUEST,
     has_conditions=True,
+    covers_all_balancers=True,
 )
 def ask_haproxy(match: Match, _: Configuration) -> Iterator[Change]:
     """Replace a check that only looks for HAProxy's process. Any other may have a purpose, so one is added to it."""

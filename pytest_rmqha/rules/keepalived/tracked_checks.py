@@ -109,12 +109,26 @@ def decides_on_haproxy(line: str, context: Context) -> bool:
 
     It does not if only foreign instances run the line, or if another check asks HAProxy's own page.
     """
-    foreign = list_foreign_instances(context)
-    tracked = [check for check in list_checks(context) if check.tracked_by]
-    serving = [check for check in tracked if not foreign.issuperset(check.tracked_by)]
-    if any(line in check.lines for check in tracked) and not any(line in check.lines for check in serving):
+    if line in _list_foreign_lines(context):
         return False
-    return not any(asks_monitor_page(check, context) for check in serving if line not in check.lines)
+    return all(line in check.lines for check in _list_checks_of_monitor_page(context))
+
+
+def _list_serving_checks(context: Context) -> list[ScriptCheck]:
+    foreign = list_foreign_instances(context)
+    return [check for check in list_checks(context) if not foreign.issuperset(check.tracked_by)]
+
+
+@derived_once
+def _list_foreign_lines(context: Context) -> set[str]:
+    tracked_lines = {line for check in list_checks(context) if check.tracked_by for line in check.lines}
+    serving_lines = {line for check in _list_serving_checks(context) for line in check.lines}
+    return tracked_lines - serving_lines
+
+
+@derived_once
+def _list_checks_of_monitor_page(context: Context) -> list[ScriptCheck]:
+    return [check for check in _list_serving_checks(context) if asks_monitor_page(check, context)]
 
 
 def asks_monitor_page(check: ScriptCheck, context: Context) -> bool:

@@ -5,6 +5,7 @@ import cProfile
 import pytest
 
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.catalogue import ALL_RULES
@@ -17,14 +18,16 @@ def count_calls(shape, count, parent):
     folder = parent / str(count)
     write_folder(folder, SHAPES[shape].generate(count))
     with cProfile.Profile() as profile:
-        assert match_configuration(ALL_RULES, Configuration.of_deployment(load_deployment(folder)), Series("4.2"))
+        files = Configuration.of_deployment(load_deployment(folder))
+        assert match_configuration(ALL_RULES, files, Series("4.2"))
+        list_variable_gaps(files)
     return sum(entry.callcount for entry in profile.getstats())
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("shape", ["proxies", "acls"])
+@pytest.mark.parametrize("shape", ["proxies", "acls", "amqp-listeners", "variables"])
 def test_further_sections_add_equal_work(shape, tmp_path):
-    count_calls(shape, 1, tmp_path)  # fills the caches of the process
+    count_calls(shape, 50, tmp_path / "first")  # fills the caches of the process
 
     small, medium, large = (count_calls(shape, count, tmp_path) for count in (10, 30, 50))
 

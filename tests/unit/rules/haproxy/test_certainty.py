@@ -66,7 +66,9 @@ def test_plan_names_every_defect_of_a_typical_pair_and_succeeds(tmp_path):
     assert all(f"[{rule}] {file}:{line}" in text for rule, (file, line, _) in TYPICAL_DEFECTS.items())
     for defect in document["defects"]:
         assert f"{defect['title']} ({defect['kind']}) [{defect['cause']}]" in text
-        assert f"Fix: {defect['fix']}" in text
+        has_lines_to_paste = f" - {defect['title']} (" in text
+        assert has_lines_to_paste or f"Fix: {defect['fix']}" in text
+    assert "Paste the lines." in text
 
 
 @pytest.mark.slow

@@ -111,17 +111,18 @@ def _compare_haproxy(old: Context, new: Context) -> Iterator[str]:
         counterpart = new_sections.get((section.kind, section.name))
         if counterpart is None:
             yield f"it removes HAProxy's section {section.name}"
-        elif _list_effective_words(section, old) != _list_effective_words(counterpart, new):
+        elif _list_effective_words(section) != _list_effective_words(counterpart):
             if section.kind == "global":
                 yield "it changes a global setting of HAProxy"
             for destination in _list_other_destinations(section, old):
                 yield f"it also changes the traffic to HAProxy's {destination.kind} {destination.name}"
 
 
-def _list_effective_words(section: Section, context: Context) -> list[list[str]]:
+@derived_once
+def _list_effective_words(section: Section) -> list[list[str]]:
     """Return the lines that apply to the section. An address in its heading counts as a bind line."""
     lines = []
-    for number, words in select_effective_lines([section], context.sections):
+    for number, words in select_effective_lines([section], [section]):
         if number != section.lines[0].number:
             lines.append(words)
         elif section.is_frontend and len(words) > 2:

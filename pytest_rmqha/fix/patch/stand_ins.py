@@ -11,7 +11,6 @@ from pytest_rmqha.fix.patch.reach import read_balancer_contexts
 from pytest_rmqha.formats.config_file import ConfigFile, find_file
 from pytest_rmqha.formats.definitions.definitions import read_definitions
 from pytest_rmqha.formats.editing.changes import NotEditable
-from pytest_rmqha.formats.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.formats.haproxy.parser import find_option_value
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.findings.notes import format_list
@@ -94,10 +93,8 @@ def _list_management_checks(context: Context) -> set[tuple[str, str]]:
     management_ports = {str(port) for port in context.stack.management_ports}
     servers = set()
     for section in context.sections:
-        step_ports = set()
-        for _number, words in select_effective_lines([section], context.sections):
-            if tuple(words[:2]) in (("tcp-check", "connect"), ("http-check", "connect")):
-                step_ports.add(find_option_value(words, "port"))
+        steps = [*section.find_all("tcp-check", "connect"), *section.find_all("http-check", "connect")]
+        step_ports = {find_option_value(step.words, "port") for step in steps}
         for server in section.servers:
             if server.is_checked and not management_ports.isdisjoint({server.value_of("port"), *step_ports}):
                 servers.add((section.name, server.address))

@@ -7,7 +7,7 @@ import shutil
 import stat
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
+from functools import cache, lru_cache
 from pathlib import Path
 
 from pytest_rmqha.deployment.configuration import Configuration
@@ -106,9 +106,10 @@ class MemoryWorkspace:
     def check_out(self, revision: Revision) -> None:
         self.revision = revision
         deployment = self._original.deployment
+        revise = cache(self._revise)  # a file that several members share is parsed once
         services = {}
         for name, service in deployment.services.items():
-            services[name] = replace(service, files=tuple(map(self._revise, service.files)))
+            services[name] = replace(service, files=tuple(map(revise, service.files)))
         revised = Configuration.of_deployment(replace(deployment, services=services))
         # A member that has not changed keeps what the parsers have read from its files.
         unchanged = {name: files for name, files in self.files.members.items() if files == revised.members[name]}

@@ -507,7 +507,14 @@ def read_sections(file: ConfigFile, environment: Mapping[str, str] | None = None
     defaults (HAProxy manual, 4). ``environment`` holds the variables that HAProxy is started with.
     """
     variables = tuple((environment or {}).items())
-    return _parse_sections(file, variables)
+    return _read_with_variables(file, variables)
+
+
+@derived_once
+def _read_with_variables(file: ConfigFile, variables: tuple[tuple[str, str], ...]) -> Sections:
+    """Balancers that differ only in variables which the file does not name, such as HOSTNAME, share the result."""
+    text = file.text
+    return _parse_sections(file, tuple((name, value) for name, value in variables if name in text))
 
 
 @derived_once

@@ -37,12 +37,13 @@ LONGEST_AWAITED_REFRESH = 45.0
 """A split brain does not wait for a longer ``garp_master_refresh``."""
 LONGEST_WAIT = 90.0
 """No experiment waits longer for one timer of a balancer."""
-HEALTH_CHECK_SHARE = 0.4
+HEALTH_CHECK_SHARE = 0.7
 """The mean share of its longest time that a health check takes. A closed port, for example, needs no timeout."""
 COMPANION_SHARE = 0.3
 """The mean share of its duration that an experiment needs if it may observe the fault of another."""
 
-_WAIT_FOR_HEALTH_CHECKS = (Trait.DEAD_BROKER, Trait.FROZEN_BROKER, Trait.RESTARTS_CLUSTER)
+_WAIT_FOR_HEALTH_CHECKS = (Trait.DEAD_BROKER, Trait.FROZEN_BROKER, Trait.DROPS_VIP)
+"""A balancer that returns has to check each broker. In a restart of the cluster, the checks react during the boot."""
 
 
 @dataclass(frozen=True, kw_only=True)

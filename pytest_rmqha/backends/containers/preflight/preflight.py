@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Collection, Hashable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from enum import StrEnum
+from itertools import chain
 from typing import Any, NamedTuple
 
 from pytest_rmqha.backends.containers.differences.balancer_copy import list_changes
@@ -43,6 +45,9 @@ from pytest_rmqha.rules.preflight.checker_output import (
     parse_keepalived_output,
 )
 from pytest_rmqha.rules.preflight.image_files import check_file_limit, check_paths, check_shebangs, parse_shell_output
+
+CHECKS_AT_ONCE = 3
+"""A check mostly waits for the engine. Many more at once would starve each other on two cores."""
 
 
 class _Step(StrEnum):
@@ -130,8 +135,9 @@ def check_in_images(
     members = [(role, member) for role, member in _select_distinct_members(topology, files) if role in roles]
     client = client or endpoint.connect(timeout=60)
     hosts = hosts_file(topology, files)
-    findings = []
-    for role, member in members:
+
+    def check(selected: tuple[str, Member]) -> list[Finding]:
+        role, member = selected
         container = PreflightContainer(
             client=client,
             member=member,
@@ -139,7 +145,10 @@ def check_in_images(
             labels=labels,
             environment=_build_script_variables(topology, member, hosts),
         )
-        findings += _check_member(container, role, files[member.service])
+        return _check_member(container, role, files[member.service])
+
+    with ThreadPoolExecutor(max_workers=CHECKS_AT_ONCE) as pool:
+        findings = list(chain.from_iterable(pool.map(check, members)))
     return list(dict.fromkeys(findings))
 
 

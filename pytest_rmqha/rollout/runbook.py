@@ -6,6 +6,12 @@ from dataclasses import dataclass
 
 from pytest_rmqha.model.stored_number import Number
 
+RETIRED_REMAINS = (
+    "is retired by the change, but an import deletes nothing. Until you delete it by hand, it works as it does today. "
+    "Before you delete a queue or a virtual host, stop its publishers and let its consumers empty it"
+)
+"""The condition of a rollout that leaves objects behind. The answer to a pull request lists them."""
+
 
 @dataclass(frozen=True)
 class RunbookStep:

@@ -43,6 +43,8 @@ NAMES = {
 """The description of an entry in each section of a definitions export."""
 GENERATED = ("internal_cluster_id", "imported_definition_hash_value")
 """These global parameters differ between two boots of the same files, as do salted password hashes."""
+RETIRABLE = ("vhosts", "users", "exchanges", "queues", "bindings")
+"""An object of these sections does not stand in the way of the new files if it stays. A policy or a right can."""
 HIDDEN_VALUE = "value"
 """Messages never show this attribute of a parameter or a setting, because it may hold credentials."""
 SHOWN_VALUE = "running value"
@@ -217,6 +219,22 @@ def compare_states(
         varying=tuple(sorted(varying)),
         unread=tuple(sorted(set(restarted) - readable_brokers)),
     )
+
+
+def list_retired(comparison: StateComparison) -> list[str]:
+    """Return the objects that remain although the new files retire them, with all that a user or vhost owns."""
+    remaining: dict[str, Entry] = {}
+    for difference in comparison.differences:
+        if difference.found is not None and difference.expected is None:
+            remaining[difference.name] = difference.found
+
+    retired = []
+    for name, entry in remaining.items():
+        vhost = NAMES["vhosts"].format(name=entry.get("vhost"))
+        user = NAMES["users"].format(name=entry.get("user"))
+        if entry.get("section") in RETIRABLE or vhost in remaining or user in remaining:
+            retired.append(name)
+    return retired
 
 
 def _find_readable_brokers(brokers: Collection[str], states: Sequence[State]) -> set[str]:

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.rollout.applying import StepResult
-from pytest_rmqha.rollout.runbook import RunbookStep
-from pytest_rmqha.rollout.state import StateComparison, StateDifference
+from pytest_rmqha.rollout.runbook import RETIRED_REMAINS, RunbookStep
+from pytest_rmqha.rollout.state import StateComparison, StateDifference, list_retired
 from pytest_rmqha.rollout.step_checks import (
     PROBLEMS_SHOWN,
     add_client_costs,
@@ -22,6 +22,7 @@ from pytest_rmqha.rollout.timers import MAX_HOLD
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
+    CONDITION,
     NOT_TESTED,
     TESTED,
     Budgets,
@@ -41,25 +42,30 @@ BY_HAND = "An import neither deletes anything nor alters an existing queue or ex
 
 
 def check_applied(comparison: StateComparison) -> Verdict:
-    """Check that the state after the rollout is that of a fresh boot of the new files."""
+    """Check that the state after the rollout is that of a fresh boot of the new files, apart from what they retire."""
     name = "the_change_is_applied"
     compared = (
         f"compared: {format_count(len(comparison.changed), 'change')}, "
         f"{format_count(len(comparison.same_settings), 'unchanged setting')} and "
         f"the existence of {format_count(len(comparison.same_objects), 'unchanged object')}"
     )
-    if comparison.differences:
-        listed = format_list(comparison.differences, PROBLEMS_SHOWN, "; ")
+    retired = set(list_retired(comparison))
+    differences = tuple(difference for difference in comparison.differences if difference.name not in retired)
+    if differences:
+        listed = format_list(differences, PROBLEMS_SHOWN, "; ")
         reason = f"a fresh boot of the new files differs from the end state: {listed} ({compared})"
-        if any(is_stale_definition(difference) for difference in comparison.differences):
+        if any(is_stale_definition(difference) for difference in differences):
             reason += f". {BY_HAND}"
-        return check(name, False, reason).about(comparison.differences)
+        return check(name, False, reason).about(differences)
     if comparison.unread:
         reason = f"the running settings of {format_list(comparison.unread)} could not be read"
         return leave_undecided(name, f"{reason}; check that rabbitmqctl eval works there ({compared})")
     if not (comparison.changed or comparison.same_settings or comparison.same_objects):
         return leave_undecided(name, "the stack reported nothing that could be compared")
-    return check(name, True, f"the stack has the state that a fresh boot of the new files gives it ({compared})")
+    reason = "the stack has the state that a fresh boot of the new files gives it"
+    if retired:
+        reason += f", apart from {format_count(len(retired), 'retired object')}"
+    return check(name, True, f"{reason} ({compared})")
 
 
 def is_stale_definition(difference: StateDifference) -> bool:
@@ -75,6 +81,7 @@ def list_compared(run: Pass, comparison: StateComparison) -> list[Note]:
     steps = [result.step for result in run.results]
     proxies = tuple(step.member for step in steps if step.phase == PROXIES)
     notes = [
+        Note(CONDITION, RETIRED_REMAINS, tuple(list_retired(comparison))),
         Note(TESTED, "changes with the new files, and was compared with a fresh boot", comparison.changed),
         Note(NOT_TESTED, "differs on every boot, so it was not compared", comparison.varying),
         Note(NOT_TESTED, "the running settings of a proxy, other than the servers of HAProxy", proxies),

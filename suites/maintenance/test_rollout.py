@@ -58,7 +58,7 @@ def test_every_step_of_the_rollout_keeps_the_service(rmq_observe, rmq_budget, rm
 
 @pytest.mark.rmq_scenario(
     "R10",
-    title="the rolled-out stack has the same state as a fresh boot of the new files",
+    title="the rolled-out stack is like a fresh boot of the new files, apart from what they retire",
     situation="change rolled out and back",
 )
 @observes(roll_out_and_back)

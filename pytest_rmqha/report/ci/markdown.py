@@ -114,6 +114,9 @@ def _format_answer(words: Words, answer: Answer) -> Iterator[str]:
     if answer.queue_changes:
         yield "### " + words("queue_changes")
         yield "\n".join(f"- {_format_code(text)}" for text in answer.queue_changes)
+    if answer.retired:
+        yield "### " + words("retired_remains")
+        yield "\n".join(f"- {_format_code(name)}" for name in answer.retired)
     yield from _format_groups(words, answer.to_remove)
     yield _escape(answer.result)
 

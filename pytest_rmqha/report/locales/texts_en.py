@@ -372,6 +372,7 @@ TEXTS: Mapping[str, str] = {
     "loss_no_line": "Now: no such line",
     "loss_counts": "Losses: {unconfirmed} not confirmed, {confirmed} confirmed.",
     "queue_changes": "What changes for the queues",
+    "retired_remains": "An import deletes nothing, so delete these by hand once they are unused and hold no messages",
     "queues_in_vhost": "{names} in vhost {vhost}",
     "queues_more": "further queues that change: {n}",
     "queue_added": "new; {settings}",

@@ -349,6 +349,7 @@ TEXTS: Mapping[str, str] = {
     "loss_no_line": "变更后：没有对应的行",
     "loss_counts": "损失：{unconfirmed} 项未确认，{confirmed} 项已确认。",
     "queue_changes": "队列的实际变化",
+    "retired_remains": "导入不会删除任何对象，请在以下对象不再使用且没有消息后手动删除",
     "queues_in_vhost": "虚拟主机 {vhost} 中的 {names}",
     "queues_more": "其他发生变化的队列：{n} 个",
     "queue_added": "新增；{settings}",

@@ -21,6 +21,7 @@ def format_answer(answer: Answer, width: int) -> list[list[str]]:
     blocks += [format_losses(listed, width) for listed in answer.losses]
     blocks += [format_assumptions([listed], width) for listed in answer.assumptions]
     blocks.append(format_queue_changes(answer.queue_changes, width))
+    blocks.append(_format_list(ENGLISH("retired_remains"), answer.retired, width))
     blocks.append(format_groups(answer.to_remove, width))
     return blocks
 
@@ -49,7 +50,11 @@ def format_assumptions(lists: Sequence[AssumptionList], width: int) -> list[str]
 
 
 def format_queue_changes(texts: Sequence[str], width: int) -> list[str]:
-    lines = [ENGLISH("queue_changes") + ":"] if texts else []
+    return _format_list(ENGLISH("queue_changes"), texts, width)
+
+
+def _format_list(heading: str, texts: Sequence[str], width: int) -> list[str]:
+    lines = wrap(f"{heading}:", width) if texts else []
     for text in texts:
         lines += wrap(sanitise(text), width, first="  ", rest="    ")
     return lines

@@ -29,6 +29,7 @@ from pytest_rmqha.report.wording.losses import LossList, describe_losses, descri
 from pytest_rmqha.report.wording.queue_changes import describe_queue_changes
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing
 from pytest_rmqha.results.verdict.assessment import Assessment
+from pytest_rmqha.rollout.runbook import RETIRED_REMAINS
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 
 MAX_LINES = 10
@@ -47,6 +48,8 @@ class Answer:
     """What only the changed files assume."""
     queue_changes: list[str]
     """What changes in effect for the queues."""
+    retired: Sequence[str] = ()
+    """The objects that the rollout has left, and that the user must delete."""
     to_remove: dict[Standing, list[StandingText]]
     """The entries that are no longer needed."""
     result: str
@@ -107,6 +110,7 @@ def answer_run(words: Words, assessment: Assessment) -> Answer:
         losses=describe_run_losses(words, manifest),
         assumptions=describe_assumptions(words, list_new_assumptions(manifest)),
         queue_changes=describe_queue_changes(words, manifest.baseline.queue_changes if manifest.baseline else ()),
+        retired=_list_retired(assessment),
         to_remove=_list_to_remove(words, items),
         result=state_result(words, items, exit_code, list_new_assumptions(manifest), manifest.losses, listed=listed),
     )
@@ -121,6 +125,15 @@ def describe_other_defects(words: Words, assessment: Assessment) -> list[CauseTe
         if defects and cause not in blamed_rules:
             texts.append(_describe_items(words, cause, defects))
     return texts
+
+
+def _list_retired(assessment: Assessment) -> list[str]:
+    names: list[str] = []
+    for record in assessment.manifest.scenarios:
+        for note in record.notes:
+            if note.text == RETIRED_REMAINS:
+                names += note.names
+    return names
 
 
 def _list_to_remove(words: Words, items: Sequence[ComparedFailure]) -> dict[Standing, list[StandingText]]:

@@ -16,10 +16,11 @@ from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.importers.compose.selection.files import read_project
 from pytest_rmqha.importers.compose.topology_file import from_compose
+from pytest_rmqha.model.findings.notes import CONDITION
 from pytest_rmqha.model.queues.plan import Inventory, make_plan
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.rollout.control import Release
-from pytest_rmqha.rollout.state import compare_states
+from pytest_rmqha.rollout.state import compare_states, list_definitions
 from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.support.doubles.fakes import World
@@ -151,6 +152,53 @@ def test_the_end_state_passes_only_if_it_was_compared(checks, states, restarted,
 
     assert verdict.word == outcome
     assert reason in verdict.reason
+
+
+KEPT = {"vhosts": [{"name": "shop"}], "users": [{"name": "web"}]}
+BINDING = {"vhost": "shop", "source": "events", "destination": "scans", "destination_type": "queue", "arguments": {}}
+
+
+def compare_with_import(dropped):
+    """Compare after an import of the kept objects, which leaves the dropped ones in place."""
+    old = {section: [*KEPT.get(section, ()), *dropped.get(section, ())] for section in {*KEPT, *dropped}}
+    return compare_states(*(dict(list_definitions(export)) for export in (old, KEPT, old)))
+
+
+@pytest.mark.parametrize(
+    "dropped",
+    [
+        {"bindings": [{**BINDING, "routing_key": "scan.*"}]},
+        {"queues": [{"vhost": "shop", "name": "scans"}], "exchanges": [{"vhost": "shop", "name": "events"}]},
+        {"users": [{"name": "batch"}], "permissions": [{"vhost": "shop", "user": "batch"}]},
+        {"vhosts": [{"name": "old"}], "policies": [{"vhost": "old", "name": "cap"}]},
+    ],
+)
+def test_retired_objects_that_remain_are_a_condition(checks, dropped):
+    comparison = compare_with_import(dropped)
+
+    verdict = checks.check_applied(comparison)
+    notes = checks.list_compared(SimpleNamespace(results=()), comparison)
+
+    assert verdict.word == "HELD"
+    assert "retired object" in verdict.reason
+    (condition,) = [note for note in notes if note.kind == CONDITION]
+    assert set(condition.names) == {name for name, _entry in list_definitions(dropped)}
+
+
+@pytest.mark.parametrize(
+    "dropped",
+    [
+        {"policies": [{"vhost": "shop", "name": "cap"}]},
+        {"permissions": [{"vhost": "shop", "user": "web"}]},
+        {"parameters": [{"vhost": "shop", "name": "mover", "component": "shovel"}]},
+    ],
+)
+def test_removed_rule_that_still_governs_what_stays_fails_beside_a_retirement(checks, dropped):
+    verdict = checks.check_applied(compare_with_import({**dropped, "queues": [{"vhost": "shop", "name": "scans"}]}))
+
+    assert verdict.word == "BROKEN"
+    assert "still exists" in verdict.reason
+    assert "queue scans" not in verdict.reason
 
 
 @pytest.mark.parametrize("removed", [(), ("/etc/haproxy/conf.d/new.cfg",)])

@@ -11,7 +11,7 @@ from pytest_rmqha.results.model import FAILED, PASSED, Manifest, ScenarioRecord
 
 BRING_UP = 32.0
 """The seconds that a stack takes to start, if no earlier run measured them."""
-BRING_UP_OF_OWN_FILES = 58.0
+BRING_UP_OF_OWN_FILES = 62.0
 """The same for a user's stack, which has more to check, to prepare and to import. Short runs consist mostly of this."""
 BY_PROFILE: Mapping[str, float] = {"gate": 40, "nightly": 75, "weekly": 100}
 """The seconds of an experiment that declares no duration."""

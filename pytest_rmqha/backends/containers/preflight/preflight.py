@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Collection, Hashable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from enum import StrEnum
-from itertools import chain
 from typing import Any, NamedTuple
 
 from pytest_rmqha.backends.containers.differences.balancer_copy import list_changes
@@ -45,9 +43,6 @@ from pytest_rmqha.rules.preflight.checker_output import (
     parse_keepalived_output,
 )
 from pytest_rmqha.rules.preflight.image_files import check_file_limit, check_paths, check_shebangs, parse_shell_output
-
-CHECKS_AT_ONCE = 3
-"""A check mostly waits for the engine. Many more at once would starve each other on two cores."""
 
 
 class _Step(StrEnum):
@@ -135,9 +130,8 @@ def check_in_images(
     members = [(role, member) for role, member in _select_distinct_members(topology, files) if role in roles]
     client = client or endpoint.connect(timeout=60)
     hosts = hosts_file(topology, files)
-
-    def check(selected: tuple[str, Member]) -> list[Finding]:
-        role, member = selected
+    findings = []
+    for role, member in members:
         container = PreflightContainer(
             client=client,
             member=member,
@@ -145,10 +139,7 @@ def check_in_images(
             labels=labels,
             environment=_build_script_variables(topology, member, hosts),
         )
-        return _check_member(container, role, files[member.service])
-
-    with ThreadPoolExecutor(max_workers=CHECKS_AT_ONCE) as pool:
-        findings = list(chain.from_iterable(pool.map(check, members)))
+        findings += _check_member(container, role, files[member.service])
     return list(dict.fromkeys(findings))
 
 

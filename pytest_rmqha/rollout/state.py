@@ -122,6 +122,8 @@ class StateComparison:
     """The objects that they leave alone."""
     differences: tuple[StateDifference, ...]
     """What is not as after a fresh boot."""
+    retired: tuple[str, ...]
+    """The names of those differences that are only objects which the new files no longer have."""
     varying: tuple[str, ...]
     """The settings that differ on every boot, which were not compared."""
     unread: tuple[str, ...]
@@ -209,32 +211,43 @@ def compare_states(
 
     # A restart may fill in the defaults of an unchanged object, so it only has to exist.
     surviving_objects = same_objects.intersection(found)
-    differences = list_differences(compared - surviving_objects, found, wanted)
+    differences = tuple(list_differences(compared - surviving_objects, found, wanted))
 
     return StateComparison(
         changed=tuple(sorted(changed)),
         same_settings=tuple(sorted(same_settings)),
         same_objects=tuple(sorted(same_objects)),
-        differences=tuple(differences),
+        differences=differences,
+        retired=tuple(_list_retired(differences, wanted)),
         varying=tuple(sorted(varying)),
         unread=tuple(sorted(set(restarted) - readable_brokers)),
     )
 
 
-def list_retired(comparison: StateComparison) -> list[str]:
+def _list_retired(differences: Sequence[StateDifference], wanted: State) -> list[str]:
     """Return the objects that remain although the new files retire them, with all that a user or vhost owns."""
     remaining: dict[str, Entry] = {}
-    for difference in comparison.differences:
+    for difference in differences:
         if difference.found is not None and difference.expected is None:
             remaining[difference.name] = difference.found
+    has_retired_user = any(entry.get("section") == "users" for entry in remaining.values())
 
     retired = []
     for name, entry in remaining.items():
         vhost = NAMES["vhosts"].format(name=entry.get("vhost"))
         user = NAMES["users"].format(name=entry.get("user"))
-        if entry.get("section") in RETIRABLE or vhost in remaining or user in remaining:
+        goes_with_owner = vhost in remaining or user in remaining or (name == LOGIN and has_retired_user)
+        if goes_with_owner or (entry.get("section") in RETIRABLE and not _takes_share(entry, wanted)):
             retired.append(name)
     return retired
+
+
+def _takes_share(entry: Entry, wanted: State) -> bool:
+    """Return whether it is a binding of a plugin's exchange that stays, which may divide messages among its queues."""
+    if entry["section"] != "bindings":
+        return False
+    source = wanted.get(NAMES["exchanges"].format(name=entry["source"], vhost=entry["vhost"]), {})
+    return str(source.get("type")).startswith("x-")
 
 
 def _find_readable_brokers(brokers: Collection[str], states: Sequence[State]) -> set[str]:

@@ -37,15 +37,11 @@ def time_run(name: str, checkout: Path, arguments: Sequence[str]) -> Timing:
     """Plan and run ``rmqha verify``. The checkout is new, so no earlier run informs the estimate."""
     command = [*RMQHA, "verify", "--fail-on-new", *arguments]
     plan = subprocess.run([*command, "--plan", "--json"], cwd=checkout, capture_output=True, text=True, check=False)
+    estimate = json.loads(plan.stdout).get("seconds")
     with (checkout / "output.txt").open("w", encoding="utf-8") as output:
         began = time.monotonic()
         run = subprocess.run(command, cwd=checkout, stdout=output, stderr=subprocess.STDOUT, check=False)
-    timing = Timing(
-        name=name,
-        estimate=json.loads(plan.stdout).get("seconds"),
-        seconds=round(time.monotonic() - began),
-        exit_code=run.returncode,
-    )
+    timing = Timing(name=name, estimate=estimate, seconds=round(time.monotonic() - began), exit_code=run.returncode)
     with (checkout.parent / "timings.jsonl").open("a", encoding="utf-8") as timings:
         timings.write(json.dumps(asdict(timing)) + "\n")
     sys.stdout.write(f"{name}: exit code {timing.exit_code} after {timing.seconds} s; estimated {timing.estimate} s\n")
@@ -57,7 +53,7 @@ def adopt_gate(folder: Path, agreement: Path, options: Sequence[str]) -> None:
     checkout = _make_checkout(folder, "gate", agreement.parent)
     timing = time_run(f"{folder.name}, whole gate", checkout, [folder.name, *options])
     drafts = list(checkout.glob("reports/*/known-failures.yaml"))
-    if timing.exit_code != 0 and not drafts:
+    if timing.exit_code not in (0, 1) or (timing.exit_code == 1 and not drafts):
         sys.exit(f"expected a pass or a draft of known failures; see {checkout / 'output.txt'}")
 
     draft = drafts[0].read_text(encoding="utf-8") if drafts else "known_failures: []\n"

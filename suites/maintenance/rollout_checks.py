@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.rollout.applying import StepResult
 from pytest_rmqha.rollout.runbook import RETIRED_REMAINS, RunbookStep
-from pytest_rmqha.rollout.state import StateComparison, StateDifference, list_retired
+from pytest_rmqha.rollout.state import StateComparison, StateDifference
 from pytest_rmqha.rollout.step_checks import (
     PROBLEMS_SHOWN,
     add_client_costs,
@@ -49,7 +49,7 @@ def check_applied(comparison: StateComparison) -> Verdict:
         f"{format_count(len(comparison.same_settings), 'unchanged setting')} and "
         f"the existence of {format_count(len(comparison.same_objects), 'unchanged object')}"
     )
-    retired = set(list_retired(comparison))
+    retired = set(comparison.retired)
     differences = tuple(difference for difference in comparison.differences if difference.name not in retired)
     if differences:
         listed = format_list(differences, PROBLEMS_SHOWN, "; ")
@@ -80,8 +80,10 @@ def list_compared(run: Pass, comparison: StateComparison) -> list[Note]:
     """Return notes on what the comparison with a fresh boot covered, and on what it did not."""
     steps = [result.step for result in run.results]
     proxies = tuple(step.member for step in steps if step.phase == PROXIES)
+    # Nothing is to be deleted while its replacement may be missing.
+    is_applied = len(comparison.retired) == len(comparison.differences)
     notes = [
-        Note(CONDITION, RETIRED_REMAINS, tuple(list_retired(comparison))),
+        Note(CONDITION, RETIRED_REMAINS, comparison.retired if is_applied else ()),
         Note(TESTED, "changes with the new files, and was compared with a fresh boot", comparison.changed),
         Note(NOT_TESTED, "differs on every boot, so it was not compared", comparison.varying),
         Note(NOT_TESTED, "the running settings of a proxy, other than the servers of HAProxy", proxies),

@@ -117,6 +117,7 @@ def _format_answer(words: Words, answer: Answer) -> Iterator[str]:
     if answer.retired:
         yield "### " + words("retired_remains")
         yield "\n".join(f"- {_format_code(name)}" for name in answer.retired)
+        yield words("retired_advice")
     yield from _format_groups(words, answer.to_remove)
     yield _escape(answer.result)
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from pytest_rmqha.model.findings import known_risks
 from pytest_rmqha.model.releases import known_hangs
+from pytest_rmqha.rollout.runbook import RETIRED_REMAINS
 
 TEXTS: Mapping[str, str] = {
     # The cover
@@ -349,7 +350,9 @@ TEXTS: Mapping[str, str] = {
     "loss_no_line": "变更后：没有对应的行",
     "loss_counts": "损失：{unconfirmed} 项未确认，{confirmed} 项已确认。",
     "queue_changes": "队列的实际变化",
-    "retired_remains": "导入不会删除任何对象，请在以下对象不再使用且没有消息后手动删除",
+    "retired_remains": "导入后仍会保留、需要手动删除的对象",
+    "retired_advice": "仍有绑定的队列会继续接收消息。请先迁移使用这些用户、交换机或路由键的客户端，"
+    "然后删除绑定，等消费者清空队列，再删除其余对象。",
     "queues_in_vhost": "虚拟主机 {vhost} 中的 {names}",
     "queues_more": "其他发生变化的队列：{n} 个",
     "queue_added": "新增；{settings}",
@@ -701,6 +704,10 @@ TEXTS: Mapping[str, str] = {
 }
 
 NOTES: Mapping[str, str] = {
+    RETIRED_REMAINS: (
+        "已被变更停用，但导入不会删除任何对象，仍有绑定的队列会继续接收消息。"
+        "请先迁移使用已停用的用户、交换机或路由键的客户端，然后删除绑定，等消费者清空队列，再删除其余对象"
+    ),
     known_risks.NO_REPLICATION: (
         "已读取的文件中没有任何复制队列的配置。本次运行测试的是自建的仲裁队列，而应用未指定类型所声明的队列只有一个副本"
     ),
@@ -944,7 +951,7 @@ TITLES: Mapping[str, str] = {
     "R7": "变更逐台应用到运行中的系统，不丢消息，也没有长时间中断",
     "R8": "带负载用 shovel 将镜像队列迁移到仲裁队列，不丢消息",
     "R9": "带负载滚动升级全部节点，不丢消息",
-    "R10": "变更应用后的状态与用新文件全新启动的状态相同",
+    "R10": "除变更停用的对象外，变更应用后的状态与用新文件全新启动的状态相同",
     "R11": "变更可以逐台回滚，没有长时间中断",
     "H1": "服务管理器重新启动被强制终止的节点、HAProxy 和 keepalived",
     "H2": "每台主机重启后自行恢复服务",

@@ -21,7 +21,9 @@ def format_answer(answer: Answer, width: int) -> list[list[str]]:
     blocks += [format_losses(listed, width) for listed in answer.losses]
     blocks += [format_assumptions([listed], width) for listed in answer.assumptions]
     blocks.append(format_queue_changes(answer.queue_changes, width))
-    blocks.append(_format_list(ENGLISH("retired_remains"), answer.retired, width))
+    if answer.retired:
+        retired = _format_list(ENGLISH("retired_remains"), answer.retired, width)
+        blocks.append([*retired, *wrap(ENGLISH("retired_advice"), width)])
     blocks.append(format_groups(answer.to_remove, width))
     return blocks
 

@@ -20,7 +20,7 @@ from pytest_rmqha.model.findings.notes import CONDITION
 from pytest_rmqha.model.queues.plan import Inventory, make_plan
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.rollout.control import Release
-from pytest_rmqha.rollout.state import compare_states, list_definitions
+from pytest_rmqha.rollout.state import LOGIN, compare_states, list_definitions
 from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.support.doubles.fakes import World
@@ -154,7 +154,8 @@ def test_the_end_state_passes_only_if_it_was_compared(checks, states, restarted,
     assert reason in verdict.reason
 
 
-KEPT = {"vhosts": [{"name": "shop"}], "users": [{"name": "web"}]}
+HASHING = {"vhost": "shop", "name": "shards", "type": "x-consistent-hash"}
+KEPT = {"vhosts": [{"name": "shop"}], "users": [{"name": "web"}], "exchanges": [HASHING]}
 BINDING = {"vhost": "shop", "source": "events", "destination": "scans", "destination_type": "queue", "arguments": {}}
 
 
@@ -191,14 +192,26 @@ def test_retired_objects_that_remain_are_a_condition(checks, dropped):
         {"policies": [{"vhost": "shop", "name": "cap"}]},
         {"permissions": [{"vhost": "shop", "user": "web"}]},
         {"parameters": [{"vhost": "shop", "name": "mover", "component": "shovel"}]},
+        {"bindings": [{**BINDING, "source": "shards", "destination": "shard3", "routing_key": "1"}]},
     ],
 )
 def test_removed_rule_that_still_governs_what_stays_fails_beside_a_retirement(checks, dropped):
-    verdict = checks.check_applied(compare_with_import({**dropped, "queues": [{"vhost": "shop", "name": "scans"}]}))
+    comparison = compare_with_import({**dropped, "queues": [{"vhost": "shop", "name": "scans"}]})
+
+    verdict = checks.check_applied(comparison)
+    notes = checks.list_compared(SimpleNamespace(results=()), comparison)
 
     assert verdict.word == "BROKEN"
     assert "still exists" in verdict.reason
     assert "queue scans" not in verdict.reason
+    assert CONDITION not in [note.kind for note in notes]
+
+
+def test_default_login_goes_with_a_retired_user():
+    old = {**OBJECTS, "user guest": {"section": "users"}, LOGIN: {}}
+
+    assert compare_states(old, OBJECTS, old).retired == (LOGIN, "user guest")
+    assert compare_states({**OBJECTS, LOGIN: {}}, OBJECTS, {**OBJECTS, LOGIN: {}}).retired == ()
 
 
 @pytest.mark.parametrize("removed", [(), ("/etc/haproxy/conf.d/new.cfg",)])

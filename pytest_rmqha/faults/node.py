@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 
 from pytest_rmqha.base.dialling import PortState
@@ -24,11 +25,11 @@ def all_nodes_joined(cluster: Cluster) -> bool:
     Raise InvariantNotUpheld if one has failed to boot and will not be restarted.
     """
     names = frozenset(node.name for node in cluster.nodes)
-    try:
-        return all(not node.runs_start_script() and node.running_peers() == names for node in cluster.nodes)
-    except HarnessError:
-        _raise_if_boot_failed(cluster)
-        return False
+    with suppress(HarnessError):
+        if all(not node.runs_start_script() and node.running_peers() == names for node in cluster.nodes):
+            return True
+    _raise_if_boot_failed(cluster)
+    return False
 
 
 def _raise_if_boot_failed(cluster: Cluster) -> None:

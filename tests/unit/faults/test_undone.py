@@ -154,6 +154,18 @@ def test_fault_is_undone_once_the_harness_has_reverted_its_action() -> None:
     assert not vip.vrrp_dropped(balancer, world.vip).undone()
 
 
+def test_boot_failure_is_noticed_although_an_earlier_broker_answers(monkeypatch) -> None:
+    world = World()
+    fault = killed_whole(world.cluster)
+    world.containers.kill(world.nodes[1].service)
+    monkeypatch.setattr(type(world.nodes[0]), "running_peers", lambda node: frozenset({node.name}))
+    last_line = "start-broker: the broker ended with 1 by itself; giving up after 0 restarts"
+    monkeypatch.setattr(world.containers, "logs", lambda *_, **__: last_line, raising=False)
+
+    with pytest.raises(InvariantNotUpheld, match=f"{world.nodes[1]} failed to boot and stayed down"):
+        fault.is_gone()
+
+
 def test_permanent_boot_failure_fails_the_scenario_at_once(monkeypatch) -> None:
     world = World()
     fault = killed_whole(world.cluster)

@@ -185,4 +185,5 @@ def test_document_links_to_the_plot_of_a_failure(page: Page, build_reports: Buil
 def test_allure_has_a_category_for_each_cause(page: Page, build_reports: BuildReports) -> None:
     page.goto(build_reports("NOT SAFE").allure.as_uri())
 
-    expect(page.locator(".widget", has_text="Categories").get_by_text("1. Promise not kept: ")).to_be_visible()
+    categories = page.locator(".widget", has_text="Categories")
+    expect(categories.get_by_text("1. A queue no longer had messages that it had confirmed")).to_be_visible()

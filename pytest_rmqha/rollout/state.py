@@ -12,6 +12,7 @@ from typing import Any
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.formats.definitions.definitions import matches_queue
+from pytest_rmqha.formats.definitions.leftovers import CLASSIC_ONLY_KEY
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.node import Node
@@ -43,8 +44,8 @@ NAMES = {
 """The description of an entry in each section of a definitions export."""
 GENERATED = ("internal_cluster_id", "imported_definition_hash_value")
 """These global parameters differ between two boots of the same files, as do salted password hashes."""
-RETIRABLE = ("vhosts", "users", "exchanges", "queues", "bindings")
-"""An object of these sections does not stand in the way of the new files if it stays. A policy or a right can."""
+RETIRABLE = ("vhosts", "users", "exchanges", "queues")
+"""An object of these sections never stands in the way of the new files if it stays."""
 HIDDEN_VALUE = "value"
 """Messages never show this attribute of a parameter or a setting, because it may hold credentials."""
 SHOWN_VALUE = "running value"
@@ -237,17 +238,28 @@ def _list_retired(differences: Sequence[StateDifference], wanted: State) -> list
         vhost = NAMES["vhosts"].format(name=entry.get("vhost"))
         user = NAMES["users"].format(name=entry.get("user"))
         goes_with_owner = vhost in remaining or user in remaining or (name == LOGIN and has_retired_user)
-        if goes_with_owner or (entry.get("section") in RETIRABLE and not _takes_share(entry, wanted)):
+        if goes_with_owner or _may_stay(entry, wanted):
             retired.append(name)
     return retired
 
 
-def _takes_share(entry: Entry, wanted: State) -> bool:
-    """Return whether it is a binding of a plugin's exchange that stays, which may divide messages among its queues."""
-    if entry["section"] != "bindings":
+def _may_stay(entry: Entry, wanted: State) -> bool:
+    """Return whether an object that the new files lack leaves the others as those files define them."""
+    section = entry.get("section")
+    if section == "bindings":  # a plugin's exchange may divide its messages among the bound queues
+        source = wanted.get(NAMES["exchanges"].format(name=entry["source"], vhost=entry["vhost"]), {})
+        return not str(source.get("type")).startswith("x-")
+    if section == "policies":
+        return _is_without_effect(entry, wanted)
+    return section in RETIRABLE
+
+
+def _is_without_effect(policy: Entry, wanted: State) -> bool:
+    """Return whether a policy had only keys that this release has dropped, such as ``ha-mode``, and outranks none."""
+    if policy.get("definition") != CLASSIC_ONLY_KEY:
         return False
-    source = wanted.get(NAMES["exchanges"].format(name=entry["source"], vhost=entry["vhost"]), {})
-    return str(source.get("type")).startswith("x-")
+    policies = [entry for entry in wanted.values() if entry.get("section") == "policies"]
+    return all(other["priority"] > policy["priority"] for other in policies if other["vhost"] == policy["vhost"])
 
 
 def _find_readable_brokers(brokers: Collection[str], states: Sequence[State]) -> set[str]:

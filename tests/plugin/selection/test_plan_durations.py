@@ -70,7 +70,8 @@ def test_slow_health_checks_lengthen_each_loss_of_a_broker(added_by):
     reaction = durations.HEALTH_CHECK_SHARE * (15 - durations.REFERENCE_TIMERS.health_check)
     assert added["N2"] == round(reaction)
     assert added["G16"] == round(4 * reaction)
-    assert "V1" not in added
+    assert added["V1"] == round(reaction)
+    assert "B1" not in added
 
 
 @pytest.mark.slow

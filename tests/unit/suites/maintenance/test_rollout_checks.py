@@ -14,6 +14,7 @@ from pytest_rmqha.checkers.messages.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.formats.definitions.leftovers import CLASSIC_ONLY_KEY
 from pytest_rmqha.importers.compose.selection.files import read_project
 from pytest_rmqha.importers.compose.topology_file import from_compose
 from pytest_rmqha.model.findings.notes import CONDITION
@@ -155,7 +156,9 @@ def test_the_end_state_passes_only_if_it_was_compared(checks, states, restarted,
 
 
 HASHING = {"vhost": "shop", "name": "shards", "type": "x-consistent-hash"}
-KEPT = {"vhosts": [{"name": "shop"}], "users": [{"name": "web"}], "exchanges": [HASHING]}
+LIMIT = {"vhost": "shop", "name": "limit", "priority": 5, "definition": {"max-length": 9}}
+ONLY_MIRRORED = {"vhost": "shop", "name": "ha-all", "definition": CLASSIC_ONLY_KEY}
+KEPT = {"vhosts": [{"name": "shop"}], "users": [{"name": "web"}], "exchanges": [HASHING], "policies": [LIMIT]}
 BINDING = {"vhost": "shop", "source": "events", "destination": "scans", "destination_type": "queue", "arguments": {}}
 
 
@@ -172,6 +175,7 @@ def compare_with_import(dropped):
         {"queues": [{"vhost": "shop", "name": "scans"}], "exchanges": [{"vhost": "shop", "name": "events"}]},
         {"users": [{"name": "batch"}], "permissions": [{"vhost": "shop", "user": "batch"}]},
         {"vhosts": [{"name": "old"}], "policies": [{"vhost": "old", "name": "cap"}]},
+        {"policies": [{**ONLY_MIRRORED, "priority": 0}]},
     ],
 )
 def test_retired_objects_that_remain_are_a_condition(checks, dropped):
@@ -189,7 +193,8 @@ def test_retired_objects_that_remain_are_a_condition(checks, dropped):
 @pytest.mark.parametrize(
     "dropped",
     [
-        {"policies": [{"vhost": "shop", "name": "cap"}]},
+        {"policies": [{**LIMIT, "name": "cap", "priority": 0}]},
+        {"policies": [{**ONLY_MIRRORED, "priority": 5}]},
         {"permissions": [{"vhost": "shop", "user": "web"}]},
         {"parameters": [{"vhost": "shop", "name": "mover", "component": "shovel"}]},
         {"bindings": [{**BINDING, "source": "shards", "destination": "shard3", "routing_key": "1"}]},

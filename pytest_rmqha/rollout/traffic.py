@@ -99,8 +99,16 @@ def run_traffic(stage: Stage, occasion: str, choose: Callable[[Kinds], QueueChoi
                 yield MaintenanceTraffic(
                     load=load, filled=filled, user_queues=reported.queues, began=began, occasion=occasion
                 )
-                load.read_back([target.queue for target in filled])
+                load.read_back(list_read_queues(filled))
             load.mark_unread()
+
+
+def list_read_queues(filled: Sequence[Target]) -> list[Queue]:
+    """Return the filled queues and their dead-letter queues. Unread dead letters would be awaited in vain."""
+    queues = [target.queue for target in filled]
+    for target in filled:
+        queues += target.dead_letter_queues
+    return list(dict.fromkeys(queues))
 
 
 def choose_one_of_each(kinds: Kinds) -> list[Target]:

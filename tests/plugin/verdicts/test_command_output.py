@@ -52,7 +52,7 @@ def test_verbose_plan_adds_the_ids_and_the_usual_substitutions(tmp_path):
 
 @pytest.mark.slow
 def test_unusual_substitution_is_shown_without_being_asked_for(tmp_path):
-    assert "substituted: RabbitMQ 4.2 replaces the deployment's version" in plan(tmp_path, "--version=4.2").out
+    assert "substituted: your RabbitMQ 4.3 is replaced by 4.2" in plan(tmp_path, "--version=4.2").out
 
 
 @pytest.mark.slow

@@ -127,6 +127,14 @@ def test_the_queues_that_can_keep_a_backlog_are_filled(traffic):
     assert [target.queue.name for target in traffic.choose_filled(plan.kinds)] == ["rejecting", "day"]
 
 
+def test_dead_letter_queues_are_read_once_although_they_were_not_filled(traffic):
+    retry = {"message-ttl": 30_000, "dead-letter-exchange": "", "dead-letter-routing-key": "orders"}
+    plan = make_plan(Inventory([queue(retry, "first"), queue(retry, "second"), queue({})]))
+    filled = [target for kind in plan.kinds for target in kind if target.queue.name != "orders"]
+
+    assert [read.name for read in traffic.list_read_queues(filled)] == ["first", "second", "orders"]
+
+
 def test_a_rejected_part_of_the_large_backlog_is_undecided(experiment):
     backlog = importlib.import_module("suites.resources.test_heavy_load")
 

@@ -197,7 +197,7 @@ ENDINGS = {
 def test_known_failure_passes_a_merge_only_if_the_rest_of_its_test_was_judged(rmqha, tmp_path, planted, code):
     suite = tmp_path / "suites/test_one.py"
     marked = "@pytest.mark.rmq_safety_checks\ndef test_one(request)"
-    suite.write_text(suite.read_text().replace("def test_one()", marked))
+    suite.write_text(suite.read_text().replace("def test_one(request)", marked))
     entry = "{scenario: R9, check: first, owner: ops, reason: later, expires: 2099-01-01}"
     (tmp_path / "agreement.yaml").write_text(f"known_failures: [{entry}]")
     rmqha(["verify", "--topology=3node", *LISTED], PLANTED=planted)
@@ -213,7 +213,7 @@ def test_known_failure_passes_a_merge_only_if_the_rest_of_its_test_was_judged(rm
 def test_known_failure_that_ends_a_test_does_not_excuse_its_unread_messages(rmqha, tmp_path, check, code):
     suite = tmp_path / "suites/test_one.py"
     marked = "@pytest.mark.rmq_safety_checks\ndef test_one(request)"
-    suite.write_text(suite.read_text().replace("def test_one()", marked))
+    suite.write_text(suite.read_text().replace("def test_one(request)", marked))
     entry = "{scenario: R9, check: the_test_finishes, owner: ops, reason: later, expires: 2099-01-01}"
     (tmp_path / "agreement.yaml").write_text(f"known_failures: [{entry}]")
 
@@ -236,8 +236,6 @@ HANG = (
     ("planted", "code"), [(HANG, UNSAFE), (plant_safety_check(CLOCKS, "UNDECIDED"), NO_VERDICT)], ids=["hang", "clock"]
 )
 def test_known_failure_without_safety_checks_excuses_neither_a_hang_nor_a_clock(rmqha, tmp_path, planted, code):
-    suite = tmp_path / "suites/test_one.py"
-    suite.write_text(suite.read_text().replace("def test_one()", "def test_one(request)"))
     entry = "{scenario: R9, check: first, owner: ops, reason: later, expires: 2099-01-01}"
     (tmp_path / "agreement.yaml").write_text(f"known_failures: [{entry}]")
 

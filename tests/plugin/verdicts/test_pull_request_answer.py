@@ -94,6 +94,7 @@ def test_defects_in_an_unchanged_file_are_annotated_once_at_the_changed_line(rmq
 
     save_plan(rmqha, config, **PIPELINE)
 
-    (annotation,) = rmqha(["report", "annotations", "plan.json"]).text.splitlines()
+    annotation, loss = rmqha(["report", "annotations", "plan.json"]).text.splitlines()
+    assert loss.startswith("::error title=loss::")
     assert annotation.startswith("::error file=config/rabbitmq.conf,line=1,")
     assert "Found in unchanged lines: config/haproxy.cfg:" in annotation

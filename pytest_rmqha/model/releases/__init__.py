@@ -199,6 +199,8 @@ CLASSIC_QUEUES_V1_REMOVED = SeriesChange("4.0")
 BUILT_IN_AMQP_1_0 = SeriesChange("4.0")
 KHEPRI_SUPPORTED = SeriesChange("4.0")
 DEFAULT_DELIVERY_LIMIT = SeriesChange("4.0")
+NEW_DEFAULT_LIMITS = SeriesChange("4.0")
+"""The defaults of the memory watermark and of the size of a message have changed."""
 LEADER_LOCATOR = SeriesChange("4.0")
 CONFIRMS_AFTER_FAILOVER = SeriesChange("4.0")
 FLAGGED_QUEUE_COMMANDS = SeriesChange("4.0")

@@ -71,12 +71,12 @@ def test_each_keepalived_conf_is_parsed_once(deployment, monkeypatch):
     assert reads == {"gw1/keepalived.conf": 1, "gw2/keepalived.conf": 1}
 
 
-def test_haproxy_cfg_is_parsed_once_for_each_balancer_and_set_of_variables(deployment, monkeypatch):
-    lines = count_calls(monkeypatch, haproxy, "expand_words", lambda text, variables: (text, variables.get("HOSTNAME")))
+def test_haproxy_cfg_is_parsed_once_for_each_balancer(deployment, monkeypatch):
+    lines = count_calls(monkeypatch, haproxy, "expand_words", lambda text, _variables: text)
 
     ask_like_a_plan(deployment)
 
-    assert lines["global", "gw1"] == lines["global", "gw2"] == 1
+    assert lines["global"] == len(deployment.topology.balancers)
 
 
 def test_rule_is_applied_once_for_the_defects_and_once_for_the_warnings(deployment, monkeypatch):

@@ -9,6 +9,7 @@ from pytest_rmqha.scenarios.catalogue import CATALOGUE, Trait, find_ids
 
 PACKAGE = Path(pytest_rmqha.__file__).parent
 MAY_NAME_IDS = {
+    "plan/selection/affected.py",  # only what it lists may be left out, so a new scenario is safe without an entry
     "report/locales/texts_zh.py",  # the translated titles
     "results/migrations/missing_fields.py",  # facts about earlier versions, which today's tests must not change
 }

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, BrokerSettings, read_settings
 from pytest_rmqha.formats.rabbitmq.sizes import parse_size
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.loss import Loss, QuotedLine
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.changes.connections.hosts import compare_brokers, quote_setting
@@ -137,7 +138,7 @@ class _Broker(NamedTuple):
 
     @property
     def is_before_4(self) -> bool:
-        return self.series.name.startswith("3.")
+        return releases.NEW_DEFAULT_LIMITS.is_missing_from(self.series.name)
 
     @property
     def default_watermark(self) -> float:

@@ -1,7 +1,7 @@
-"""``python -m tests.mutation.count_links [--evidence DIR]`` counts links and leads, with no rule and no engine.
+"""``python -m tests.mutation.count_links DIR [ID ...]`` counts the right links and leads, with no rule.
 
-Without runs, it counts only the leads, given each mutant's labelled link. With the folder that ``run_mutants
---evidence`` has filled, it finds the link again from each run's timeline and checks, and the leads from that link.
+It finds the link again from each run's timeline and checks, and the leads from that link. A case that has no run in
+the folder is run first, so a later count with the same folder needs no engine. Several counts can share the runs.
 """
 
 from __future__ import annotations
@@ -9,9 +9,8 @@ from __future__ import annotations
 import argparse
 import json
 import re
-import sys
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.base.timeline import Event, EventKind
@@ -28,7 +27,7 @@ from tests.mutation.blame import changes
 from tests.mutation.links import EXPECTED_MODES, UNKNOWN_TO_RULES
 from tests.mutation.mutant import Mutant
 from tests.mutation.mutants import BY_ID
-from tests.mutation.run_mutants import read_results
+from tests.mutation.run_mutants import report, run
 
 FIRST_LEADS = 3
 _SETTING = re.compile(r"[\w.-]+(?: expect| check| redispatch)?")  # "ha-mode" in '"ha-mode": "all" in the policy ha'
@@ -107,50 +106,55 @@ def _read_new_text(mutant: Mutant, file: str) -> str:
     return "\n".join(lines[number - 1] for number in changes(mutant)[file].numbers)
 
 
-def count_given_labels(title: str, cases: Sequence[tuple[Mutant, FailureMode]]) -> None:
-    """Count the leads. The message of a recorded run is used without the lines that the rules have added."""
-    results = read_results()
-    missed = []
-    for mutant, mode in cases:
-        text = results[mutant.id].line.partition("; see ")[0] if mutant.id in results else ""
-        if not names_mistake(mutant, list_leads(mutant, BrokenLink(mode), text)[:FIRST_LEADS]):
-            missed.append(mutant.id)
-    _report(f"{title}, among the first three leads given the labelled link", len(cases), missed)
+def run_missing(evidence: Path, mutants: Sequence[Mutant]) -> None:
+    for mutant in mutants:
+        try:
+            (evidence / mutant.id).mkdir(parents=True)
+        except FileExistsError:
+            continue
+        result = run(mutant, whole=False, budget_scale="1", evidence=evidence, fixes=False)
+        report(f"{mutant.id:<16} {result.outcome:<16} {result.seconds:>6.1f} s  {result.line[:160]}")
 
 
-def count_observed(evidence: Path, cases: Sequence[tuple[Mutant, FailureMode]]) -> None:
-    total = 0
+def count(title: str, evidence: Path, cases: Mapping[Mutant, FailureMode]) -> None:
+    without_failure = []
     wrong_links = []
     missed = []
-    for mutant, mode in cases:
+    for mutant, mode in cases.items():
         observed = observe(evidence / mutant.id)
         if observed is None:
+            without_failure.append(mutant.id)
             continue
         broken, text = observed
-        total += 1
         if broken.link is not mode.link:
             wrong_links.append(f"{mutant.id} ({broken.mode})")
         if not names_mistake(mutant, list_leads(mutant, broken, text)[:FIRST_LEADS]):
             missed.append(mutant.id)
-    _report("runs with the right link", total, wrong_links)
-    _report("runs with the mistake among the first three leads", total, missed)
+
+    failures = len(cases) - len(without_failure)
+    _report(f"{title} that failed a scenario", len(cases), without_failure)
+    _report("  with the right link", failures, wrong_links)
+    _report("  with the mistake among the first three leads", failures, missed)
 
 
 def _report(title: str, total: int, missed: Sequence[str]) -> None:
-    sys.stdout.write(f"{title}: {total - len(missed)} of {total}; not: {', '.join(missed) or 'none'}\n")
+    report(f"{title}: {total - len(missed)} of {total}; not: {', '.join(missed) or 'none'}")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--evidence", type=Path, metavar="DIR", help="the folder that run_mutants has filled")
-    evidence = parser.parse_args().evidence
+    parser.add_argument("evidence", type=Path, metavar="DIR", help="keeps each case's files and reports")
+    parser.add_argument("ids", nargs="*", metavar="ID", help="the cases (default: all)")
+    arguments = parser.parse_args()
 
-    mutants = [(BY_ID[name], mode) for name, mode in EXPECTED_MODES.items()]
-    if evidence:
-        count_observed(evidence, mutants)
-    else:
-        count_given_labels("mutants", mutants)
-        count_given_labels("mistakes that no rule knows", list(UNKNOWN_TO_RULES.items()))
+    groups = {
+        "mutants": {BY_ID[name]: mode for name, mode in EXPECTED_MODES.items()},
+        "mistakes that no rule knows": UNKNOWN_TO_RULES,
+    }
+    for title, group in groups.items():
+        cases = {mutant: mode for mutant, mode in group.items() if not arguments.ids or mutant.id in arguments.ids}
+        run_missing(arguments.evidence, list(cases))
+        count(title, arguments.evidence, cases)
 
 
 if __name__ == "__main__":

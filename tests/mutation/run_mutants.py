@@ -46,7 +46,7 @@ CASES = {change.id: change for change in (*MUTANTS, *HARMLESS, *PUBLIC_STACKS)}
 SHAPES_BY_ID = {shape.id: shape for shape in SHAPES}
 
 
-def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None = None) -> Result:
+def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None = None, fixes: bool = True) -> Result:
     """Run the gate on one case. If ``evidence`` is given, keep the files and reports in a folder under it.
 
     A mutant's run stops at its first failure. If that is not the expected one, the run is repeated without stopping.
@@ -67,7 +67,7 @@ def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None
         if stops_early and result.ran and result.outcome in (judging.OTHER_FAILURE, judging.NO_VERDICT):
             reports = Path(scratch) / "reports-of-all"
             result = _gate(change, folder, reports, *options)
-        if result.outcome in judging.EXPECTED_OUTCOMES:
+        if fixes and result.outcome in judging.EXPECTED_OUTCOMES:
             result = fixing.try_fix(change, result, folder, reports, budget_scale)
         if evidence is not None:
             shutil.copytree(scratch, evidence / change.id, dirs_exist_ok=True)

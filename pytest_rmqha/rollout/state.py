@@ -1,4 +1,4 @@
-"""Reads the state that a configuration gives a running stack, and compares it with the state after a fresh boot."""
+"""Reads the state that a configuration gives a running stack: its definitions, settings and proxied servers."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from typing import Any
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.formats.definitions.definitions import matches_queue
-from pytest_rmqha.formats.definitions.leftovers import CLASSIC_ONLY_KEY
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.node import Node
@@ -44,8 +43,6 @@ NAMES = {
 """The description of an entry in each section of a definitions export."""
 GENERATED = ("internal_cluster_id", "imported_definition_hash_value")
 """These global parameters differ between two boots of the same files, as do salted password hashes."""
-RETIRABLE = ("vhosts", "users", "exchanges", "queues")
-"""An object of these sections never stands in the way of the new files if it stays."""
 HIDDEN_VALUE = "value"
 """Messages never show this attribute of a parameter or a setting, because it may hold credentials."""
 SHOWN_VALUE = "running value"
@@ -111,26 +108,6 @@ class StateDifference:
         return f"{self.name} has {', '.join(details)}"
 
 
-@dataclass(frozen=True)
-class StateComparison:
-    """The result of a comparison with a fresh boot. Settings and objects are listed by their descriptions."""
-
-    changed: tuple[str, ...]
-    """What the new files change."""
-    same_settings: tuple[str, ...]
-    """The settings that they leave alone."""
-    same_objects: tuple[str, ...]
-    """The objects that they leave alone."""
-    differences: tuple[StateDifference, ...]
-    """What is not as after a fresh boot."""
-    retired: tuple[str, ...]
-    """The names of those differences that are only objects which the new files no longer have."""
-    varying: tuple[str, ...]
-    """The settings that differ on every boot, which were not compared."""
-    unread: tuple[str, ...]
-    """The brokers whose settings could not be read."""
-
-
 def read_state(cluster: Cluster, balancers: Sequence[Balancer]) -> State:
     """Read the definitions, whether the default login works, each broker's settings and each HAProxy's servers."""
     node = cluster.any_answering()
@@ -178,108 +155,11 @@ def _belongs_to_harness(section: str, entry: Entry) -> bool:
     return vhost.startswith(VHOST_PREFIX) or user.startswith("rmqha-")
 
 
-def compare_states(
-    before: State,
-    wanted: State,
-    found: State,
-    *,
-    restarted: Collection[str] = (),
-    temporary: Collection[str] = (),
-    restored: State | None = None,
-) -> StateComparison:
-    """Compare the state after a rollout with the state that the new files should give.
-
-    - ``before`` is the state with the old files.
-    - ``wanted`` is the state after a fresh boot of the new files.
-    - ``found`` is the state after the rollout.
-    - ``restored`` is the state after a return to the old files. It reveals the settings that differ on every boot.
-
-    Settings are compared only on the ``restarted`` brokers. ``temporary`` objects may be missing.
-    """
-    readable_brokers = _find_readable_brokers(restarted, (before, wanted, found))
-    entries = {**before, **wanted}
-    settings = {name for name, entry in entries.items() if entry.get("broker") in readable_brokers}
-    expired = {name for name in temporary if name not in found}
-    objects = {name for name, entry in entries.items() if "broker" not in entry} - expired
-
-    varying: set[str] = set()
-    if restored:
-        varying = {name for name in settings if _differs_on_every_boot(name, (before, wanted, found, restored))}
-    compared = (settings | objects) - varying
-    changed = {name for name in compared if before.get(name) != wanted.get(name)}
-    same_settings = settings - varying - changed
-    same_objects = objects - changed
-
-    # A restart may fill in the defaults of an unchanged object, so it only has to exist.
-    surviving_objects = same_objects.intersection(found)
-    differences = tuple(list_differences(compared - surviving_objects, found, wanted))
-
-    return StateComparison(
-        changed=tuple(sorted(changed)),
-        same_settings=tuple(sorted(same_settings)),
-        same_objects=tuple(sorted(same_objects)),
-        differences=differences,
-        retired=tuple(_list_retired(differences, wanted)),
-        varying=tuple(sorted(varying)),
-        unread=tuple(sorted(set(restarted) - readable_brokers)),
-    )
-
-
-def _list_retired(differences: Sequence[StateDifference], wanted: State) -> list[str]:
-    """Return the objects that remain although the new files retire them, with all that a user or vhost owns."""
-    remaining: dict[str, Entry] = {}
-    for difference in differences:
-        if difference.found is not None and difference.expected is None:
-            remaining[difference.name] = difference.found
-    has_retired_user = any(entry.get("section") == "users" for entry in remaining.values())
-
-    retired = []
-    for name, entry in remaining.items():
-        vhost = NAMES["vhosts"].format(name=entry.get("vhost"))
-        user = NAMES["users"].format(name=entry.get("user"))
-        goes_with_owner = vhost in remaining or user in remaining or (name == LOGIN and has_retired_user)
-        if goes_with_owner or _may_stay(entry, wanted):
-            retired.append(name)
-    return retired
-
-
-def _may_stay(entry: Entry, wanted: State) -> bool:
-    """Return whether an object that the new files lack leaves the others as those files define them."""
-    section = entry.get("section")
-    if section == "bindings":  # a plugin's exchange may divide its messages among the bound queues
-        source = wanted.get(NAMES["exchanges"].format(name=entry["source"], vhost=entry["vhost"]), {})
-        return not str(source.get("type")).startswith("x-")
-    if section == "policies":
-        return _is_without_effect(entry, wanted)
-    return section in RETIRABLE
-
-
-def _is_without_effect(policy: Entry, wanted: State) -> bool:
-    """Return whether a policy had only keys that this release has dropped, such as ``ha-mode``, and outranks none."""
-    if policy.get("definition") != CLASSIC_ONLY_KEY:
-        return False
-    policies = [entry for entry in wanted.values() if entry.get("section") == "policies"]
-    return all(other["priority"] > policy["priority"] for other in policies if other["vhost"] == policy["vhost"])
-
-
-def _find_readable_brokers(brokers: Collection[str], states: Sequence[State]) -> set[str]:
-    """Return those of the brokers whose settings are in every state."""
-    readable = set(brokers)
-    for state in states:
-        readable &= {entry.get("broker") for entry in state.values()}
-    return readable
-
-
 def list_differences(names: Collection[str], found: State, wanted: State) -> Iterator[StateDifference]:
     """Yield a difference for each of the named entries that is not the same in both states."""
     for name in sorted(names):
         if found.get(name) != wanted.get(name):
             yield StateDifference(name, found.get(name), wanted.get(name))
-
-
-def _differs_on_every_boot(name: str, boots: Sequence[State]) -> bool:
-    values = {str(state.get(name)) for state in boots}
-    return len(values) == len(boots)
 
 
 def find_temporary(states: Sequence[State], age: float, deleted: Collection[tuple[str, str]] = ()) -> set[str]:

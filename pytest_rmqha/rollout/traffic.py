@@ -104,7 +104,7 @@ def run_traffic(stage: Stage, occasion: str, choose: Callable[[Kinds], QueueChoi
 
 
 def list_read_queues(filled: Sequence[Target]) -> list[Queue]:
-    """Return the filled queues and their dead-letter queues. Unread dead letters would be awaited in vain."""
+    """Return the filled queues and their dead-letter queues. As in every scenario, a kept dead letter is no loss."""
     queues = [target.queue for target in filled]
     for target in filled:
         queues += target.dead_letter_queues

@@ -12,8 +12,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.rollout.applying import STEP_FAULTS, StepResult, put_standby_first, run_step
+from pytest_rmqha.rollout.comparison import StateComparison, compare_states
 from pytest_rmqha.rollout.control import Release, get_change, get_rollout
-from pytest_rmqha.rollout.state import State, StateComparison, compare_states, find_temporary, read_state
+from pytest_rmqha.rollout.state import State, find_temporary, read_state
 from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, plan_steps
 from pytest_rmqha.rollout.traffic import (
     Backlog,

@@ -94,7 +94,7 @@ class LossyQueues:
     vhost: str = ""
 
     def matches(self, vhost: str, name: str) -> bool:
-        """Return whether the queue is one of them. Raise PatternTimeout if that cannot be told."""
+        """Return whether the queue is one of them. Raise PatternTimeout if the match takes too long."""
         return self.vhost in ("", vhost) and compile_pattern(self.pattern).search(name)
 
 

@@ -82,7 +82,7 @@ class _Definitions:
 
     @cached_property
     def vouched_kinds(self) -> set[tuple[str, bool]]:
-        """The kinds without a known failure. An entry names its queues, so a further one would fail anew."""
+        """The kinds without a known failure. An entry names its queues, so a further queue would be a new failure."""
         subjects = {entry.key.subject for entry in self._agreement.known_failures if entry.key.scenario}
         failing = {kind for name, kind in self.kinds.items() if str(self.queues[name]) in subjects}
         return set(self.kinds.values()) - failing

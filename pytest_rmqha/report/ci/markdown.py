@@ -27,7 +27,7 @@ from pytest_rmqha.results.model import ACCEPTED, FAILED, UNDECIDED, FileChange
 from pytest_rmqha.results.runs.saved_config import IMPORTED
 from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.results.verdict.exit_code import SAFE, UNSAFE
-from pytest_rmqha.rollout.runbook import RunbookStep
+from pytest_rmqha.rollout.runbook import RETIRED_REMAINS, RunbookStep
 from pytest_rmqha.upgrade.findings import ReleaseNote
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
@@ -117,7 +117,7 @@ def _format_answer(words: Words, answer: Answer) -> Iterator[str]:
     if answer.retired:
         yield "### " + words("retired_remains")
         yield "\n".join(f"- {_format_code(name)}" for name in answer.retired)
-        yield words("retired_advice")
+        yield words.note(RETIRED_REMAINS)
     yield from _format_groups(words, answer.to_remove)
     yield _escape(answer.result)
 

@@ -373,8 +373,6 @@ TEXTS: Mapping[str, str] = {
     "loss_counts": "Losses: {unconfirmed} not confirmed, {confirmed} confirmed.",
     "queue_changes": "What changes for the queues",
     "retired_remains": "What an import leaves behind, for you to delete",
-    "retired_advice": "A bound queue keeps filling. First move the clients that use one of these users, exchanges or "
-    "keys. Then delete the bindings, let the consumers empty the queues, and delete the rest.",
     "queues_in_vhost": "{names} in vhost {vhost}",
     "queues_more": "further queues that change: {n}",
     "queue_added": "new; {settings}",

@@ -351,8 +351,6 @@ TEXTS: Mapping[str, str] = {
     "loss_counts": "损失：{unconfirmed} 项未确认，{confirmed} 项已确认。",
     "queue_changes": "队列的实际变化",
     "retired_remains": "导入后仍会保留、需要手动删除的对象",
-    "retired_advice": "仍有绑定的队列会继续接收消息。请先迁移使用这些用户、交换机或路由键的客户端，"
-    "然后删除绑定，等消费者清空队列，再删除其余对象。",
     "queues_in_vhost": "虚拟主机 {vhost} 中的 {names}",
     "queues_more": "其他发生变化的队列：{n} 个",
     "queue_added": "新增；{settings}",
@@ -705,7 +703,7 @@ TEXTS: Mapping[str, str] = {
 
 NOTES: Mapping[str, str] = {
     RETIRED_REMAINS: (
-        "已被变更停用，但导入不会删除任何对象，仍有绑定的队列会继续接收消息。"
+        "导入不会删除任何对象，仍有绑定的队列会继续接收消息。"
         "请先迁移使用已停用的用户、交换机或路由键的客户端，然后删除绑定，等消费者清空队列，再删除其余对象"
     ),
     known_risks.NO_REPLICATION: (

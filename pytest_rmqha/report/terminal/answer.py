@@ -12,6 +12,7 @@ from pytest_rmqha.report.wording.answer import Answer
 from pytest_rmqha.report.wording.assumptions import AssumptionList
 from pytest_rmqha.report.wording.known_failures import format_groups
 from pytest_rmqha.report.wording.losses import LossList
+from pytest_rmqha.rollout.runbook import RETIRED_REMAINS
 
 
 def format_answer(answer: Answer, width: int) -> list[list[str]]:
@@ -23,7 +24,7 @@ def format_answer(answer: Answer, width: int) -> list[list[str]]:
     blocks.append(format_queue_changes(answer.queue_changes, width))
     if answer.retired:
         retired = _format_list(ENGLISH("retired_remains"), answer.retired, width)
-        blocks.append([*retired, *wrap(ENGLISH("retired_advice"), width)])
+        blocks.append([*retired, *wrap(RETIRED_REMAINS, width)])
     blocks.append(format_groups(answer.to_remove, width))
     return blocks
 

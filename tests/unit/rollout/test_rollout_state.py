@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.rollout.comparison import compare_states
 from pytest_rmqha.rollout.state import (
     LOGIN,
-    compare_states,
     find_temporary,
     list_definitions,
     read_settings,

@@ -21,5 +21,5 @@ def test_passing_answer_names_the_objects_to_delete(tmp_path):
     markdown = format_markdown(build_document(manifest, tmp_path, "en"))
 
     assert assess(manifest).exit_code == 0
-    assert f"to delete:\n  {QUEUE}\nA bound queue" in terminal
-    assert f"to delete\n\n- `{QUEUE}`\n\nA bound queue" in markdown
+    assert f"to delete:\n  {QUEUE}\nAn import deletes nothing" in terminal
+    assert f"to delete\n\n- `{QUEUE}`\n\nAn import deletes nothing" in markdown

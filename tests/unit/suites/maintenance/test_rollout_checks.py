@@ -20,8 +20,9 @@ from pytest_rmqha.importers.compose.topology_file import from_compose
 from pytest_rmqha.model.findings.notes import CONDITION
 from pytest_rmqha.model.queues.plan import Inventory, make_plan
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.rollout.comparison import compare_states
 from pytest_rmqha.rollout.control import Release
-from pytest_rmqha.rollout.state import LOGIN, compare_states, list_definitions
+from pytest_rmqha.rollout.state import LOGIN, list_definitions
 from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.support.doubles.fakes import World
@@ -218,6 +219,56 @@ def test_removed_rule_that_still_governs_what_stays_fails_beside_a_retirement(ch
     assert "still exists" in verdict.reason
     assert "queue scans" not in verdict.reason
     assert CONDITION not in [note.kind for note in notes]
+
+
+def bind(source, destination, key, destination_type="queue"):
+    ends = {"source": source, "destination": destination, "destination_type": destination_type}
+    return {**BINDING, **ends, "routing_key": key}
+
+
+def declare(name, **attributes):
+    return {"vhost": "shop", "name": name, "type": "topic", **attributes}
+
+
+REJECTING = {"x-max-length": 9, "x-overflow": "reject-publish"}
+ROUTING = {
+    "exchanges": [
+        declare("events"),
+        declare("guarded", arguments={"alternate-exchange": "unrouted"}),
+        declare("unrouted", type="fanout"),
+    ],
+    "queues": [declare("orders"), declare("strays")],
+    "policies": [{**LIMIT, "pattern": "^capped", "definition": {"max-length": 9, "overflow": "reject-publish"}}],
+    "bindings": [
+        bind("events", "orders", "*.new"),
+        bind("guarded", "orders", "order.#"),
+        bind("unrouted", "strays", ""),
+    ],
+}
+
+
+@pytest.mark.parametrize(
+    ("queue", "bindings", "blocking"),
+    [
+        (declare("old"), [bind("events", "old", "order.*")], []),
+        (declare("old", arguments=REJECTING), [bind("events", "old", "order.*")], ["events"]),
+        (declare("capped"), [bind("events", "capped", "order.*")], ["events"]),
+        (declare("capped"), [bind("retired", "capped", "#")], []),
+        (declare("capped"), [bind("events", "retired", "#", "exchange"), bind("retired", "capped", "#")], ["events"]),
+        (declare("old"), [bind("guarded", "old", "scan.*")], ["guarded"]),
+        (declare("old"), [bind("guarded", "old", "#")], ["guarded"]),
+        (declare("old"), [bind("guarded", "orders", "order.*.*")], []),
+    ],
+)
+def test_leftover_binding_may_stay_unless_it_disturbs_a_kept_exchange(queue, bindings, blocking):
+    dropped = {"exchanges": [declare("retired")], "queues": [queue], "bindings": bindings}
+    wanted = dict(list_definitions(ROUTING))
+    old = {**wanted, **dict(list_definitions(dropped))}
+
+    comparison = compare_states(old, wanted, old)
+
+    not_retired = [difference for difference in comparison.differences if difference.name not in comparison.retired]
+    assert [difference.found["source"] for difference in not_retired] == blocking
 
 
 def test_default_login_goes_with_a_retired_user():

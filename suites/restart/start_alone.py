@@ -2,8 +2,8 @@
 
 A broker counts as waiting for its peers if it serves no clients and either of these is true:
 
-- It reported at least 5 s ago that it waits. The report alone proves nothing, because every boot logs it. A boot that
-  continues serves clients 0.7 to 1.3 s later (3.10.8).
+- It reported at least 5 s ago that it waits, and has not logged the end of that wait. Every boot logs the report. One
+  that continues serves clients about a second later (3.10.8), but took 13 s on a starved machine (3.13.7).
 - It has been *silent* for 70 s: only its distribution port listens. This works at any log level. A normal boot serves
   within 15 s, and one that continues alone first dials its dead peers for 40 s.
 
@@ -40,6 +40,7 @@ from pytest_rmqha.testing import (
 from pytest_rmqha.testing.stack import find_awaited_peers
 
 WAITING = "Waiting for Mnesia tables"
+LOADED = "Successfully synced tables"  # "... from a peer", even if it has loaded them from its own disk
 # "Waiting for Mnesia tables for 30000 ms, 9 retries left"
 ANNOUNCED_WAIT = re.compile(rf"{WAITING} for (?P<milliseconds>\d+) ms, (?P<retries>\d+) retries left")
 # The cause and the remedy that a failed boot logs (rabbit_prelaunch_errors.erl, v3.10.8).
@@ -173,6 +174,8 @@ class _BootObserver:
         if may_report and reports_waiting(self._node, self._started_at, self._series):
             self._reported_since = now
             self._is_brief = announces_brief_wait(self._node, self._started_at)
+        if self._reported_since is not None and has_loaded_tables(self._node, self._started_at):
+            self._reported_since = None
 
         self.evidence = PeerWait(
             reported=self._reported_since is not None,
@@ -207,6 +210,12 @@ def reports_waiting(node: Node, since: float, series: Series | None = None) -> b
         return REQUESTS_VOTES.search(node.evaluate(ELECTION)) is not None
     except ToolFailed:  # the Erlang VM is not running yet
         return False
+
+
+def has_loaded_tables(node: Node, since: float) -> bool:
+    """Return whether the broker's latest wait for Mnesia tables has ended. A boot waits several times."""
+    reports = [log_line for log_line in node.read_log(since) if WAITING in log_line or LOADED in log_line]
+    return bool(reports) and LOADED in reports[-1]
 
 
 def announces_brief_wait(node: Node, since: float) -> bool:

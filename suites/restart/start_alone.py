@@ -110,15 +110,12 @@ class PeerWait:
     def __str__(self) -> str:
         if self.gave_up:
             return f"started alone for {self.lasted:.0f} s: it gave up waiting for its peers, and its boot failed"
-        verb = "reported" if self.reported else "did not report"
-        parts = [
-            f"started alone for {self.lasted:.0f} s: it {verb} waiting for its peers",
-            f"only its distribution port listened for the last {self.silent_for:.0f} s",
-        ]
         if self.served:
             ports = ", ".join(str(port) for port in sorted(self.served))
-            parts.append(f"it accepted clients on {ports}")
-        return ", ".join(parts)
+            return f"started alone for {self.lasted:.0f} s: it accepted clients on {ports}"
+        verb = "reported" if self.reported else "did not report"
+        silence = f"only its distribution port listened for the last {self.silent_for:.0f} s"
+        return f"started alone for {self.lasted:.0f} s: it {verb} waiting for its peers, {silence}"
 
 
 def extend_by_watch_time(budget: Budget, *waits: PeerWait | SoloStart | None) -> Budget:

@@ -9,12 +9,15 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.keepalived_changes import list_keepalived_changes
 from pytest_rmqha.formats.line_changes import apply_changes
 from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.engine.deployment_examples import compose_project
 from pytest_rmqha.rules.engine.examples import LOAD_DEFINITIONS, block
+from pytest_rmqha.rules.engine.stack_check import list_searched_members
 from pytest_rmqha.rules.engine.stack_context import StackContext
 from pytest_rmqha.rules.engine.stack_findings import list_findings
+from pytest_rmqha.rules.engine.suspects import find_suspects
 from pytest_rmqha.rules.rabbitmq.empty_disk import explain_no_rejoin
 from tests.support.inputs.balancer_copies import get_east, load_servers
 from tests.support.inputs.balancer_pair import EAST, WEST, list_balancer_findings, write_pair
@@ -126,6 +129,20 @@ def test_type_outside_the_arguments_is_the_only_cause(tmp_path, series, argument
     files = with_definitions(*settings, queues=[build_queue("orders", arguments, type="quorum")])
 
     assert summarise(tmp_path, files, "type", "unmirrored", "classic-queue", series=Series(series)) == expected
+
+
+@pytest.mark.parametrize("definition", [{"ha-mode": "all"}, {"max-length": 9}])
+def test_mirroring_policy_in_one_file_is_not_missed_in_another(tmp_path, definition):
+    policy = {"vhost": "/", "name": "ha", "pattern": "^ha", "definition": definition}
+    files = with_definitions(policies=[policy])
+    files |= {"topology.json": json.dumps({"queues": [build_queue("ha.orders", {})]})}
+    files |= {"rmqha.yaml": "definitions: topology.json\n"}
+    members = list_searched_members(load(tmp_path, files))
+
+    suspects = find_suspects([Symptom.POLICY], members, Series("3.13"))
+
+    is_missed = any(suspect.text == "ha-mode is not set" for suspect in suspects)
+    assert is_missed == ("ha-mode" not in definition)
 
 
 @pytest.mark.parametrize(

@@ -58,6 +58,7 @@ def blame_configuration(error: StackNotUp, findings: Sequence[Finding], diagnosi
 
     failure = InvariantNotUpheld(f"this configuration does not come up: {error.args[0]}")
     failure.findings = error.findings + diagnosis.findings
+    failure.symptoms = error.symptoms
     failure.stack_not_up = True
     failure.locations = tuple(_rank_locations(error, suspects, lint_findings))
     return failure

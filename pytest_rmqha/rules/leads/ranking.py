@@ -133,6 +133,8 @@ class _Search:
     def follow_trail(self) -> Iterator[Lead]:
         broken = self._broken
         members = self._stack.members
+        if broken.mode is FailureMode.VIP_NOT_MOVED:  # a check that failed on the holder has done its job
+            return
         for host in [host for host in broken.hosts if host in members] or members:
             if broken.mode is FailureMode.PROXY_OTHER_ADDRESS:
                 yield from map(_to_lead_of_stop, follow_address(members[host], broken.subject))

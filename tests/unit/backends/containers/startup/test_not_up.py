@@ -72,6 +72,13 @@ def test_first_line_has_the_observation_and_the_suspect_lines() -> None:
     assert rest == "more"
 
 
+def test_failure_keeps_the_symptoms_from_which_its_link_is_found():
+    error = StackNotUp(SEEN)
+    error.symptoms = (Symptom.HELD_ONCE,)
+
+    assert make_failure(error, []).symptoms == (Symptom.HELD_ONCE,)
+
+
 def test_missing_setting_has_no_line_number() -> None:
     finding = Finding("/tmp/x/config/lb1/keepalived.conf", 0, WARNING, "unicast_peer names nobody")
     suspect = Location("lb1/keepalived.conf", text="unicast_peer is not set")

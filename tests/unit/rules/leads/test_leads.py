@@ -66,6 +66,12 @@ def test_failed_check_leads_to_the_page_that_it_asks_and_to_its_script():
     assert not any("wal_sync" in lead for lead in leads)
 
 
+def test_check_that_has_noticed_the_fault_is_not_why_the_vip_stayed():
+    stack = read_stack(add("fall 2\n", "weight -20"))
+
+    assert quote(stack, FailureMode.VIP_NOT_MOVED, failed_checks=("chk_haproxy",))[0] == "weight -20"
+
+
 def test_loss_on_the_disk_leads_to_the_setting_for_syncs():
     assert quote(read_stack(NEEDS_ALL, NO_SYNC), FailureMode.DISK_LOST_DATA) == ["ra.wal_sync_method = none"]
 

@@ -37,7 +37,7 @@ def test_silent_partition_fails_only_by_a_bug_of_the_version_and_leaves_the_serv
         assert "because of a bug in this RabbitMQ version, not the configuration" in run.stdout
         assert "Set net_ticktime" not in run.stdout
     else:
-        assert "2 promise tests; 2 passed" in run.stdout and "\nINCOMPLETE: nothing failed" in run.stdout
+        assert "2 tests: 2 passed" in run.stdout and "\nINCOMPLETE: nothing failed" in run.stdout
     assert "The final audit found no trace of the run" in run.stdout
     assert read_state(servers) == before
 

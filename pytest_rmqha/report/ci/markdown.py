@@ -20,6 +20,7 @@ from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, is_partial
 from pytest_rmqha.report.wording.known_failures import StandingText, describe_groups, is_unconfirmed, select_details
 from pytest_rmqha.report.wording.losses import LossList, describe_losses, describe_run_losses
 from pytest_rmqha.report.wording.ordinary import list_client_rows
+from pytest_rmqha.report.wording.repeated_advice import omit_repeated_advice
 from pytest_rmqha.report.wording.selection import describe_selection
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
@@ -276,7 +277,7 @@ def _format_row(cells: Iterable[str]) -> str:
 
 
 def _format_causes(words: Words, causes: Sequence[CauseText]) -> Iterator[str]:
-    for number, cause in enumerate(causes, 1):
+    for number, cause in enumerate(omit_repeated_advice(words, causes), 1):
         parts = [f"{number}. **{_escape(cause.title)}**"]
         for line in cause.lines:
             quote = _format_code(f"{line.positions}: {line.text}")

@@ -213,16 +213,15 @@ def _find_place(record: ScenarioRecord) -> tuple[int, tuple[str, int]]:
 
 
 def describe_counts(words: Words, records: Sequence[ScenarioRecord]) -> str:
-    """Count the tests by kind and by result. As in pytest and Allure, a test with several scenario ids counts once."""
+    """Count the tests by result. As in pytest and Allure, a test with several scenario ids counts once."""
     total = words.count("n_tests", len(records))
     if not records:
         return total
 
-    kinds = Counter(record.kind for record in records)
-    by_kind = []
-    for kind in (catalogue.PROMISE, catalogue.DEMONSTRATION):
-        if kinds[kind]:
-            by_kind.append(words.count(f"n_{kind}s", kinds[kind]))
+    if demonstrations := [record for record in records if record.kind == catalogue.DEMONSTRATION]:
+        total = words(
+            "tests_including", tests=total, demonstrations=words.count("n_demonstrations", len(demonstrations))
+        )
 
     results = Counter(name_outcome(record.outcome) for record in records)
     by_result = []
@@ -230,8 +229,7 @@ def describe_counts(words: Words, records: Sequence[ScenarioRecord]) -> str:
         if results[result]:
             by_result.append(words("n_with_outcome", n=results[result], outcome=words(result)))
 
-    comma = words("comma")
-    return words("counts", tests=total, kinds=comma.join(by_kind), results=comma.join(by_result))
+    return words("counts", tests=total, results=words("comma").join(by_result))
 
 
 def build_document(manifest: Manifest, folder: Path, lang: str | None) -> Document:

@@ -37,6 +37,13 @@ _CHECK_AMQP_WITH_HEADER = (
     "让健康检查使用节点的 AMQP 端口，并为其 connect 行添加 send-proxy；若没有该行，则为服务器添加 check-send-proxy。"
 )
 
+SHARED_ADVICE_ZH = {
+    _DRAIN_AND_REDECLARE: "again_redeclare",
+    _SET_POLICY: "again_set_policy",
+    _ADD_REPLICAS: "again_add_replicas",
+    _DELETE_GUEST: "again_delete_guest",
+}
+
 CAUSES_ZH: dict[str, tuple[str, str]] = {
     "files.unrendered-template": ("模板尚未渲染", "提供渲染后的文件。"),
     "files.byte-order-mark": ("文件以字节顺序标记开头", "将文件保存为不带 BOM 的 UTF-8。"),

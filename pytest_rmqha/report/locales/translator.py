@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pytest_rmqha.base.text.short_paths import join_copies
 from pytest_rmqha.report.locales import breaking_changes_zh, causes_zh, texts_en, texts_zh
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
+from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.rule import Circumstance
 from pytest_rmqha.scenarios import catalogue
 
@@ -24,6 +25,8 @@ class Words:
     titles: Mapping[str, str]
     situations: Mapping[str, str]
     """What a scenario is about, in a few words that stand beside its id."""
+    shared_advice: Mapping[str, str]
+    """The paragraphs that the remedies of several rules have, each with the key of its short form."""
     causes: Mapping[str, tuple[str, str]] = field(default_factory=dict)
     """Translations only: the title and the remedy, by the id of the rule."""
     fix_variants: Mapping[tuple[str, Circumstance], str] = field(default_factory=dict)
@@ -107,6 +110,12 @@ ENGLISH = Words(
     chapters=catalogue.CHAPTERS,
     titles={name: scenario.title for name, scenario in catalogue.CATALOGUE.items()},
     situations={name: scenario.situation for name, scenario in catalogue.CATALOGUE.items()},
+    shared_advice={
+        f"{remedies.DRAIN_AND_REDECLARE}.": "again_redeclare",
+        remedies.SET_POLICY: "again_set_policy",
+        remedies.ADD_REPLICAS: "again_add_replicas",
+        remedies.DELETE_GUEST: "again_delete_guest",
+    },
 )
 CHINESE = Words(
     lang="zh-Hans",
@@ -116,6 +125,7 @@ CHINESE = Words(
     chapters={**ENGLISH.chapters, **texts_zh.CHAPTERS},
     titles={**ENGLISH.titles, **texts_zh.TITLES},
     situations=texts_zh.TITLES,
+    shared_advice=causes_zh.SHARED_ADVICE_ZH,
     causes=causes_zh.CAUSES_ZH,
     fix_variants=causes_zh.FIX_VARIANTS_ZH,
     breaking_changes=breaking_changes_zh.TEXTS,

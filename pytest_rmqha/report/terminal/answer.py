@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text.text_layout import wrap, wrap_all
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.terminal.causes import format_cause
+from pytest_rmqha.report.terminal.causes import format_causes
 from pytest_rmqha.report.wording.answer import Answer
 from pytest_rmqha.report.wording.assumptions import AssumptionList
 from pytest_rmqha.report.wording.known_failures import format_groups
@@ -18,7 +18,7 @@ from pytest_rmqha.rollout.runbook import RETIRED_REMAINS
 def format_answer(answer: Answer, width: int) -> list[list[str]]:
     """Return the headline, each cause, what else changes, and the entries to remove, as blocks of lines."""
     blocks = [wrap(answer.headline, width)]
-    blocks += [format_cause(number, cause, width) for number, cause in enumerate(answer.causes, 1)]
+    blocks += format_causes(answer.causes, width)
     blocks += [format_losses(listed, width) for listed in answer.losses]
     blocks += [format_assumptions([listed], width) for listed in answer.assumptions]
     blocks.append(format_queue_changes(answer.queue_changes, width))

@@ -9,10 +9,17 @@ from pytest_rmqha.base.text.text_layout import wrap
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.causes import CauseText
 from pytest_rmqha.report.wording.places import BlockText
+from pytest_rmqha.report.wording.repeated_advice import omit_repeated_advice
 
 INDENT = "    "
 HANGING = "  "
 LABEL_WIDTH = len("Seen:")
+
+
+def format_causes(causes: Sequence[CauseText], width: int) -> list[list[str]]:
+    """Return a block for each cause. Advice that several of them share stands under the first."""
+    shortened = omit_repeated_advice(ENGLISH, causes)
+    return [format_cause(number, cause, width) for number, cause in enumerate(shortened, 1)]
 
 
 def format_cause(number: int, cause: CauseText, width: int) -> list[str]:

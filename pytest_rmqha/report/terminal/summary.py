@@ -12,20 +12,17 @@ from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text.location import Diagnosis
 from pytest_rmqha.base.text.short_paths import join_copies, shorten_paths
 from pytest_rmqha.base.text.text_layout import (
-    COLUMN_SEPARATOR,
-    format_outage,
     format_table,
-    measure_columns,
     wrap,
     wrap_all,
 )
 from pytest_rmqha.model.findings.difference import list_locations
 from pytest_rmqha.model.findings.notes import format_count
-from pytest_rmqha.model.waits import Precision
 from pytest_rmqha.report.html.document import describe_counts
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.answer import format_answer, format_assumptions, format_losses, format_queue_changes
-from pytest_rmqha.report.terminal.causes import format_cause
+from pytest_rmqha.report.terminal.causes import format_causes
+from pytest_rmqha.report.terminal.fault_table import format_fault_table
 from pytest_rmqha.report.terminal.final_line import (
     describe_worst_cause,
     format_final_lines,
@@ -36,7 +33,6 @@ from pytest_rmqha.report.terminal.final_line import (
 from pytest_rmqha.report.terminal.steps import format_rollout, format_upgrade
 from pytest_rmqha.report.wording.answer import answer_run, describe_other_defects
 from pytest_rmqha.report.wording.assumptions import describe_assumptions
-from pytest_rmqha.report.wording.at_risk import explain_at_risk
 from pytest_rmqha.report.wording.campaign import sum_coverage
 from pytest_rmqha.report.wording.causes import describe_cause_briefly, name_scenario
 from pytest_rmqha.report.wording.caveats import list_note_lines
@@ -45,7 +41,7 @@ from pytest_rmqha.report.wording.known_failures import format_items
 from pytest_rmqha.report.wording.load import list_load_rows
 from pytest_rmqha.report.wording.losses import describe_run_losses
 from pytest_rmqha.report.wording.ordinary import list_client_rows
-from pytest_rmqha.report.wording.overview import NO_FIGURE, advise, list_fault_rows
+from pytest_rmqha.report.wording.overview import advise
 from pytest_rmqha.report.wording.queue_changes import describe_queue_changes
 from pytest_rmqha.report.wording.repeated_suspects import DividedSuspects, ExplainedSuspects
 from pytest_rmqha.results.experiments import Experiment, group_experiments, list_ids
@@ -82,10 +78,6 @@ DESELECTED = {
 SEE_MORE = "The report, or -v, has what is known and the table of faults."
 MAX_TITLES = 3
 MAX_PREFLIGHT = 5
-MIN_TITLE_WIDTH = 20
-PRECISION_SIGNS: dict[str, str] = {Precision.MEASURED: "", Precision.AT_MOST: "<= ", Precision.AT_LEAST: "> "}
-ORDINARY_LEGEND = "ordinary: the outage of clients without timers, where it is longer; <= is a bound, not a measurement"
-LOWER_LIMIT_LEGEND = "> the run repaired the fault while clients were waiting, and the stack might yet have recovered"
 
 
 class _SharedProblem(NamedTuple):
@@ -107,7 +99,7 @@ def format_summary(
     experiments = group_experiments(records)
 
     blocks = _format_causes(assessment, width)
-    blocks.append(_format_faults(manifest, experiments, width))
+    blocks.append(format_fault_table(assessment, width, verbose=verbose))
     blocks += [format_rollout(record) for record in records if record.runbook and not record.upgrade]
     blocks.append(_format_campaign(manifest, width))
     if verbose and records:
@@ -121,7 +113,6 @@ def format_summary(
     blocks.append(_format_servers(manifest, width))
     blocks += [format_losses(listed, width) for listed in describe_run_losses(ENGLISH, manifest)]
     blocks.append(_format_known_failures(assessment, document, width))
-    blocks.append(_format_overview(assessment))
     blocks.append(_format_ending(assessment, document, width, has_advice=True))
     return [clean(line) for line in join_blocks(blocks)]
 
@@ -184,25 +175,6 @@ def _format_draft(assessment: Assessment, document: Path | None, width: int) -> 
     return lines + wrap(ENGLISH("known_partial_draft"), width) if is_partial(assessment.manifest) else lines
 
 
-def _format_overview(assessment: Assessment) -> list[str]:
-    """Return the table of the four main faults, unless the run has measured nothing."""
-    fault_rows = list_fault_rows(ENGLISH, assessment)
-    if not any(row.has_figures for row in fault_rows):
-        return []
-
-    columns = {
-        "in short": [row.fault for row in fault_rows],
-        "at risk": [row.at_risk for row in fault_rows],
-        "lost": [row.lost for row in fault_rows],
-        "outage": [row.outage for row in fault_rows],
-        "result": [row.result_text for row in fault_rows],
-    }
-    if set(columns["at risk"]) == {NO_FIGURE}:
-        del columns["at risk"]
-    rows = [list(cells) for cells in zip(*columns.values(), strict=True)]
-    return format_table([list(columns), *rows], right=range(1, len(columns) - 1))
-
-
 def _format_ending(assessment: Assessment, document: Path | None, width: int, *, has_advice: bool) -> list[str]:
     if not format_final_lines(assessment):
         return []
@@ -219,106 +191,6 @@ def _format_ending(assessment: Assessment, document: Path | None, width: int, *,
     return [*wrap_all(texts, width), sanitise(last_line)]
 
 
-def _format_faults(manifest: Manifest, experiments: Sequence[Experiment], width: int) -> list[str]:
-    """Return the table of experiments. Their titles get the room that the other columns leave."""
-    combined = _combine_faultless(experiments)
-    if not combined:
-        return []
-
-    cells_by_heading = [_format_figures(experiment) for experiment in combined]
-    headings = list(cells_by_heading[0])
-    if all(experiment.at_risk is None for experiment in combined):
-        headings.remove("at risk")
-    if not any(experiment.longer_ordinary_outage for experiment in combined):
-        headings.remove("ordinary")
-    figures = [[cells[heading] for heading in headings] for cells in cells_by_heading]
-    figures_width = sum(measure_columns([headings, *figures])) + len(headings) * len(COLUMN_SEPARATOR)
-    title_width = max(width - figures_width, MIN_TITLE_WIDTH)
-
-    rows = [["fault", *headings]]
-    for experiment, cells in zip(combined, figures, strict=True):
-        first_line, *more_lines = _format_title(experiment, title_width)
-        rows.append([first_line, *cells])
-        rows += [[line, *[""] * len(headings)] for line in more_lines]
-    lines = format_table(rows, right=range(1, len(headings)))
-    if "at risk" in headings:
-        lines += wrap(f"at risk: {explain_at_risk(ENGLISH, manifest)}", width)
-    if "ordinary" in headings:
-        lines += wrap(ORDINARY_LEGEND, width)
-    if any(experiment.needed_repair for experiment in combined):
-        lines.append(f"* {NO_RECOVERY}")
-    if any(experiment.is_lower_limit and not experiment.needed_repair for experiment in combined):
-        lines += wrap(LOWER_LIMIT_LEGEND, width)
-    return lines + wrap_all(list(_explain_figures(combined)), width)
-
-
-def _explain_figures(experiments: Sequence[Experiment]) -> Iterator[str]:
-    """Yield why each intended loss has happened, and the time that each outage leaves out."""
-    for experiment in experiments:
-        ids = " ".join(list_ids(experiment.records))
-        if experiment.why_intended:
-            yield f"intended ({ids}): the scenario loses these messages on purpose: {experiment.why_intended}"
-        if experiment.held and experiment.outage is not None:
-            yield f"outage ({ids}): without the {experiment.held:.1f} s for which the run kept the fault on purpose"
-
-
-def _combine_faultless(experiments: Sequence[Experiment]) -> list[Experiment]:
-    """Return the experiments, with those that have no fault combined into the first."""
-    faultless_records: list[ScenarioRecord] = []
-    with_fault = []
-    for experiment in experiments:
-        if experiment.is_faultless:
-            faultless_records.extend(experiment.records)
-        else:
-            with_fault.append(experiment)
-    if not faultless_records:
-        return with_fault
-    return [Experiment(tuple(faultless_records), "no fault", is_faultless=True), *with_fault]
-
-
-def _format_title(experiment: Experiment, width: int) -> list[str]:
-    """Return the lines of a title, with the scenario ids if they fit on one line."""
-    ids = " ".join(list_ids(experiment.records))
-    title = f"{experiment.title} ({ids})"
-    if len(title) > width:
-        title = experiment.title
-    return wrap(title, width)
-
-
-def _format_figures(experiment: Experiment) -> dict[str, str]:
-    """Return the experiment's cells by their headings."""
-    result = name_outcome(experiment.outcome)
-    if experiment.outcome not in SUCCESSFUL:
-        result = result.upper()
-    outage = format_outage(experiment.outage)
-    if experiment.needed_repair:
-        outage = "no recovery*"
-    elif experiment.is_lower_limit and experiment.outage:
-        outage = PRECISION_SIGNS[Precision.AT_LEAST] + outage
-    wait = experiment.longer_ordinary_outage
-    ordinary = PRECISION_SIGNS[wait.precision] + format_outage(wait.seconds) if wait else ""
-    return {
-        "at risk": "-" if experiment.at_risk is None else str(experiment.at_risk),
-        "lost": _format_lost(experiment),
-        "outage": outage,
-        "ordinary": ordinary,
-        "result": result,
-    }
-
-
-def _format_lost(experiment: Experiment) -> str:
-    """Return a cell such as "0", "12 (intended)" or "3, 40 unverified", or "-" if nothing was counted."""
-    lost = "-" if experiment.lost is None else str(experiment.lost)
-    if experiment.why_intended:
-        lost += " (intended)"
-    elif experiment.lost and experiment.outcome in SUCCESSFUL:
-        lost += " (intended)" if experiment.has_demonstration else " (allowed)"
-    if not experiment.undecided:
-        return lost
-    unverified = f"{experiment.undecided} unverified"
-    return f"{lost}, {unverified}" if experiment.lost else unverified
-
-
 def _format_campaign(manifest: Manifest, width: int) -> list[str]:
     coverage = sum_coverage(manifest)
     if coverage is None:
@@ -330,17 +202,14 @@ def _format_campaign(manifest: Manifest, width: int) -> list[str]:
 
 
 def _format_causes(assessment: Assessment, width: int) -> list[list[str]]:
-    blocks = []
-    for number, cause in enumerate(assessment.causes, 1):
-        blocks.append(format_cause(number, describe_cause_briefly(ENGLISH, assessment.manifest, cause), width))
-    if blocks:
-        blocks[0].insert(0, "causes, worst first:")
-
+    causes = [describe_cause_briefly(ENGLISH, assessment.manifest, cause) for cause in assessment.causes]
     defects = describe_other_defects(ENGLISH, assessment)
-    further_blocks = [format_cause(number, text, width) for number, text in enumerate(defects, len(blocks) + 1)]
-    if further_blocks:
-        further_blocks[0].insert(0, ENGLISH("other_defects"))
-    return blocks + further_blocks
+    blocks = format_causes([*causes, *defects], width)
+    if causes:
+        blocks[0].insert(0, "causes, worst first:")
+    if defects:
+        blocks[len(causes)].insert(0, ENGLISH("other_defects"))
+    return blocks
 
 
 def _format_checks(assessment: Assessment, width: int) -> Iterator[list[str]]:

@@ -34,6 +34,13 @@ class QuotedLine(NamedTuple):
     why: str
 
 
+class Step(NamedTuple):
+    """The scenario that several remedies repair only together, and the sentence of one remedy that says so."""
+
+    scenario: str
+    advice: str
+
+
 @dataclass(frozen=True, kw_only=True)
 class CauseText:
     title: str
@@ -43,6 +50,8 @@ class CauseText:
     seen: list[str]
     state: list[str]
     fix: str
+    step: Step | None = None
+    """``fix`` ends with its advice."""
     links: list[str] = field(default_factory=list)
     """Where it broke."""
     leads: list[str] = field(default_factory=list)
@@ -71,6 +80,8 @@ def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
     lines = _quote_lines(words, cause)
     omitted = len(lines) - MAX_SHOWN
     title = _find_title(words, manifest, cause)
+    fix = _find_fix(words, cause)
+    step = Step(cause.step, describe_step(words, cause.step, cause.partners)) if cause.partners else None
     return CauseText(
         title=title,
         lines=lines[:MAX_SHOWN],
@@ -79,7 +90,8 @@ def describe_cause(words: Words, manifest: Manifest, cause: Cause) -> CauseText:
         seen=list(dict.fromkeys(_list_seen(words, manifest, _omit_worst_cases(cause)))),
         computed=list(dict.fromkeys(_list_computed(words, cause))),
         state=list(cause.observed),
-        fix=_add_step(words, _find_fix(words, cause), cause),
+        fix=f"{fix} {step.advice}" if step else fix,
+        step=step,
         leads=[_describe_lead(words, lead) for lead in cause.leads],
     )
 
@@ -169,12 +181,6 @@ def _find_title(words: Words, manifest: Manifest, cause: Cause) -> str:
 def name_scenario(words: Words, manifest: Manifest, name: str, nodeid: str) -> str:
     """Return the title of a shipped or user-defined scenario. Without one, derive it from the name of its test."""
     return words.title(name) or manifest.own_scenarios.get(name) or describe_test(nodeid)
-
-
-def _add_step(words: Words, fix: str, cause: Cause) -> str:
-    if not cause.partners:
-        return fix
-    return f"{fix} {describe_step(words, cause.step, cause.partners)}"
 
 
 def describe_step(words: Words, promise: str, partners: Sequence[str]) -> str:

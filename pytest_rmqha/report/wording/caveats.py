@@ -6,6 +6,7 @@ import shlex
 from collections import Counter
 from collections.abc import Sequence
 
+from pytest_rmqha.model.findings.known_risks import HELD_MESSAGES, UNNOTICED_CONNECTION_LOSS
 from pytest_rmqha.model.findings.notes import (
     ASSUMPTION,
     CONDITION,
@@ -14,10 +15,12 @@ from pytest_rmqha.model.findings.notes import (
     NAMES_IN_SUMMARY,
     NOT_TESTED,
     REPEATED,
+    Note,
     merge_notes,
     summarise_notes,
 )
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
+from pytest_rmqha.report.wording.overview import summarise_risk
 from pytest_rmqha.report.wording.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.results.verdict.assessment import Assessment
@@ -48,19 +51,29 @@ def count_caveats(manifest: Manifest) -> dict[str, int]:
 def list_note_lines(assessment: Assessment, *, is_short: bool = False) -> list[str]:
     """Return a line for each note that qualifies the result, and then those for what was not tested."""
     notes = [note for note in merge_notes(collect_notes(assessment.manifest)) if note.kind != NOT_TESTED]
-    risks = [note for note in notes if note.kind == KNOWN_RISK]
-    if is_short and len(risks) > 1 and assessment.failed:  # the failures need the reader first
-        others = [note for note in notes if note.kind != KNOWN_RISK]
-        lines = [f"{len(risks)} known risks (see -v, or the report)", *summarise_notes(others)]
-    else:
-        lines = summarise_notes(notes)
+    if is_short:
+        notes = _shorten_known_risks(notes, has_failures=bool(assessment.failed))
+    lines = summarise_notes(notes)
     items = collect_untested(assessment.manifest)
     if is_short:  # the final lines count the tests that were not reached
         items = [item for item in items if item.code != "not_reached"]
     untested = list_untested_lines(ENGLISH, items, NAMES_IN_SUMMARY if is_short else MOST_NAMES)
     if is_short and len(untested) > 1 and assessment.failed:
-        return [*lines, "not tested: see -v, or the report"]  # the final lines have the count
+        return lines  # the final lines have the count
     return lines + [f"not tested: {line}" for line in untested]
+
+
+def _shorten_known_risks(notes: Sequence[Note], *, has_failures: bool) -> list[Note]:
+    """Leave the advice for ordinary clients to the line on their outage. Beside failures, omit several risks."""
+    others = [note for note in notes if note.kind != KNOWN_RISK]
+    if has_failures and len(notes) - len(others) > 1:
+        return others
+
+    shortened = []
+    for note in notes:
+        has_advice_for_clients = note.text in (UNNOTICED_CONNECTION_LOSS, HELD_MESSAGES)
+        shortened.append(Note(note.kind, summarise_risk(ENGLISH, note)) if has_advice_for_clients else note)
+    return shortened
 
 
 def list_assumptions(manifest: Manifest) -> list[str]:

@@ -14,17 +14,17 @@ from pytest_rmqha.rules.engine.context import Context, ListenerContext
 from pytest_rmqha.rules.engine.rule import Circumstance, Match
 from pytest_rmqha.rules.engine.stack_context import StackContext
 
-_DRAIN_AND_REDECLARE = (
+DRAIN_AND_REDECLARE = (
     "stop its publishers, let its consumers empty it, and only then delete it and declare it again with its bindings, "
     "in your clients too"
 )
-REDECLARE = f"An existing queue cannot change: {_DRAIN_AND_REDECLARE}."
+REDECLARE = f"An existing queue cannot change: {DRAIN_AND_REDECLARE}."
 _POLICY_COMMAND = "'rabbitmqctl set_policy' (set_operator_policy for an operator policy)"
 SET_POLICY = f"On a running cluster, also set the whole policy with {_POLICY_COMMAND}."
 SET_MIRRORING_POLICY = f"{SET_POLICY} A queue serves no client while a mirror copies its backlog."
 SET_POLICY_OR_REDECLARE = (
     f"On a running cluster, set a changed policy with {_POLICY_COMMAND}. "
-    f"The arguments of an existing queue cannot change: {_DRAIN_AND_REDECLARE}."
+    f"The arguments of an existing queue cannot change: {DRAIN_AND_REDECLARE}."
 )
 ADD_REPLICAS = (
     "Existing queues gain no replicas from that: for each broker, run 'rabbitmq-queues grow NODE all', and for a "

@@ -60,7 +60,7 @@ def test_an_accepted_deviation_is_safe_with_conditions(agreed: Agreed, pytester:
         [
             "* (P2) * accepted",
             "accepted deviation: P2: nothing was confirmed; accepted up to 80 s until 2099-12-31 by Ann*",
-            "1 test: 1 promise test; 1 accepted",
+            "1 test: 1 accepted",
             "SAFE with conditions: 1 failure accepted as a deviation (P2).*",
         ]
     )

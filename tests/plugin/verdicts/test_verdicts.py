@@ -28,7 +28,7 @@ def test_scenario_without_a_verdict_fails(session: Session, body: str, message: 
 
     result.assert_outcomes(failed=1)
     result.stdout.fnmatch_lines([message])
-    result.stdout.fnmatch_lines([" 1. Undecided: * (N1)", "1 test: 1 promise test; 1 undecided"])
+    result.stdout.fnmatch_lines([" 1. Undecided: * (N1)", "1 test: 1 undecided"])
 
 
 @pytest.mark.slow
@@ -103,7 +103,7 @@ def test_stack_failures_are_distinguished_from_harness_errors(session: Session) 
             "    Seen: the pause is still there",
             " 3. Undecided: * (N3)",
             "    Seen: the cut is still there",
-            "3 tests: 3 promise tests; 1 failed, 2 undecided",
+            "3 tests: 1 failed, 2 undecided",
         ]
     )
 
@@ -135,7 +135,7 @@ def test_summary_totals_the_measurements(session: Session, pytester: pytest.Pyte
             "* (S1)  500 (intended)       -  passed",
             "queue leader killed: 2 duplicated, 1 unconfirmed",
             "1 Node failure * 1 * 0 * 0 * 0",
-            "3 tests: 2 promise tests, 1 demonstration; 3 passed",
+            "3 tests, including 1 demonstration: 3 passed",
             "to repeat: pytest *--rmq-seed=5*",
             "SAFE: no confirmed message was lost. Longest outage: 4.2 s. Report: reports/*/verdict.html",
         ]

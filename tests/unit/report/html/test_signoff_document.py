@@ -42,10 +42,7 @@ def test_document_states_the_result_and_what_was_tested(tmp_path: Path) -> None:
     text = render_document(tmp_path, manifest).text
 
     wanted = (
-        (
-            "SAFE Every applicable promise of the profile “gate” was tested and has passed. "
-            "12 tests: 12 promise tests; 12 passed"
-        ),
+        ("SAFE Every applicable promise of the profile “gate” was tested and has passed. 12 tests: 12 passed"),
         "longest outage from a single failure 6.3 s N1: rmq3 killed confirmed messages lost 0",
         "2025-01-01 00:00 to 2025-01-01 01:00 UTC",
         "RabbitMQ 3.10, topology 3node, VIP 198.18.40.46",
@@ -313,7 +310,7 @@ def test_tests_are_counted_as_pytest_counts_them_and_keep_the_catalogues_title(t
         ScenarioRecord(("S1", "S2"), "t::test_two_restarts", "demonstration", "passed", 1),
     )
 
-    assert "3 tests: 2 promise tests, 1 demonstration; 1 undecided, 2 passed" in text
+    assert "3 tests, including 1 demonstration: 1 undecided, 2 passed" in text
     assert "test_cut_cleanly" in text and "cut cleanly" not in text and "two restarts" not in text
 
 

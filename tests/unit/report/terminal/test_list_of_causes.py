@@ -11,7 +11,9 @@ import pytest
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.cli.output.json_document import describe_result
 from pytest_rmqha.model.findings.known_failures import Baseline
+from pytest_rmqha.model.findings.known_risks import HELD_MESSAGES, UNNOTICED_CONNECTION_LOSS
 from pytest_rmqha.model.findings.notes import KNOWN_RISK, Note
+from pytest_rmqha.model.waits import WaitLength
 from pytest_rmqha.report.allure import allure
 from pytest_rmqha.report.allure.verdict import write_verdict
 from pytest_rmqha.report.ci.markdown import format_markdown
@@ -135,7 +137,18 @@ def test_known_risks_are_only_counted_beside_failures():
 
     assert "known risk: two" in summarise(risky)
     assert "known risk: two" in summarise(risky, *RUN.scenarios, verbose=True)
-    assert "2 known risks (see -v, or the report)" in summarise(risky, *RUN.scenarios)
+    [count] = [line for line in summarise(risky, *RUN.scenarios) if "known risk" in line]
+    assert count.endswith(": 2 known risks.")
+
+
+def test_advice_for_ordinary_clients_is_given_once():
+    notes = (Note(KNOWN_RISK, UNNOTICED_CONNECTION_LOSS), Note(KNOWN_RISK, HELD_MESSAGES))
+    record = replace(make_record("V2", play="kill", outage=2.0, ordinary_outage=WaitLength(40.0)), notes=notes)
+
+    text = "\n".join(summarise(record, width=400))
+
+    assert text.count("a shorter heartbeat") == 1
+    assert text.count("known risk: ") == 2
 
 
 @pytest.mark.parametrize("stored", ["format-1", "format-2", "format-3"])

@@ -98,7 +98,7 @@ def test_outage_is_no_recovery_only_after_the_timers(
 
     *table, last_line = format_summary(assess(run), None)
     assert f"Longest outage: {figure}" in last_line
-    assert figure in next(line for line in table if line.startswith("Virtual IP"))
+    assert figure in " ".join(row.outage for row in list_fault_rows(ENGLISH, assess(run)))
     assert any("> 91.0 s" in line for line in table) is is_cut_short
     assert run.scenarios[0].checks[0].needed_repair is not is_cut_short
 

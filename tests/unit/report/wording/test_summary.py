@@ -11,6 +11,7 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.plugin.runtest.recorder import to_error
 from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.report.terminal.fault_table import MAX_ROWS
 from pytest_rmqha.report.wording.known_failures import describe_groups
 from pytest_rmqha.results.known.comparison import compare
 from pytest_rmqha.results.known.entries import Standing
@@ -43,19 +44,30 @@ def test_safe_run_is_summarised() -> None:
         "not tested: real servers and their network; power cuts; your application; other protocols (messages",
         "  were tracked only over AMQP 0-9-1); promises of the nightly profile (1)",
         "2 tests deselected (see -v): 1 by profile, 1 not applicable",
-        "6 tests: 5 promise tests, 1 demonstration; 6 passed",
+        "6 tests, including 1 demonstration: 6 passed",
         "to repeat: rmqha verify",
-        "",
-        "in short                    lost  outage  result",
-        "Broker killed                  0   4.2 s  passed",
-        "Network cut                    -       -  not tested",
-        "Restart in the wrong order     -       -  not tested",
-        "Virtual IP (VIP) dropped       -       -  not tested",
-        "Other faults and checks        -       -  passed",
         "",
         "Next: Read what was assumed or not tested. If that is acceptable, sign the report.",
         "SAFE: no confirmed message was lost. Longest outage: 4.2 s. Report: reports/r/verdict.html",
     ]
+
+
+def test_many_faults_are_summed_up_in_one_table_unless_verbose() -> None:
+    records = [make_record("N1", play=f"kill {number}", outage=float(number)) for number in range(MAX_ROWS + 1)]
+
+    assert summarise(*records)[:7] == [
+        "fault                       lost  outage  result",
+        "Broker killed                  0   8.0 s  passed",
+        "Network cut                    -       -  not tested",
+        "Restart in the wrong order     -       -  not tested",
+        "Virtual IP (VIP) dropped       -       -  not tested",
+        "The report, or -v, has the figures of each fault.",
+        "",
+    ]
+    assert "(N1)" not in "\n".join(summarise(*records))
+    detailed = "\n".join(summarise(*records, verbose=True))
+    assert detailed.count("(N1)") == len(records)
+    assert "Broker killed" not in detailed
 
 
 def test_tests_with_the_same_problem_are_shown_once() -> None:

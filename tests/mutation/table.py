@@ -53,7 +53,6 @@ def write(page: Path, stored: Mapping[str, Result]) -> None:
     results = _select_current(stored)
     parts = [
         _format_summary(results),
-        _format_commits(results),
         _format_table(results),
         _format_shapes(results),
         _format_sound_edits(results),
@@ -91,17 +90,6 @@ def _format_summary(results: Mapping[str, Result]) -> Iterator[str]:
         if any(not prediction.is_race for prediction in list_confirmed(mutant, results[mutant.id])):
             predicted.append(mutant)
     yield f"- The plan names the right line and the promise that fails for {len(predicted)} of the mutants."
-
-
-def _format_commits(results: Mapping[str, Result]) -> Iterator[str]:
-    commits = Counter(_name_commit(result) for result in results.values())
-    yield "The number of results from each [commit](#before-figures-are-published):\n"
-    yield from (f"- {commit}: {count}" for commit, count in commits.most_common())
-
-
-def _name_commit(result: Result) -> str:
-    name = f"`{result.commit}`" if result.commit else "unknown"
-    return f"{name} ({result.commit_note})" if result.commit_note else name
 
 
 def _summarise_group(title: str, changes: Sequence[Change], results: Mapping[str, Result]) -> str:

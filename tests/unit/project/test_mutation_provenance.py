@@ -112,7 +112,8 @@ def test_benchmark_goes_on_with_the_cases_not_measured_since_a_commit(commit, mo
     assert run_benchmark("--since", start, "K08") == ["control", "K08"]
     later = commit()
     assert run_benchmark("--since", start, "K08", "H05") == ["H05"]
-    assert f"- `{start}`: 2\n- `{later}`: 1\n" in run_mutants.PAGE.read_text()
+    commits = {case_id: result.commit for case_id, result in run_mutants.read_results().items()}
+    assert commits == {"control": start, "K08": start, "H05": later}
 
 
 def test_unknown_commit_is_refused(capsys):

@@ -28,33 +28,32 @@ def test_the_page_is_up_to_date():
     assert page == rules.format_page(), "docs/rules.md is out of date: run make rules"
 
 
-def test_every_rule_has_a_row_of_four_cells():
-    rows = re.findall(r"</a>(.+) \|$", rules.format_page(), re.MULTILINE)
-    cells_by_row = [row.split("|") for row in rows]
+def test_every_rule_is_in_one_row_of_four_cells():
+    rows = re.findall(r"^\| (\w+\..+) \|$", rules.format_page(), re.MULTILINE)
+    cells_by_row = [row.split(" | ") for row in rows]
+    ids = [rule_id for cells in cells_by_row for rule_id in cells[0].split("<br>")]
 
-    assert sorted(cells[0].strip() for cells in cells_by_row) == sorted(rule.id for rule in ALL_RULES)
+    assert sorted(ids) == sorted(rule.id for rule in ALL_RULES)
     assert {len(cells) for cells in cells_by_row} == {4}
 
 
-def test_a_part_of_a_cause_links_to_the_fix_of_that_cause():
-    cause = rules.format_row(RULES_BY_ID["rabbitmq.long-ticktime"])
-    part = rules.format_row(RULES_BY_ID["rabbitmq.default-ticktime"])
+def test_a_part_of_a_cause_is_in_the_row_of_that_cause():
+    row = rules.format_row(RULES_BY_ID["rabbitmq.long-ticktime"])
 
-    assert cause.startswith('| <a id="rabbitmqlong-ticktime">')
-    assert "| As for [rabbitmq.long-ticktime](#rabbitmqlong-ticktime). |" in part
+    assert row.startswith("| rabbitmq.long-ticktime<br>rabbitmq.default-ticktime |")
 
 
-@pytest.mark.parametrize(
-    ("message", "reason"),
-    [
-        ("a client is refused", "**Too few channels**: a client is refused."),
-        ("disables AMQP", "**Too few channels**: it disables AMQP."),
-        ("ha-* is ignored after a|b", r"**Too few channels**: ha-\* is ignored after a&#124;b."),
-        ("too few channels remain", "**Too few channels**."),
-    ],
-)
-def test_the_reason_has_the_title_and_what_the_message_adds(message, reason):
-    assert rules.format_reason(replace(RULE, message=message)) == reason
+def test_markup_in_a_fix_is_shown_as_it_is():
+    assert rules.format_fix(replace(RULE, fix="Remove ha-* after a|b.")) == r"Remove ha-\* after a&#124;b."
+
+
+@pytest.mark.parametrize("name", rules.STEPS)
+def test_a_shared_step_is_stated_once_and_linked(name):
+    page = rules.format_page()
+
+    assert f"- **{name}.** {rules.STEPS[name]}" in page
+    assert f"See [{name}](#on-a-running-cluster)." in page
+    assert rules.STEPS[name] not in page.partition(rules.TABLE_HEADER)[2]
 
 
 def test_a_fix_names_the_stacks_for_which_it_is_wrong():
@@ -72,4 +71,4 @@ def test_a_fix_names_the_stacks_for_which_it_is_wrong():
     ],
 )
 def test_the_kinds_are_listed_from_the_most_certain(fields, kinds):
-    assert rules.format_kinds(replace(RULE, **fields)) == kinds
+    assert rules.format_kinds([replace(RULE, **fields)]) == kinds

@@ -1,4 +1,8 @@
-"""Draws the schedules of a campaign. They depend only on the random generator and the topology, not on any result."""
+"""Draws the schedules of a campaign. They depend only on the random generator and the topology, not on any result.
+
+Every five episodes have each pattern once: faults that overlap, faults that follow each other's heal, one that flaps,
+the same fault on every broker in turn, and a long failure that then flaps.
+"""
 
 from __future__ import annotations
 

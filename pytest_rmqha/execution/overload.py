@@ -4,6 +4,15 @@ All members share the cores of one machine. A time limit that is missed while th
 the user's servers, so it is undecided. A lost message or a split brain fails regardless.
 
 If that machine's clock has stepped, no time can be trusted, so a pass is undecided too.
+
+The machine is *starved* if one of these holds over the experiment:
+
+- Tasks waited for a core 85 % of the time, by Linux's CPU pressure and the time that a hypervisor withholds. That is
+  above the pressure that one sound stack normally causes on two cores.
+- The cores were 97 % busy, on a kernel without CPU pressure.
+- The cores were 85 % busy, with more than 100 queues or a stated load.
+
+Its clock has stepped if it and pytest's move apart by more than 0.5 s, as after a suspend.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ It is measured before the fault, and its messages are accounted for afterwards.
 
 The load has a vhost and a client session of its own, so the experiment's queues, clients and checks stay as they are.
 Each broker leads an equal share of it, so that any fault of a broker hits some.
+
+It runs on quorum queues, beside the gate's experiments that fail a broker, a link or a balancer. Their own clients
+still measure the outage.
 """
 
 from __future__ import annotations

@@ -2,6 +2,18 @@
 
 Each ``explain_`` function returns the reason, or an empty string if the stack may still do what is awaited. A failed
 query raises, which counts as no evidence. Statistics lag, so they only select what the brokers are then asked directly.
+
+A wait asks every 2 s, and ends once three answers in a row give the same reason. That counts as a time-out, and the
+checks for lost messages still run. These waits can end early:
+
+- the recovery from a cut, if every broker has the strategy ``ignore``, and the cluster is split;
+- the pause of an isolated broker, if no strategy pauses, and both sides have noticed the cut;
+- synchronised replicas, if every remaining mirror is synchronised by hand, and nothing will empty its queue;
+- new leaders, if every remaining queue has no replica, or no majority, without the broker that is down;
+- the disconnection of a silent client, if the heartbeat timeouts and the timers of every HAProxy session exceed the
+  limit by more than 20 s.
+
+The first and the last do not end early on servers, which may have watchdogs and firewalls.
 """
 
 from __future__ import annotations

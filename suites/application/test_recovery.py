@@ -1,6 +1,9 @@
 """The user's application (``--rmq-app``) under faults that are aimed at it.
 
 Each scenario starts a fresh instance, and proves that the fault hit it.
+
+A1 to A3 strike up to three brokers in turn, until each working connection or queue has been hit. With Khepri, the
+victim of A1 is first made the leader of the metadata store, which is the harder case.
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 With ``inter 5s fall 3``, HAProxy needs between 10 and 15 s, depending on when the next check happens to be due. A run
 cannot choose that moment on several balancers at once, so it judges the worst one.
+
+That time is ``inter + (fall - 1) * fastinter``, provided that the measured time confirms those timers.
+
+Without ``option redispatch``, some new connections fail while a dead broker is still UP. N5 judges those, and the other
+promises leave them out.
 """
 
 from __future__ import annotations

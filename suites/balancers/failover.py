@@ -2,6 +2,9 @@
 
 With slow VRRP (``advert_int 10``) the second holder appears after half a minute, so the experiment waits for the split.
 The recovery is only measured; the scenarios judge it.
+
+A split brain ends in the harmful order, in which the rival gives the VIP up in silence. If the rival keeps the VIP, a
+second split has the roles exchanged.
 """
 
 import math

@@ -2,6 +2,8 @@
 
 Clients may be served a second after a kill, and lose the service again when a health check takes the surviving brokers
 out too. So they are also judged after that.
+
+The checks of another balancer than HAProxy are not awaited.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 A late reaction is then measured, and fails its promise with that time. Only a wait that has outlasted the timers shows
 that the stack does not recover. Nothing here runs unless the usual wait has run out, so a sound stack is no slower.
+
+The freeze of a broker is not extended, because that could split the cluster.
 """
 
 from __future__ import annotations

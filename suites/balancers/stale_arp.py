@@ -2,6 +2,9 @@
 
 The holder repairs a stale ARP entry with its next ``garp_master_refresh``, so the split ends just after one. Without a
 refresh, only the expiry of the entry repairs it. That is a random time of the client's, which the run does not sit out.
+
+Linux keeps such an entry for 23 s or more, and a router for up to hours. On servers, the client's ARP cache is left
+alone.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 A failed HAProxy stays unnoticed for longest just after a check script has run, and a dead host just after it has sent
 an advertisement. The files only say whether the period is long enough to matter. The moment itself is observed, by
 commands that change nothing.
+
+If the moment cannot be observed, as in an image without socat, the fault is injected anyway, with a note on the
+timeline.
 """
 
 from __future__ import annotations

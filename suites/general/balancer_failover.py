@@ -8,6 +8,8 @@ Heartbeats are short, so that the broker soon requeues the messages of abandoned
 *Preemption* is a restarted balancer taking the VIP back, which interrupts clients a second time.
 The keepalived configuration determines only how long to wait and to watch, never the limits. Delays in user scripts
 are not detected, and a preemption that is due later than ``LONGEST_WATCH`` is not observed.
+
+``preempt_delay`` fails, because it postpones the second outage without preventing it.
 """
 
 from __future__ import annotations

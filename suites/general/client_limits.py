@@ -1,4 +1,8 @@
-"""Compares the limits on clients in the files with the connections of the agreement."""
+"""Compares the limits on clients in the files with the connections of the agreement.
+
+The limits are read with each broker down in turn. Those of virtual hosts and users count only if all have one, apart
+from operators.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Observes the stack without a fault: queues, connections, unauthenticated endpoints and certificates."""
+"""Observes the stack without a fault: queues, connections, unauthenticated endpoints and certificates.
+
+For the spread of clients, it opens 12 connections, and up to 72 if they are uneven, because ``balance random`` can miss
+a broker by chance.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,9 @@
 
 Both sides confirm messages, and one side's are discarded when it restarts. ``autoheal`` usually restarts it by itself.
 If the cluster stays split, the run restarts the minority as an operator would, so that the queues can be read.
+
+The cluster counts as whole only once no broker still waits as the winner of an autoheal, because the management API can
+show it whole between two rounds.
 """
 
 from __future__ import annotations

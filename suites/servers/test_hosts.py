@@ -1,4 +1,9 @@
-"""Promises that only the delivered servers can keep (``rmqha accept``): their units, boot and firewalls."""
+"""Promises that only the delivered servers can keep (``rmqha accept``): their units, boot and firewalls.
+
+H2 reboots the hosts before H1 and H3 run, so that those test the units and firewalls of a boot. H1's timer fires only
+after its limit, so it cannot rescue a unit. While a host does not answer, the run tries SSH every 8 s, which ``ufw
+limit ssh`` allows. A server through which SSH reaches the others is never rebooted.
+"""
 
 import math
 from collections.abc import Iterator

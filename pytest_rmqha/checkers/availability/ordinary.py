@@ -2,6 +2,22 @@
 
 A *hang* is a channel on a live connection that makes no progress within the limit, while a new one is served. It fails
 unless it matches a known bug. Any other wait has a time limit (``ordinary_waits``).
+
+The probe is on the same broker, so a client of an isolated or frozen broker does not hang. Other checks judge those.
+
+When the stack has recovered, a client probes after 1 s, so that the gate need not wait for a heartbeat. On a dead
+connection, that draws the reset which the heartbeat would have drawn. Unless heartbeats are off, the waits are then
+given as bounds:
+
+- A client notices within the time until it was served and half the heartbeat timeout, because pika sends a heartbeat at
+  that interval.
+- The messages of a dead session return within three heartbeat timeouts and 5 s, because RabbitMQ checks once in each
+  timeout, and ends a session at the second check without traffic.
+
+To check a change of these clients, run textbook pika clients beside them, and sit out the heartbeats. Kill the VIP
+holder's host, stop keepalived with and without a notify script that ends the old sessions, and kill the queue's leader.
+The waits should agree to within a second or two. ``tests/live/planted/test_planted_hangs.py`` suspends a channel's
+process in a real broker, which must fail the promise.
 """
 
 from __future__ import annotations

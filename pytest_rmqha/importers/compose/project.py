@@ -2,6 +2,16 @@
 
 Each service of the project is a ``Candidate``. Those that turn out to be brokers or proxies are the *members*, of which
 a run starts private copies. Most steps record their problem and go on, so that the user sees all problems at once.
+
+A service that looks like a spare broker needs a role in ``rmqha.yaml``, because it would count towards a majority. The
+copy's main values have these sources:
+
+- hosts: each service's image or Dockerfile, mounts, command and ports;
+- addresses: ``ipv4_address``, ``extra_hosts``, and keepalived's ``unicast_src_ip``;
+- RabbitMQ's version: the image, or the Dockerfile that installs it;
+- definitions: what the brokers load at boot, or else the one file that a job, a script or a README imports;
+- how the cluster forms: peer discovery, or a start script that runs ``join_cluster``;
+- HAProxy's variables: the service's environment.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Judges what only the resources can show, because the copy has no pods: their volumes, start order and placement."""
+"""Judges what only the resources can show, because the copy has no pods: their volumes, start order and placement.
+
+The copy has no probes, hooks, resource limits or sidecars, so the probes are judged from the files.
+``rabbitmq-diagnostics ping`` passes while a broker waits for its peers. ``status``, the ``check_*`` commands and the
+AMQP and HTTP ports do not. With any other probe, the start order is undecided.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,14 @@
-"""Imports the files of servers: a folder per host with a copy of ``/etc``, or a flat folder."""
+"""Imports the files of servers: a folder per host with a copy of ``/etc``, or a flat folder.
+
+The copy's main values have these sources:
+
+- hosts: the sub-folders, ``/etc/hostname``, peer discovery and the balancer's servers;
+- addresses: ``/etc/hosts``, HAProxy's ``server`` and ``bind`` lines, and keepalived's unicast addresses;
+- RabbitMQ's version: the export, or the one series that scripts and variables name;
+- definitions: what the brokers load at boot, and an export;
+- how the cluster forms: peer discovery with ``classic_config``;
+- HAProxy's variables: ``/etc/default/haproxy``, ``/etc/sysconfig/haproxy``, and the unit with its drop-ins.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""The running order: by chapter on the reference stack, short experiments first on a user-supplied configuration."""
+"""The running order: by chapter on the reference stack, short experiments first on a user-supplied configuration.
+
+Nearly all of a run is spent waiting for the stack, above all for brokers to boot. An idle client needs 90 s without a
+fault that touches it, so the order lets that time pass during the faults of single brokers. A restart of the whole
+cluster waits for it, if the connection is already 45 s old.
+
+On a user's files, the check of the declared objects runs first, and what a change affects runs early. The checks that
+cover the entire run come last.
+"""
 
 from __future__ import annotations
 

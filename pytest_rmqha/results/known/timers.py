@@ -3,6 +3,9 @@
 Such a time often lies so near its limit that chance decides whether its check passes, fails or is undecided. The
 defect's entry therefore applies in every scenario in which those timers run, unless the list has an entry for that
 time. The ceiling comes from the list, and never from the files under test.
+
+A failure for which the run blames no rule gets two thirds of the ceiling. If an entry states no ceiling, it follows
+from ``at_most``, and what the entry lacks is read from the deployed files.
 """
 
 from __future__ import annotations

@@ -1,4 +1,13 @@
-"""Divides an outage, as the clients experienced it, into phases that say what they waited for."""
+"""Divides an outage, as the clients experienced it, into phases that say what they waited for.
+
+A phase is named after the event that ends it, such as a new leader or a reconnection. These are the exceptions:
+
+- ``brokers down``: the fault has stopped most or all brokers.
+- ``brokers start``: they have been started, and are booting or waiting for each other.
+- ``healing``: the fault has been removed, but the stack has not recovered yet.
+- ``missing messages``: a fault struck as publishing ended, and a consumer waits for messages that do not arrive.
+- ``not served again``: the stall was not seen to end, so its length is a lower bound.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 The files hold only hashes of the passwords. Each login gets a stand-in of its own, because a broker may cache what it
 has allowed a user.
+
+Its requests change nothing if they are granted, such as a declaration with an invalid argument.
 """
 
 from __future__ import annotations

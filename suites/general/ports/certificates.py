@@ -2,6 +2,8 @@
 
 They are read from a TLS handshake. The configured files stand in where a handshake does not show them: behind a VIP
 that a standby does not hold, behind the PROXY protocol, and for other server names.
+
+A certificate that the run has generated is listed as not tested.
 """
 
 from __future__ import annotations

@@ -1,4 +1,11 @@
-"""Takes each broker down in turn, while clients log in at the AMQP ports of the entry point and greet its others."""
+"""Takes each broker down in turn, while clients log in at the AMQP ports of the entry point and greet its others.
+
+A broker is taken down by closing its ports, which needs no boot. It is killed instead if the health checks do not
+notice. Each port of the entry point must then answer as often in a row as there are brokers.
+
+A port may refuse the test client on purpose, so one that does before any fault is listed as not tested if the files can
+explain that.
+"""
 
 from __future__ import annotations
 

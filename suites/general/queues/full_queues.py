@@ -2,6 +2,9 @@
 
 The shortest queue of each kind is filled without a consumer, and is then drained with its dead-letter queues. The kill
 of the queues' leader exceeds the lowest limits, so those are not tried here. A shovel's source is not filled.
+
+A queue with a limit of 3,000 to 20,000 messages gets 500 more than that. One that drops its oldest messages fails if
+the agreement's load would fill it during a failover.
 """
 
 from __future__ import annotations

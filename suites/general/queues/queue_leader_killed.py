@@ -17,6 +17,9 @@ One round (``_run_round``) has four steps:
 4. Wait for its replicas, and read everything back once the consumers have been away for ``ABSENCE`` seconds.
 
 The experiment ``kill_leader_node`` may share one of the kills.
+
+A length limit below 3,000 is exceeded. Delay and retry queues get their backlog only after the election: dead-lettering
+is at-most-once by default, so the result would otherwise depend on chance.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """Publishes one message on each of the user's routes through each broker.
 
 The management API publishes a mandatory message on a channel of the broker that is asked, and waits for the confirm.
+
+A route fails if only some brokers answer with an error, or if one returns a message that must be routed.
 """
 
 from __future__ import annotations

@@ -6,6 +6,13 @@ always passes, so that the scenarios which do not depend on it can run.
 
 A script may call a program only once HAProxy has failed. So its errors are searched again after each fault. keepalived
 discards them, which is why the copy of each shell script begins by sending them to ``ERRORS_FILE``.
+
+A check that does not pass is the user's defect in these cases:
+
+- The files prove it, as with a syntax error or a request that HAProxy does not serve.
+- Its script is not executable, although the folder has kept other file modes.
+- It ran, and passes on a partner, or depends on nothing but the answer of its own HAProxy.
+- It runs in a container whose own image lacks the program.
 """
 
 from __future__ import annotations

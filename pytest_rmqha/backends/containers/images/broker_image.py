@@ -1,7 +1,14 @@
 """Chooses the image that stands in for the user's brokers, and keeps its own defaults out of the result.
 
 The official image has upstream's broker, but settings of its own in conf.d. Debian's build has no settings, but a
-patched default. docs/copy.md lists both.
+patched default. These differences come from docker-library/rabbitmq and from Debian's source packages:
+
+- From 3.9, the official ``conf.d/10-defaults.conf`` opens ``guest`` to the network, and overrides ``rabbitmq.conf``.
+  The copy hides it.
+- The official 3.8 can write its defaults into ``rabbitmq.conf``, so Debian's build is preferred.
+- Debian's 4.3.6 permits transient queues that are not exclusive. The copy undoes that, unless the files mention that
+  feature or state ``build: debian``.
+- Debian's 3.10.8 and 3.8.9 limit the request bodies of the HTTP API to 10 MB. The copy keeps that.
 """
 
 from __future__ import annotations

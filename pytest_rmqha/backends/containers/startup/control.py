@@ -4,6 +4,9 @@ This is the *control* of the experiments: the same steps, without a fault.
 
 The entry point is not tried. A failure on some brokers only, or a time-out that nothing explains, is left to the
 scenarios: these may be the stack's fault.
+
+It passes messages through each broker. It also logs an error on each and reads it back, because every check of the logs
+would otherwise pass. ``crl_check``, or a log level above ``error``, forbids such a step, and the run is UNDECIDED.
 """
 
 from __future__ import annotations

@@ -1,4 +1,16 @@
-"""Compares the foreign state after a run with that before it, and says how to restore each difference."""
+"""Compares the foreign state after a run with that before it, and says how to restore each difference.
+
+These are compared, and only the stated differences are expected:
+
+- the definitions, with password hashes. Temporary queues may differ, and with ``--allow-clients`` there may be new
+  queues, exchanges and bindings;
+- the replicas of foreign queues. As many synchronised mirrors may be on other nodes;
+- without ``--allow-clients``, the messages in foreign queues. A queue with a TTL may have fewer;
+- the holder of each address, except for the stack's VIP and those that ``--also-affect`` names;
+- the running services, except for tasks and those that start on demand;
+- the rules of nftables and iptables, except for the bans of fail2ban, CrowdSec and sshguard;
+- HAProxy's states and weights, and the versions of the programs and the system.
+"""
 
 from __future__ import annotations
 

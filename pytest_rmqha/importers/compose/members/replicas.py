@@ -1,6 +1,9 @@
 """Replaces a Compose service that stands for several containers with one service for each.
 
 If that takes a guess about the brokers or an edit of a proxy's file, the user gets it as a draft to decide on.
+
+The rules still judge what the user's files say. No Compose command selects such a container, so a rollout leaves its
+step to the operator.
 """
 
 from __future__ import annotations

@@ -2,6 +2,14 @@
 
 A *project* is a group of files that Compose merges: a single file, a *base* with an *overlay* that amends it
 (``stack.yml`` and ``stack.prod.yml``), or one file for each server (``node1.yml`` and ``node2.yml``).
+
+The whole folder is searched, including hidden folders. The first of these is chosen; otherwise each candidate is shown
+with its command.
+
+1. The files under ``compose`` in ``rmqha.yaml``, or under ``COMPOSE_FILE`` in ``.env``.
+2. The only project with a broker.
+3. The ``compose.yaml`` or ``docker-compose.yml``, with its override file, if all other projects are beside or below it,
+   none is larger, and no overlay changes its brokers or balancers.
 """
 
 from __future__ import annotations

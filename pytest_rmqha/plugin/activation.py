@@ -3,6 +3,15 @@
 An option or the shipped suites activate the plugin at once, and a scenario does so when it is collected. A plain test
 does so only when it is set up, so one that is skipped or deselected costs nothing. Ini keys, hooks and variables only
 say how to test, and activate nothing. Other projects use the prefix ``RMQ_`` too.
+
+A session is a *run of scenarios* if it is an ``rmqha`` command, names the shipped suites, or has selected a scenario.
+There, a missing engine or an invalid input ends the session with a usage error, and SIGINT and SIGTERM are handled
+throughout.
+
+Any other session is the user's. There, such a problem is an error of each test that needs the stack, and the signals
+are handled while the stack starts, is leased or is removed. While the stack is up, other tests still have our handler
+in place of SIGTERM's default action, which would leave the stack behind. A plain test's own fixtures are set up before
+the plugin's, whatever their scope, so that one which skips the test starts no stack.
 """
 
 from __future__ import annotations

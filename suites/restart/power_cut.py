@@ -1,6 +1,8 @@
 """Cuts the power under load, and records what was published and what survived. ``power_cut_loss`` judges it.
 
 No consumer runs before the cut, because a message that was delivered at once would hide that it never reached a disk.
+
+The cut finds 2 s of messages, on disks that were synced just before.
 """
 
 from __future__ import annotations

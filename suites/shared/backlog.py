@@ -3,6 +3,8 @@
 Each queue gets a backlog that no consumer drains. On the broker that will fail, and on one that will not, a publisher
 keeps adding to it, and a consumer holds deliveries without acknowledging them. These clients connect directly, so their
 waits are no outage of the service.
+
+The backlog has 2,000 messages in each queue, and each consumer holds 100 deliveries.
 """
 
 from __future__ import annotations

@@ -2,6 +2,13 @@
 
 Queues are of one *kind* if they behave alike, such as ``orders.1`` to ``orders.500`` under one policy. To *load* a
 queue is to send test messages through it while its leader fails and its consumers are absent.
+
+Alike means the same type, flags, arguments, effective policy and number of replicas, and dead-lettering to equivalent
+queues. Timers of a minute or more count as equal, as do limits that the load does not reach.
+
+Messages go through one of the queue's bindings. The default exchange is used if it has none, or if that binding also
+reaches more than nine other queues, an unreplicated queue or one that rejects publishes. A copy of a message in another
+queue does not count as kept.
 """
 
 from __future__ import annotations

@@ -20,6 +20,8 @@ The experiment ``kill_leader_node`` may share one of the kills.
 
 A length limit below 3,000 is exceeded. Delay and retry queues get their backlog only after the election: dead-lettering
 is at-most-once by default, so the result would otherwise depend on chance.
+
+The kill finds 1,000 unacknowledged deliveries, divided among the victim's queues.
 """
 
 from __future__ import annotations

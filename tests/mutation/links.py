@@ -49,17 +49,16 @@ _BACKEND = "\nbackend amqp_brokers\n"
 _HEARTBEAT = "\nheartbeat = 20\n"
 _NEEDS_ALL = "acl few nbsrv(amqp_brokers) le 2\nmonitor fail if few\n"
 _SMALL_MEMORY = "total_memory_available_override_value = 64MB\n"
-_SLOW_TICKS = "{quorum_tick_interval, 600000}, "
 UNKNOWN_TO_RULES = {
     _add("strict-page", "G5", _CFG, "monitor-uri /alive\n", _NEEDS_ALL): FailureMode.VIP_UNHELD,
     _add("missed-adverts", "G7", _VRRP, "advert_int 1\n", "down_timer_adverts 40\n"): FailureMode.VIP_UNHELD,
     _add("rare-garp", "V6", _VRRP, "global_defs {\n", "vrrp_garp_interval 60\n"): FailureMode.VIP_NOT_FOUND,
     _add("slow-fastinter", "V12", _CFG, _BACKEND, "default-server fastinter 40s\n"): FailureMode.PROXY_KEPT_BROKER,
-    _add("forced-server", "V12", _CFG, _BACKEND, "force-persist if TRUE\n"): FailureMode.PROXY_KEPT_SESSIONS,
+    _add("few-sessions", "G5", _CFG, _BACKEND, "default-server maxconn 4\n"): FailureMode.PROXY_NOT_PASSING,
     _add("session-rate", "G6", _CFG, "maxconn 8000\n", "maxsessrate 1\n"): FailureMode.PROXY_NOT_PASSING,
-    _add("pinned-server", "G6", _CFG, _BACKEND, "use-server rmq1 if TRUE\n"): FailureMode.PROXY_UNUSED_BROKER,
+    _add("no-handshake", "G6", _CONF, _HEARTBEAT, "handshake_timeout = 1\n"): FailureMode.BROKER_REFUSED,
     _add("small-memory", "G3", _CONF, _HEARTBEAT, _SMALL_MEMORY): FailureMode.BROKER_BLOCKED,
-    _add("slow-election", "G5", "advanced.config", "{rabbit, [", _SLOW_TICKS): FailureMode.LEADER_MISSING,
+    _add("late-start", "G3", _VRRP, "global_defs {\n", "vrrp_startup_delay 600\n"): FailureMode.VIP_UNHELD,
     _add("log-in-memory", "G20", _CONF, _HEARTBEAT, "raft.data_dir = /dev/shm/raft\n"): FailureMode.DISK_LOST_DATA,
 }
-"""Further mistakes, written after the ranking. They have not been run, so it is assumed that they fail like this."""
+"""Further mistakes, written after the ranking, with the way in which each was expected to fail."""

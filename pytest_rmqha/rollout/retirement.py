@@ -7,13 +7,15 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.declared_queues import resolve_routers
 from pytest_rmqha.formats.definitions.definitions import Definitions
 from pytest_rmqha.formats.definitions.leftovers import CLASSIC_ONLY_KEY
+from pytest_rmqha.model.queues.plan import MESSAGE_MOVERS
+from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.routing import BUILT_IN, Router
 from pytest_rmqha.rollout.state import LOGIN, NAMES, Entry, State, StateDifference
 
@@ -36,7 +38,9 @@ def list_retired(differences: Sequence[StateDifference], found: State, wanted: S
         section = entry.get("section")
         vhost = NAMES["vhosts"].format(name=entry.get("vhost"))
         user = NAMES["users"].format(name=entry.get("user"))
-        if vhost in remaining or user in remaining or (name == LOGIN and has_retired_user):
+        if entry.get("component") in MESSAGE_MOVERS:  # from a retired vhost, too, it can drain a queue that stays
+            may_stay = False
+        elif vhost in remaining or user in remaining or (name == LOGIN and has_retired_user):
             may_stay = True
         elif section == "bindings":
             may_stay = not _disturbs_exchange(entry, found_routers[entry["vhost"]], wanted_routers.get(entry["vhost"]))
@@ -67,16 +71,27 @@ def _disturbs_exchange(binding: Entry, found: Router, wanted: Router | None) -> 
     if wanted.get_routing_type(source) not in BUILT_IN:  # a plugin's exchange may divide its messages among the queues
         return True
 
-    route = found.make_example(binding)
-    found_queues = found.reach(route).queues
-    wanted_queues = wanted.reach(route).queues
-    if wanted_queues - found_queues:  # the message no longer goes on to an alternate exchange
+    # A queue that stays gets what it gets today. A retired one loses its consumers, whichever keys lead to it.
+    retired_queues = [queue for queue in _follow(binding, found) if queue.name not in wanted.queues]
+    if retired_queues and wanted.get_alternate(source) is not None:  # it takes what the alternate exchange should get
         return True
+    # One full queue that rejects a message fails the publish for all of them.
+    return wanted.has_bindings(source) and any(queue.rejects_publishes for queue in retired_queues)
 
-    # Without its consumers, a retired queue fills. One queue that rejects a message fails the whole publish.
-    retired_queues = [queue for queue in found_queues if queue.name not in wanted.queues]
-    feeds_others = wanted.has_bindings(source) or wanted.get_alternate(source) is not None
-    return feeds_others and any(queue.rejects_publishes for queue in retired_queues)
+
+def _follow(binding: Entry, router: Router) -> Iterator[Queue]:
+    """Yield the queues that the binding leads to with any key, also through other exchanges."""
+    pending = [binding]
+    visited = set()
+    while pending:
+        current = pending.pop()
+        destination = current["destination"]
+        if current["destination_type"] == "queue":
+            if destination in router.queues:
+                yield router.queues[destination]
+        elif destination not in visited:
+            visited.add(destination)
+            pending += router.list_bindings(destination)
 
 
 def _is_without_effect(policy: Entry, wanted: State) -> bool:

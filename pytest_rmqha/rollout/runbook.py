@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from pytest_rmqha.model.stored_number import Number
 
 RETIRED_REMAINS = (
-    "An import deletes nothing, and a bound queue keeps filling. First move the clients that use a retired user, "
-    "exchange or key. Then delete the bindings, let the consumers empty the queues, and delete the rest"
+    "An import deletes nothing, and an old binding keeps filling its queue. First move the clients that use "
+    "a retired user, exchange or key. Then delete the bindings, let the consumers empty the queues, and delete the rest"
 )
 """The condition of a rollout that leaves objects behind. The answer to a pull request lists them."""
 

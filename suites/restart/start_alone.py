@@ -92,6 +92,7 @@ class PeerWait:
     polls: int = 0
     is_brief: bool = False  # whether it announced a wait that is too short to prove anything
     gave_up: bool = False  # whether it logged, after such a wait, that its boot had failed
+    has_loaded: bool = False  # whether it has loaded its Mnesia tables, so that its boot goes on
 
     @property
     def has_stopped_waiting(self) -> bool:
@@ -100,7 +101,8 @@ class PeerWait:
     @property
     def waited(self) -> bool:
         has_reported_enough = self.reported_for >= MIN_REPORTED_WAIT and not self.is_brief
-        return not self.has_stopped_waiting and (has_reported_enough or self.silent_for >= MIN_SILENT_WAIT)
+        has_been_silent = self.silent_for >= MIN_SILENT_WAIT and not self.has_loaded
+        return not self.has_stopped_waiting and (has_reported_enough or has_been_silent)
 
     @property
     def proves_exclusion(self) -> bool:
@@ -113,6 +115,8 @@ class PeerWait:
         if self.served:
             ports = ", ".join(str(port) for port in sorted(self.served))
             return f"started alone for {self.lasted:.0f} s: it accepted clients on {ports}"
+        if self.has_loaded:
+            return f"started alone for {self.lasted:.0f} s: it loaded its Mnesia tables without its peers"
         verb = "reported" if self.reported else "did not report"
         silence = f"only its distribution port listened for the last {self.silent_for:.0f} s"
         return f"started alone for {self.lasted:.0f} s: it {verb} waiting for its peers, {silence}"
@@ -171,7 +175,11 @@ class _BootObserver:
         if may_report and reports_waiting(self._node, self._started_at, self._series):
             self._reported_since = now
             self._is_brief = announces_brief_wait(self._node, self._started_at)
-        if self._reported_since is not None and has_loaded_tables(self._node, self._started_at):
+        uses_mnesia = self._series is None or not self._series.metadata_needs_majority
+        has_loaded = (
+            uses_mnesia and self._reported_since is not None and has_loaded_tables(self._node, self._started_at)
+        )
+        if has_loaded:
             self._reported_since = None
 
         self.evidence = PeerWait(
@@ -183,6 +191,7 @@ class _BootObserver:
             polls=self.evidence.polls + 1,
             is_brief=self._is_brief,
             gave_up=self.evidence.gave_up,
+            has_loaded=has_loaded,
         )
         return self.evidence
 

@@ -119,7 +119,7 @@ class Router:
         for name, exchange in self.exchanges.items():
             if name == DEFAULT_EXCHANGE or exchange.get("internal"):
                 continue
-            routes.extend(self.make_example(binding) for binding in self._by_source[name])
+            routes.extend(self._make_example(binding) for binding in self._by_source[name])
             is_unused = not self._by_source[name] and not name.startswith("amq.")
             if is_unused or "alternate-exchange" in _get_arguments(exchange):
                 routes.append(Route(name, UNBOUND_KEY))
@@ -150,7 +150,7 @@ class Router:
         """
         if not self.dead_letter_hops(queue, route):
             return False
-        examples = (self.make_example(binding) for binding in self._by_destination["queue", queue.name])
+        examples = (self._make_example(binding) for binding in self._by_destination["queue", queue.name])
         return not all(self.dead_letter_hops(queue, example) for example in examples)
 
     def dead_letter_hops(self, queue: Queue, route: Route) -> dict[Queue, Route]:
@@ -268,9 +268,9 @@ class Router:
 
     def _list_candidates(self, queue: Queue, binding: Entry) -> Iterator[Route]:
         """Yield routes that may match the binding, beginning with those through an exchange further upstream."""
-        direct = self.make_example(binding)
+        direct = self._make_example(binding)
         upstream_bindings = self._by_destination["exchange", binding["source"]]
-        upstream_routes = [self.make_example(upstream) for upstream in upstream_bindings]
+        upstream_routes = [self._make_example(upstream) for upstream in upstream_bindings]
 
         # Through two exchanges, one key must match both bindings. Try this binding's key, then the upstream one's.
         for route in upstream_routes:
@@ -287,9 +287,9 @@ class Router:
         """Return a route for each binding of an exchange. The default exchange has one to every queue."""
         if not exchange:
             return (Route(DEFAULT_EXCHANGE, name) for name in self.queues)
-        return (self.make_example(binding) for binding in self._by_source[exchange])
+        return (self._make_example(binding) for binding in self._by_source[exchange])
 
-    def make_example(self, binding: Entry) -> Route:
+    def _make_example(self, binding: Entry) -> Route:
         """Return a route that the binding matches."""
         key = binding["routing_key"]
         kind = self.get_routing_type(binding["source"])

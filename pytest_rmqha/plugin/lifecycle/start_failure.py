@@ -32,8 +32,7 @@ def explain_start_failure(stack: ManagedStack, settings: Settings, error: StackN
     raise_if_out_of_memory(stack.cluster.nodes, error)
 
     # A program that exits ends bring-up at once, however busy the machine is.
-    timed_out = isinstance(error.__context__, BudgetSpent)
-    overload = bring_up_cpu.describe_overload() if timed_out else ""
+    overload = bring_up_cpu.describe_overload() if _has_timed_out(error) else ""
     if overload:
         raise NoVerdict(explain_overload(overload, error.args[0])) from error
     if settings.is_reference:
@@ -47,6 +46,10 @@ def explain_start_failure(stack: ManagedStack, settings: Settings, error: StackN
     raise blame_configuration(error, findings, stack.diagnose(error.symptoms, error.hosts)) from error
 
 
+def _has_timed_out(error: StackNotUp) -> bool:
+    return isinstance(error.__context__, BudgetSpent)
+
+
 def blame_configuration(error: StackNotUp, findings: Sequence[Finding], diagnosis: Diagnosis) -> InvariantNotUpheld:
     """Turn a failed bring-up into a failure of the user's configuration.
 
@@ -58,7 +61,8 @@ def blame_configuration(error: StackNotUp, findings: Sequence[Finding], diagnosi
 
     failure = InvariantNotUpheld(f"this configuration does not come up: {error.args[0]}")
     failure.findings = error.findings + diagnosis.findings
-    failure.symptoms = error.symptoms
+    if _has_timed_out(error):  # a program that exits gives its own reason, which its symptom does not tell
+        failure.symptoms = error.symptoms
     failure.stack_not_up = True
     failure.locations = tuple(_rank_locations(error, suspects, lint_findings))
     return failure

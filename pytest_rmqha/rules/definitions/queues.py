@@ -51,6 +51,7 @@ from pytest_rmqha.rules.engine.examples import (
     rabbitmq_conf,
 )
 from pytest_rmqha.rules.engine.rule import (
+    WHOLE_FILE,
     Certainty,
     EntryFilter,
     Match,
@@ -452,18 +453,22 @@ def _describe_one_copy(queue: DefinedEntry, cause: str, *, is_certain: bool = Tr
     return f"{queue.subject} {verb} one copy, which is lost with its broker: {cause}"
 
 
-rule(
+@finder_rule(
     id="definitions.no-mirroring-policy",
     part_of="definitions.unmirrored-queue",
     severity=Severity.LOSS,
-    required=r'.*"ha-mode"',
-    setting="ha-mode",
+    pattern=r'.*"ha-mode"',
     needs="has_mirrors",
     symptoms=[Symptom.POLICY],
     message="without a mirroring policy, a classic queue has one copy",
     edit=edits.mirror_queues,
     example=Example(before=queue_json({}), after=policy_json({"ha-mode": "all"})),
 )
+def find_missing_policy(context: Context) -> Iterator[Place]:
+    """Yield the member's definitions if no file of the stack has a mirroring policy."""
+    has_policy = any(is_mirroring_policy(policy) for policy in context.stack.definitions.policies)
+    if context.definition_files and not has_policy:
+        yield Place(file=context.definition_files[0], number=WHOLE_FILE, text="ha-mode is not set")
 
 
 @finder_rule(

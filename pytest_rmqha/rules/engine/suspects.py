@@ -251,8 +251,6 @@ def _lacks_required_setting(rule: Rule, lines: Lines, context: Context) -> bool:
     """Return whether the setting is missing, and has no default that the rule accepts."""
     if not rule.required or _any_matches(rule.required, lines):
         return False
-    if rule.program == "definitions":  # each of these files applies to the whole cluster
-        return not any(_any_matches(rule.required, file.bare_lines) for file in context.stack.definitions.files)
     if rule.default:  # judged as if the user had written it
         return _is_suspect(rule, rule.default, context)
     return True

@@ -109,10 +109,10 @@ def test_brief_wait_of_a_normal_boot_does_not_count(experiment: Any, fake_clock:
     assert (observation.waited, observation.served) == (False, {15672})
 
 
-@pytest.mark.parametrize("waits_again", [False, True])
-def test_slow_boot_that_has_loaded_its_tables_is_not_waiting(experiment, fake_clock, waits_again):
+@pytest.mark.parametrize(("boot", "waits_again"), [(13, False), (80, False), (13, True)])
+def test_slow_boot_that_has_loaded_its_tables_is_not_waiting(experiment, fake_clock, boot, waits_again):
     world = World()
-    script_ports(world, fake_clock, (0, CLUSTER_PORTS), (13, {*CLUSTER_PORTS, 5672}))
+    script_ports(world, fake_clock, (0, CLUSTER_PORTS), (boot, {*CLUSTER_PORTS, 5672}))
     report = "9999 Waiting for Mnesia tables for 30000 ms, 9 retries left"
     world.containers.lines["rmq1"] = [report, "9999 Successfully synced tables from a peer"]
     if waits_again:

@@ -14,7 +14,7 @@ from pytest_rmqha.backends.clients.management import Unauthorised
 from pytest_rmqha.backends.containers.startup import bring_up
 from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
+from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, StackNotUp
 from pytest_rmqha.model.findings.finding import WARNING, Finding
 from pytest_rmqha.model.findings.problems import Problem, Symptom, blaming
 from pytest_rmqha.plugin.lifecycle.start_failure import blame_configuration
@@ -72,10 +72,12 @@ def test_first_line_has_the_observation_and_the_suspect_lines() -> None:
     assert rest == "more"
 
 
-def test_failure_keeps_the_symptoms_from_which_its_link_is_found():
+def test_only_a_timeout_keeps_the_symptoms_from_which_its_link_is_found():
     error = StackNotUp(SEEN)
     error.symptoms = (Symptom.HELD_ONCE,)
+    assert make_failure(error, []).symptoms == ()
 
+    error.__context__ = BudgetSpent(SEEN)
     assert make_failure(error, []).symptoms == (Symptom.HELD_ONCE,)
 
 

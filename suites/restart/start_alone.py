@@ -176,9 +176,8 @@ class _BootObserver:
             self._reported_since = now
             self._is_brief = announces_brief_wait(self._node, self._started_at)
         uses_mnesia = self._series is None or not self._series.metadata_needs_majority
-        has_loaded = (
-            uses_mnesia and self._reported_since is not None and has_loaded_tables(self._node, self._started_at)
-        )
+        has_reported = self._reported_since is not None
+        has_loaded = uses_mnesia and has_reported and has_loaded_tables(self._node, self._started_at)
         if has_loaded:
             self._reported_since = None
 

@@ -59,6 +59,6 @@ UNKNOWN_TO_RULES = {
     _add("no-handshake", "G6", _CONF, _HEARTBEAT, "handshake_timeout = 1\n"): FailureMode.BROKER_REFUSED,
     _add("small-memory", "G3", _CONF, _HEARTBEAT, _SMALL_MEMORY): FailureMode.BROKER_BLOCKED,
     _add("late-start", "G3", _VRRP, "global_defs {\n", "vrrp_startup_delay 600\n"): FailureMode.VIP_UNHELD,
-    _add("log-in-memory", "G20", _CONF, _HEARTBEAT, "raft.data_dir = /dev/shm/raft\n"): FailureMode.DISK_LOST_DATA,
+    _add("rare-recheck", "G5", _CFG, _BACKEND, "default-server downinter 10m\n"): FailureMode.PROXY_UNUSED_BROKER,
 }
 """Further mistakes, written after the ranking, with the way in which each was expected to fail."""

@@ -30,7 +30,7 @@ an invalid value ends the session with exit code 4. Relative paths start from th
 from that file's. `rmqha verify` also takes [short options](commands.md#short-options), and ignores ini files.
 An option that is given two different values is an error, unless it takes a list. The options in pytest's `addopts` and
 `PYTEST_ADDOPTS` are defaults, which those that you type override.
-An empty option such as `--rmq-deployment=` is an error. A run of `rmqha verify`, but not its plan, also refuses an
+An empty option such as `--rmq-deployment=` is an error. `rmqha verify` also refuses an
 empty `RMQ_DEPLOYMENT`, `RMQ_CONFIG` or `RMQ_SERVERS` if it would then test the reference stack.
 A run's header lists each value that was set, with its source.
 

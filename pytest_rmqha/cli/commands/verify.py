@@ -193,6 +193,8 @@ def _prepare_pytest(command: str, typed_words: Sequence[str], complete: Completi
         settings = _read_settings(line)
         if _tests_reference_by_default(settings):
             refuse_swallowed_deployment([word for word in typed_words if word != JSON])
+            if INFO_OPTIONS.isdisjoint(line.other_words):
+                _refuse_empty_stack_variable()
             if not may_add_tests(line):
                 _refuse_change_without_files(settings)
         runs_scenarios = not settings.plan and INFO_OPTIONS.isdisjoint(line.other_words)
@@ -235,8 +237,6 @@ def _lacks_consent(settings: Settings) -> bool:
 
 def _prepare_run(line: CommandLine, settings: Settings, log: Callable[[str], None], *, install_engine: bool) -> None:
     """Refuse evident mistakes first, and then get the engine and the images ready, which may take minutes."""
-    if _tests_reference_by_default(settings):
-        _refuse_empty_stack_variable()
     _refuse_unknown_names(line, settings)
     if not _lacks_consent(settings):
         refuse_unwritable(settings.reports)

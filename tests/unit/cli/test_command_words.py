@@ -80,10 +80,12 @@ def test_unclear_subject_is_a_usage_error(started, capsys, words, message):
     assert message in capsys.readouterr().err
 
 
-def test_empty_variable_counts_as_unset(started, monkeypatch):
+def test_empty_variable_counts_as_unset_unless_the_reference_would_be_planned(started, monkeypatch, capsys):
     monkeypatch.setenv("RMQ_DEPLOYMENT", "")
 
-    assert started("-v") == "-v"
+    assert started("--topology=3node") == "--rmq-topology=3node"
+    assert cli.main(["verify", "--plan"]) == verify.WRONG_USE
+    assert "environment RMQ_DEPLOYMENT" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("words", ["up --deployment=", "images list --deployment=", "config check --deployment="])

@@ -33,6 +33,8 @@ _MODES_OF_CHECKS: Mapping[str, FailureMode] = {
 """The checks that watch one link."""
 _MODES_OF_SYMPTOMS: Mapping[str, FailureMode] = {
     Symptom.HELD_ONCE: FailureMode.VIP_SHARED,
+    Symptom.NO_HOLDER: FailureMode.VIP_UNHELD,
+    Symptom.CHECKED: FailureMode.PROXY_NO_CHECK,
     Symptom.NOT_MARKED_UP: FailureMode.PROXY_UNUSED_BROKER,
     Symptom.MEMORY: FailureMode.BROKER_BLOCKED,
     Symptom.DISK: FailureMode.BROKER_BLOCKED,

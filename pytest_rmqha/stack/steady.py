@@ -319,7 +319,7 @@ def _check_vip(vip: Vip) -> list[Problem]:
     holders = tuple(holder.service for holder in vip.holders())
     if not holders:
         balancers = tuple(str(balancer) for balancer in vip.balancers)
-        return [Problem(f"no balancer holds the VIP {vip.address}", Symptom.HAPROXY, balancers)]
+        return [Problem(f"no balancer holds the VIP {vip.address}", Symptom.NO_HOLDER, balancers)]
     if len(holders) > 1:
         quantifier = "both" if len(holders) == 2 else "all"
         return [Problem(f"{format_value(holders)} {quantifier} hold the VIP {vip.address}", Symptom.HELD_ONCE, holders)]

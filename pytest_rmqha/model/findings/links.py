@@ -28,6 +28,7 @@ class FailureMode(StrEnum):
     PROXY_NO_SERVER = auto()
     PROXY_OTHER_ADDRESS = auto()
     PROXY_NOT_PASSING = auto()
+    PROXY_NO_CHECK = auto()
     PROXY_KEPT_BROKER = auto()
     PROXY_KEPT_SESSIONS = auto()
     PROXY_UNUSED_BROKER = auto()

@@ -19,7 +19,8 @@ class Symptom(StrEnum):
     DISK = "disk alarm"
     REPLICAS = "replicas"  # a queue has too few replicas
     SYNCHRONISED = "synchronisation"  # a replica does not catch up with its leader
-    HELD_ONCE = "VIP held once"  # the VIP does not have exactly one holder in the steady state
+    HELD_ONCE = "VIP held once"  # the VIP has several holders in the steady state
+    NO_HOLDER = "no holder"  # it has none
     HAPROXY = "haproxy runs"  # HAProxy is not running
     NOT_MARKED_UP = "servers up"  # HAProxy does not mark a running broker UP
     CHECKED = "servers checked"  # HAProxy has no health check for a broker

@@ -250,6 +250,7 @@ TEXTS: Mapping[str, str] = {
         "For {time}, HAProxy on {hosts} sent clients to {subject}, which its partner does not use"
     ),
     "broke_proxy_not_passing": "New connections did not get through the proxy to the running brokers",
+    "broke_proxy_no_check": "HAProxy did not check a broker, so it could not notice its failure",
     "broke_proxy_kept_broker": "HAProxy did not take a failed broker out of service in time",
     "broke_proxy_kept_broker_for": "HAProxy on {hosts} kept {subject} UP for {time} of its fault",
     "broke_proxy_kept_sessions": "HAProxy kept clients connected to a broker that it had marked DOWN",

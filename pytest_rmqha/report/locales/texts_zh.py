@@ -232,6 +232,7 @@ TEXTS: Mapping[str, str] = {
     "broke_proxy_other_address": "HAProxy 使用的节点地址与另一台不同",
     "broke_proxy_other_address_for": "{hosts} 上的 HAProxy 将客户端转发到 {subject} 达 {time}，而另一台不使用该地址",
     "broke_proxy_not_passing": "新连接未能经代理到达运行中的节点",
+    "broke_proxy_no_check": "HAProxy 未对节点做健康检查，因此无法发现其故障",
     "broke_proxy_kept_broker": "HAProxy 未及时摘除故障节点",
     "broke_proxy_kept_broker_for": "{subject} 故障期间，{hosts} 上的 HAProxy 仍将其保持为 UP 达 {time}",
     "broke_proxy_kept_sessions": "HAProxy 已将节点标记为 DOWN，却未断开其客户端",

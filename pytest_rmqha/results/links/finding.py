@@ -21,6 +21,7 @@ from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.results.links.states import (
     Observations,
     has_split_only_the_vip,
+    has_victim_run_alone,
     list_failed_periods,
     list_fault_kinds,
 )
@@ -49,13 +50,8 @@ _BLOCKS_EVERY_CLIENT = (
 )
 """In the order of cause and effect: a balancer may give up the VIP because it has no server."""
 _BLOCKS_MESSAGES = (FailureMode.BROKER_BLOCKED, FailureMode.LEADER_MISSING)
-_DELAYS_CLIENTS = (
-    FailureMode.VIP_NOT_FOUND,
-    FailureMode.VIP_NOT_MOVED,
-    FailureMode.BROKER_NOT_PAUSED,
-    FailureMode.PROXY_KEPT_BROKER,
-    FailureMode.PROXY_KEPT_SESSIONS,
-)
+_KEEPS_CLIENTS = (FailureMode.PROXY_KEPT_BROKER, FailureMode.PROXY_KEPT_SESSIONS)
+_DELAYS_CLIENTS = (FailureMode.VIP_NOT_FOUND, FailureMode.VIP_NOT_MOVED, FailureMode.BROKER_NOT_PAUSED, *_KEEPS_CLIENTS)
 _SPLITS_CLUSTER = (FailureMode.BROKER_DID_NOT_WAIT, FailureMode.BROKER_NOT_PAUSED, FailureMode.BROKER_STAYED_SPLIT)
 _WAITS_FOR_BROKERS = frozenset({Symptom.PARTITION, Symptom.WRONG_PAUSE, Symptom.SLOW_PAUSE, Symptom.SILENT_PEER})
 """With one of these, a broker can stay UP because the brokers are late to react, and not HAProxy."""
@@ -214,5 +210,10 @@ class _LinkFinder:
         if self._has_stopped_cluster:
             has_recovered = any(event.kind == EventKind.FAULT_GONE for event in self._events)
             return BrokenLink(FailureMode.DISK_LOST_DATA) if has_recovered else _UNKNOWN
-        is_partitioned = FaultKind.LINKS in list_fault_kinds(self._observations)
-        return _UNKNOWN if is_partitioned else BrokenLink(FailureMode.LEADER_LOST_MESSAGES)
+        if FaultKind.LINKS in list_fault_kinds(self._observations):
+            return _UNKNOWN
+        # Such a broker confirms messages that its peers never get, but only for clients that the proxy left on it.
+        if has_victim_run_alone(self._observations):
+            kept = [mode for mode in _KEEPS_CLIENTS if mode in self._watched_modes]
+            return BrokenLink(kept[0]) if kept else _UNKNOWN
+        return BrokenLink(FailureMode.LEADER_LOST_MESSAGES)

@@ -276,6 +276,17 @@ def list_failed_periods(observations: Observations) -> list[BrokenLink]:
     return sorted(periods, key=lambda period: period.seconds or 0.0, reverse=True)
 
 
+def has_victim_run_alone(observations: Observations) -> bool:
+    """Return whether a broker that a fault had struck went on without its peers, as after a long freeze."""
+    victims: set[str] = set()
+    for event in observations.own_events:
+        if event.kind == EventKind.FAULT_INJECTED:
+            victims = _Injection.of(event).victims
+        elif event.kind == EventKind.PEER and event.text == "down" and event.subject.partition("/")[0] in victims:
+            return True
+    return False
+
+
 def has_split_only_the_vip(observations: Observations) -> bool:
     """Return whether two balancers held the VIP at once for want of adverts, while no proxy was disturbed."""
     kinds = list_fault_kinds(observations)

@@ -69,7 +69,7 @@ def find_stops_of_keepalived(context: Context) -> Iterator[Place]:
     id="keepalived.check-stops-haproxy",
     title="A check stops HAProxy, and nothing starts it again",
     pattern=rf".*(?:{_STOPS_HAPROXY.pattern})",
-    symptoms=[Symptom.HAPROXY],
+    symptoms=[Symptom.HAPROXY, Symptom.NO_HOLDER],
     severity=Severity.OUTAGE,
     message="stops HAProxy, so this balancer cannot serve clients until someone starts it",
     fix="Remove the command that stops HAProxy, and let a check without a weight exit with 1 to release the VIP.",

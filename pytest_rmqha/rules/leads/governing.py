@@ -66,6 +66,7 @@ _HEALTH_CHECK = (
     _haproxy(r"^(tcp|http)-check (expect|connect)|^option \w+chk"),
     _haproxy(r"^timeout check|^server (\w*inter|fall|rise)$"),
 )
+_CHECK_SWITCH = _switch(Component.HAPROXY, r"^server (check|track)$", "check")
 _PROXY_PROTOCOL = (_haproxy(r"(send|accept)-proxy"), _rabbitmq(r"proxy_protocol"))
 _ADVERTS = _keepalived(r"^(unicast_|mcast_|virtual_router_id|auth_|version|strict|use_vmac)")
 _PARTITIONS = (
@@ -114,12 +115,14 @@ GOVERNORS: Mapping[FailureMode, tuple[Governor, ...]] = {
     FailureMode.PROXY_OTHER_ADDRESS: (_haproxy(r"server-state|resolvers|init-addr"), _haproxy(r"^server$")),
     FailureMode.PROXY_NOT_PASSING: (
         *_PROXY_PROTOCOL,
-        _haproxy(r"^tcp-request|^use.(backend|server)|server-state|rate-limit|^source|^(server|bind) (ssl|maxconn)"),
+        _haproxy(r"^tcp-request|^use.(backend|server)|server-state|^source|^(server|bind) ssl"),
+        _haproxy(r"^rate-limit|^max\w+rate$|^(server|bind) maxconn"),
         _haproxy(r"^mode$"),
         _haproxy(r"^(bind|server|default_backend|maxconn)$"),
     ),
+    FailureMode.PROXY_NO_CHECK: (_CHECK_SWITCH, _haproxy(r"^server no-check$"), _haproxy(r"^server$")),
     FailureMode.PROXY_KEPT_BROKER: (
-        _switch(Component.HAPROXY, r"^server (check|track)$", "check"),
+        _CHECK_SWITCH,
         _haproxy(r"persist"),
         _switch(Component.HAPROXY, r"^(tcp-check expect|http-check|option httpchk)", "tcp-check expect"),
         _haproxy(r"^server (port|addr|no-check)$"),

@@ -495,7 +495,7 @@ def fail_vhost_deletions(world: World, monkeypatch: pytest.MonkeyPatch, times: i
 
 def test_failed_recovery_names_the_suspect_lines(world: World, stack: FakeStack) -> None:
     stack.files = {
-        Symptom.HAPROXY: Location("notify.sh", 6, "pkill haproxy", "stops it"),
+        Symptom.NO_HOLDER: Location("notify.sh", 6, "pkill haproxy", "stops it"),
         Symptom.DISK: Location("rabbitmq.conf", 30, "x"),
     }
 

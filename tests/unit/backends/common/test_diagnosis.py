@@ -454,7 +454,7 @@ def test_failing_check_is_not_blamed_if_haproxy_has_no_server_up(world, explain)
     for page in world.pages.values():
         page.servers = dict.fromkeys(page.servers, "DOWN")
 
-    _, places = explain([], [Symptom.HAPROXY], ["lb1", "lb2"])
+    _, places = explain([], [Symptom.NO_HOLDER], ["lb1", "lb2"])
 
     assert not any("never passed" in place for place in places)
 

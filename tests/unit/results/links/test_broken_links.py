@@ -211,3 +211,17 @@ def test_proxy_is_not_blamed_where_the_brokers_may_be_late_to_pause():
 )
 def test_link_of_a_loss(events, siblings, mode):
     assert find(*events, check=LOSS, siblings=siblings).mode is mode
+
+
+@pytest.mark.parametrize(
+    ("observer", "siblings", "mode"),
+    [
+        ("mq1", ["a_frozen_broker_is_marked_down"], FailureMode.PROXY_KEPT_BROKER),
+        ("mq1", [], FailureMode.UNKNOWN),
+        ("mq2", ["a_frozen_broker_is_marked_down"], FailureMode.LEADER_LOST_MESSAGES),
+    ],
+)
+def test_loss_on_a_broker_that_went_on_alone_belongs_to_the_proxy_that_kept_it(observer, siblings, mode):
+    misses_peer = Event(41, "peer", f"{observer}/rabbit@mq3", "down")
+
+    assert find(*fault("mq1"), misses_peer, check=LOSS, siblings=siblings).mode is mode

@@ -176,6 +176,9 @@ def test_document_shows_the_verdict(page: Page, build_reports: BuildReports, ver
 def test_document_links_to_the_plot_of_a_failure(page: Page, build_reports: BuildReports) -> None:
     page.goto(build_reports("NOT SAFE").document.as_uri())
 
+    expect(page.locator(".cause-list")).to_be_visible()
+    expect(page.locator(".failure")).to_be_hidden()
+    page.get_by_text("Failed tests").click()
     page.locator(".failure").get_by_role("link", name=".svg").click()
 
     expect(page.locator("svg:root")).to_contain_text("test_publishing")

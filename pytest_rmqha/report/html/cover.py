@@ -44,8 +44,6 @@ MAX_ENTRY_LINES = 5
 MAX_ENTRIES = 6
 LEAST_CONDITIONS = 3
 MAX_CAUSES = 12
-CAUSE_DETAIL_LINES = 4
-"""In print, a cause's first suspect line and its worst effect get a line each, and its remedy gets two."""
 CAUSES_HEADING_LINES = 2
 MAX_NAMES = 2
 MAX_IDS = 8
@@ -102,8 +100,7 @@ class Cover:
     figures: list[Figure]
     faults: list[FaultRow]
     causes: list[CauseText]
-    detailed_causes: int
-    """How many of the causes paper shows in full. It has only the title and the position of the others."""
+    """The worst causes, of which the page has the title and the first position."""
     facts: list[tuple[str, str]]
     lists: list[CoverList]
     is_crowded: bool
@@ -126,13 +123,12 @@ def build_cover(doc: Document) -> Cover:
     for cover_list in lists:
         cover_list.lines = [1] * min(len(cover_list.texts), cover_list.least_entries)
     causes = []
-    detailed_causes = 0
     if doc.assessment.causes:
         budget -= CAUSES_HEADING_LINES
         available = budget - _count_used_lines(lists, is_crowded=True)
-        titled_causes, detailed_causes = _fit_causes(len(doc.assessment.causes), available)
-        causes = doc.describe_causes()[:titled_causes]
-        budget -= titled_causes + detailed_causes * CAUSE_DETAIL_LINES
+        most_causes = min(MAX_CAUSES, max(1, int(available)))
+        causes = doc.describe_causes()[:most_causes]
+        budget -= len(causes)
 
     is_crowded = _count_used_lines(lists, is_crowded=False) > budget
     for is_routine in (False, True):
@@ -145,7 +141,6 @@ def build_cover(doc: Document) -> Cover:
         figures=list(_list_figures(doc)),
         faults=list_fault_rows(doc.words, doc.assessment),
         causes=causes,
-        detailed_causes=detailed_causes,
         facts=[*client_rows, *_list_facts(doc)],
         lists=lists,
         is_crowded=is_crowded,
@@ -292,13 +287,6 @@ def _list_upgrade_findings(doc: Document) -> list[str]:
         for _, finding in findings:
             texts.append(f"{doc.words(f'impact_{impact}')}: {finding.text} ({finding.location.position})")
     return texts
-
-
-def _fit_causes(total: int, budget: float) -> tuple[int, int]:
-    """Return how many causes get a line for their title, and how many of those get details from the rest."""
-    titled = min(total, MAX_CAUSES, max(1, int(budget) - CAUSE_DETAIL_LINES))
-    detailed = max(0, int((budget - titled) // CAUSE_DETAIL_LINES))
-    return titled, min(titled, detailed)
 
 
 def _list_open_items(doc: Document) -> list[str]:

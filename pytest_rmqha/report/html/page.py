@@ -1,4 +1,7 @@
-"""Writes ``verdict.html``, the sign-off document: one page without scripts or external resources."""
+"""Writes ``verdict.html``, the sign-off document: one page without scripts or external resources.
+
+What bears on the verdict is open. The evidence behind it is folded, most of it in an appendix.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +18,14 @@ from pytest_rmqha.report.html.cover import build_cover
 from pytest_rmqha.report.html.document import Document, build_document
 from pytest_rmqha.report.html.rendering import quote_path, render
 from pytest_rmqha.report.wording import known_failures
-from pytest_rmqha.report.wording.answer import answer_run
+from pytest_rmqha.report.wording.answer import answer_run, describe_other_defects
 from pytest_rmqha.report.wording.assumptions import describe_assumptions
 from pytest_rmqha.report.wording.at_risk import explain_at_risk, list_risk_rows
 from pytest_rmqha.report.wording.campaign import sum_coverage
 from pytest_rmqha.report.wording.caveats import list_assumptions, list_substitutions
 from pytest_rmqha.report.wording.losses import describe_run_losses
 from pytest_rmqha.report.wording.ordinary import list_client_rows
+from pytest_rmqha.report.wording.repeated_advice import omit_repeated_advice
 from pytest_rmqha.report.wording.selection import describe_selection
 from pytest_rmqha.report.wording.untested import translate_untested
 from pytest_rmqha.report.wording.upgrade import STEP_HEADS
@@ -37,11 +41,13 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
     doc = build_document(manifest, folder, lang)
     file = into or folder / DOCUMENT
     way_to_folder = Path(os.path.relpath(folder, file.parent))
+    causes = [*doc.describe_causes(), *describe_other_defects(doc.words, doc.assessment)]
     html = render(
         "verdict.html",
         doc=doc,
         words=doc.words,
         cover=build_cover(doc),
+        causes=omit_repeated_advice(doc.words, causes),
         diagram=build_stack_diagram(doc.words, manifest.layout or StackLayout()),
         contents=Contents(),
         assumptions=list_assumptions(manifest),

@@ -204,6 +204,8 @@ TEXTS: Mapping[str, str] = {
     "more_in_section": "{n} more in section {section}",
     "evidence_digest": "Checksum of the evidence:",
     "contents": "Contents",
+    "appendix": "Appendix",
+    "appendix_lead": "The evidence behind the verdict. A folded part is printed only if you open it first.",
     # Causes
     "causes": "Causes, worst first",
     "cause_failure": "Promise not kept: {promise}",
@@ -310,7 +312,7 @@ TEXTS: Mapping[str, str] = {
     "failed_checks": "All checks that did not pass",
     "observed_state": "State during the fault",
     # Failures
-    "failures": "Failures",
+    "failures": "Failed tests",
     "undecided_tests": "Undecided tests",
     "what_happened": "What happened",
     "findings": "What the hosts reported",

@@ -188,6 +188,8 @@ TEXTS: Mapping[str, str] = {
     "more_in_section": "另有 {n} 项，见第 {section} 节",
     "evidence_digest": "证据的校验和：",
     "contents": "目录",
+    "appendix": "附录",
+    "appendix_lead": "以下是结论所依据的证据。折叠的部分需先展开才会打印。",
     # Causes
     "causes": "原因（按严重程度排序）",
     "cause_failure": "承诺未兑现：{promise}",

@@ -91,7 +91,7 @@ def test_cover_has_the_most_serious_problem_first_and_the_terms_of_a_deviation(t
     cover = read_cover(tmp_path, manifest)
 
     assert "Causes, worst first (2) see section 1" in cover
-    assert cover.index("my stack/topology.json:21") < cover.index("54 were lost (N2)") < cover.index("too slow (G1)")
+    assert cover.index("my stack/topology.json:21") < cover.index(ENGLISH.title("G1"))
     assert "V1 · accepted by A. Rossi until 2027-01-01: old switch; late VIP" in cover
 
 
@@ -124,8 +124,31 @@ def test_long_lists_are_cut_but_no_kind_and_no_open_item_is_hidden(tmp_path: Pat
     assert len(cover.lists) == 5 and all(cover_list.shown for cover_list in cover.lists)
     assert (len(open_items.shown), open_items.omitted) == (3, 0)
     assert sum(sum(cover_list.lines) for cover_list in cover.lists) + len(cover.sentences) <= LINES
-    assert len(cover.causes) < 20
-    assert 0 < cover.detailed_causes < len(cover.causes)
+    assert 0 < len(cover.causes) < 20
+
+
+@pytest.mark.parametrize("lang", ["en", "zh"])
+def test_what_bears_on_the_verdict_is_open_and_its_evidence_is_folded(tmp_path: Path, lang: str) -> None:
+    kinds = ("condition", "known_risk", "client_limit", "assumption", "loss_by_design", "not_tested")
+    notes = tuple(Note(kind, f"{kind} {number}.") for kind in (*kinds, "tested") for number in range(9))
+    failures = [make_failed_record(f"N{number}", replace(SLOW, message=f"slow {number}.")) for number in range(2, 22)]
+    manifest = make_manifest(
+        replace(KILL, notes=notes),
+        ACCEPTED,
+        *failures,
+        agreement=Agreement(deviations=(DEVIATION,)),
+        left_out=[Deselected("a", ("V2",), "it would reach mysql", code="withheld")],
+        uncollected=["broken.py"],
+        images={"rmq1": "sha256:aa"},
+    )
+    needed = [f"{kind} 8." for kind in kinds] + [f"slow {number}" for number in range(2, 22)]
+    needed += ["late VIP", "old switch", "broken.py", "it would reach mysql", LANGUAGES[lang].title("V2")]
+    evidence = [" tested 8.", "t.py::test_N2", "sha256:aa"]
+
+    document = ParsedPage(render(tmp_path, manifest, lang=lang))
+
+    assert [text for text in needed if text not in document.unfolded_text] == []
+    assert [text for text in evidence if text in document.text and text not in document.unfolded_text] == evidence
 
 
 def test_every_section_is_in_the_contents_and_every_link_has_a_target(tmp_path: Path) -> None:
@@ -148,7 +171,7 @@ def test_plot_is_linked_from_wherever_the_document_is_written(tmp_path: Path) ->
     assert (tmp_path / "signed.html").read_text().count('href="r/scenarios/kill.svg"') == 3
 
 
-def test_only_untested_scenarios_that_concern_the_stack_are_printed(tmp_path: Path) -> None:
+def test_only_scenarios_that_concern_the_stack_count_as_untested(tmp_path: Path) -> None:
     nightly = Deselected("a", ("N3",), "", code="profile", profile="nightly")
     left_out = [
         nightly,
@@ -159,10 +182,10 @@ def test_only_untested_scenarios_that_concern_the_stack_are_printed(tmp_path: Pa
     ]
 
     section = render(tmp_path, make_manifest(KILL, left_out=left_out)).partition('id="section-not_tested"')[2]
-    printed, _, folded = section.partition('<details class="screen-only">')
+    untested, _, appendix = section.partition('id="section-appendix"')
 
-    assert [name for name in ("N3", "V5", "S13", "N1", "V1") if f"<b>{name}</b>" in printed] == ["N3"]
-    assert "requires a VIP" in folded
+    assert [name for name in ("N3", "V5", "S13", "N1", "V1") if f"<b>{name}</b>" in untested] == ["N3"]
+    assert "requires a VIP" in appendix
 
 
 def test_note_without_names_applies_to_the_whole_stack(tmp_path: Path) -> None:

@@ -83,7 +83,7 @@ def test_failed_promise_is_shown_with_its_details(tmp_path: Path) -> None:
     )
     text = render_document(tmp_path, old_manifest("old", measured(outcome="failed", verdicts=[message]))).text
 
-    failure_section = text[text.rindex("Failures") : text.rindex(". Outages")]
+    failure_section = text[text.rindex("Failed tests") : text.rindex("Outages")]
     assert "failed N1 a synchronised" in failure_section
     assert "Injected faults 00:10:03 UTC: rmq3 killed, for 6.0 s 00:10:20 UTC: lb1 killed" in failure_section
     assert "What happened lb1 took the VIP not at all, budget 10 s" in failure_section
@@ -98,7 +98,7 @@ def test_failed_promise_is_shown_with_its_details(tmp_path: Path) -> None:
 def test_demonstrations_are_listed_separately(tmp_path: Path) -> None:
     shown = {**measured(("S1",), outcome="failed"), "kind": "demonstration"}
     text = render_document(tmp_path, old_manifest("old", measured(), shown)).text
-    assert "Failures" not in text
+    assert "Failed tests" not in text
     assert (
         text.index("Demonstrations never count against the stack.")
         < text.index("S1 restarts without")
@@ -282,7 +282,7 @@ def with_records(place: Path, *records: ScenarioRecord) -> str:
     return ParsedPage((folder / DOCUMENT).read_text(encoding="utf-8")).text
 
 
-def test_failures_conditions_and_outages_come_first_and_checksums_last(tmp_path: Path) -> None:
+def test_causes_and_conditions_come_before_the_appendix(tmp_path: Path) -> None:
     line = Location("a.cfg", 3, "inter 60s", "checks are rare", "set inter 2s")
     check = Check("x", "failed", "too slow", locations=(line,), findings=("lb1 logged a timeout",))
     notes = (Note("assumption", "clients reconnect"), Note("known_risk", "a race", ("q",)))
@@ -293,12 +293,12 @@ def test_failures_conditions_and_outages_come_first_and_checksums_last(tmp_path:
         "NOT SAFE Do not rely on this stack",
         "Signatures",
         "Contents",
-        "What happened too slow",
-        "hosts reported lb1 logged",
+        "Seen: queue leader killed: too slow",
     )
-    parts += ("a.cfg:3 : inter 60s", "Why: checks are rare", "Fix: set inter 2s")
     parts += ("Conditions", "a race", "clients reconnect", "5 s more")
-    positions = [text.rindex(part) for part in (*parts, ". Outages", "Promises and measurements", "sha256:aa")]
+    parts += ("Appendix", "What happened too slow", "hosts reported lb1 logged")
+    parts += ("a.cfg:3 : inter 60s", "Why: checks are rare", "Fix: set inter 2s")
+    positions = [text.rindex(part) for part in (*parts, "Outages", "Promises and measurements", "sha256:aa")]
     assert positions == sorted(positions)
 
 

@@ -61,16 +61,16 @@ RUN = Manifest(
 )
 
 
-def read_first_page(folder, lang="en"):
+def read_document(folder, lang="en"):
     page.write(RUN, folder, lang=lang)
-    markup = (folder / "verdict.html").read_text(encoding="utf-8").partition("<nav")[0]
+    markup = (folder / "verdict.html").read_text(encoding="utf-8").partition('id="section-appendix"')[0]
     return html.unescape(re.sub("<[^>]+>", "", markup))
 
 
 SUMMARIES = {
     "terminal": lambda folder: "\n".join(format_summary(assess(RUN), None, width=400)),
     "markdown": lambda folder: format_markdown(build_document(RUN, folder, "en")).replace("\\", ""),
-    "html": read_first_page,
+    "html": read_document,
     "json": lambda folder: json.dumps(describe_result(assess(RUN), folder, "verify")["causes"]),
 }
 
@@ -102,8 +102,8 @@ def test_summary_has_each_remedy_once_and_the_state_where_no_rule_applies(summar
     assert "test_" not in text
 
 
-def test_first_page_is_translated_and_quotes_lines_as_text(tmp_path):
-    text = read_first_page(tmp_path, "zh")
+def test_document_is_translated_and_quotes_lines_as_text(tmp_path):
+    text = read_document(tmp_path, "zh")
 
     assert all(part in text for part in CHINESE.causes[AUTOHEAL.rule])
     assert "丢失了 10,036 条已确认的消息" in text

@@ -23,7 +23,7 @@ def report(request, tmp_path):
     if request.param == "terminal":
         return "\n".join(summarise(*RECORDS, verbose=True)).partition("\nfault  ")[2]
     page.write(manifest, tmp_path)
-    return (tmp_path / "verdict.html").read_text().partition("</nav>")[2]
+    return (tmp_path / "verdict.html").read_text().partition('id="section-appendix"')[2]
 
 
 def test_shared_cause_is_given_once(report):

@@ -221,7 +221,7 @@ def _list_expected_splits(stage: Stage) -> Iterator[Window]:
 def _diagnose(stage: Stage, verdict: Verdict, symptom: Symptom) -> Verdict:
     """Add the suspect lines to a failed verdict."""
     if verdict.outcome is Outcome.BROKEN:
-        with warn_on_error("find the suspect lines"):
+        with warn_on_error("find the lines at fault"):
             locations = select_suspects(verdict, stage.stack.suspects([symptom]))
             return replace(verdict, locations=locations, symptoms=(symptom,))
     return verdict

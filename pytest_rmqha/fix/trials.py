@@ -170,5 +170,5 @@ def compare(failures: Sequence[Failure], gate: Trial, originals: Sequence[Trial]
         if not any(trial.has_failed(test.test) for trial in originals):
             unknown.append(", ".join(test.ids))
     if not gate.is_finished:
-        unknown.append("the promises that were not reached")
+        unknown.append("the scenarios that were not reached")
     return PatchEffect(tuple(dict.fromkeys(worse)), tuple(dict.fromkeys(unknown)))

@@ -109,7 +109,7 @@ def format_description(description: Description) -> list[str]:
     if description.orchestrator:
         facts.append(("not tested", f"{description.orchestrator} itself (scheduling, volumes, the Service)"))
     facts += [("assumed", text) for text in description.assumptions]
-    facts += [("substituted", text) for text in description.substitutions]
+    facts += [("in the copy", text) for text in description.substitutions]
     facts.append(("ignored", format_list(description.ignored, MAX_IGNORED)))
 
     folder = Path(description.folder)

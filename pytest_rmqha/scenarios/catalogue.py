@@ -130,7 +130,7 @@ class Scenario:
 
 
 CHAPTERS: Mapping[int, str] = {
-    0: "Promises on any configuration",
+    0: "Scenarios for any configuration",
     1: "Node failure",
     2: "Mirror synchronisation and promotion",
     3: "Partitions",

@@ -37,7 +37,7 @@ def test_more_connections_than_the_limit_fail_at_its_line(tmp_path):
     assert list_positions(records["G24"]["checks"][0]["locations"]) == [f"config/{position}"]
     assert records["G5"]["outcome"] not in ("passed", "failed")
     assert position in records["G5"]["error"]
-    assert "NOT SAFE: 1 promise failed (G24)" in (tmp_path / "output.txt").read_text()
+    assert "NOT SAFE: 1 scenario failed (G24)" in (tmp_path / "output.txt").read_text()
 
 
 def test_connections_within_the_limit_pass(tmp_path):

@@ -96,7 +96,7 @@ def test_unexplained_address_and_declined_reboots_leave_the_run_incomplete(serve
 
     final_line = run.stdout.rpartition("\nINCOMPLETE")[2]
     assert f"no file explains the address {address} on edge1" in final_line
-    assert "1 promise was left out to protect the servers (H2)" in final_line
+    assert "1 scenario was left out to protect the servers (H2)" in final_line
     assert read_boot_ids(servers) == boots
 
 
@@ -167,4 +167,4 @@ def test_audit_notices_a_change_of_each_kind(servers, collect, accept):
     assert len(differences) == len(changes)
     for text in changes:
         assert any(text in difference["text"] and difference["restore"] for difference in differences), text
-    assert run.returncode == 3 and "\nUNDECIDED: no promise failed, but the servers are not as they were" in run.stdout
+    assert run.returncode == 3 and "\nUNDECIDED: no scenario failed, but the servers are not as they were" in run.stdout

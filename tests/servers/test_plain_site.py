@@ -22,8 +22,8 @@ def test_plain_servers_keep_every_other_promise_and_are_unchanged(servers, accep
 
     run = accept("-k", f"not ({SILENT_PARTITION})")
 
-    assert "\nINCOMPLETE: nothing failed, but 2 promises were deselected on the command line (P2 P3)." in run.stdout
-    assert "known risk: edge1: a balancer that returns takes the VIP back" in run.stdout
+    assert "\nINCOMPLETE: nothing failed, but 2 scenarios were deselected on the command line (P2 P3)." in run.stdout
+    assert "weakness: edge1: a balancer that returns takes the VIP back" in run.stdout
     assert read_state(servers) == before
 
 

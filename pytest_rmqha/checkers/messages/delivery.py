@@ -94,11 +94,11 @@ def nothing_confirmed_is_lost(history: History) -> Verdict:
 def messages_were_at_risk(history: History) -> Verdict:
     """Check that a fault had something to destroy. If it had not, the result is undecided."""
     if history.at_risk is None:
-        return Verdict(Outcome.UNDECIDED, AT_RISK, "not measured: the messages at risk could not be counted")
+        return Verdict(Outcome.UNDECIDED, AT_RISK, "not measured: the queued messages could not be counted")
     if not history.at_risk:
         reason = "no confirmed message was waiting in a queue that the fault struck, so none could have been lost"
         return Verdict(Outcome.UNDECIDED, AT_RISK, reason)
-    return Verdict(Outcome.HELD, AT_RISK, f"the fault put {format_count(history.at_risk, 'message')} at risk")
+    return Verdict(Outcome.HELD, AT_RISK, f"the fault struck {format_count(history.at_risk, 'queued message')}")
 
 
 def is_accounted_for(stream: Stream) -> bool:

@@ -67,7 +67,7 @@ def _collect(arguments: argparse.Namespace) -> int:
     if reading.record.deprecated_features:
         print(f"deprecated features in use: {', '.join(reading.record.deprecated_features)}")
     for note in reading.record.substitutes:
-        print(f"substituted: {note}")
+        print(f"replaced: {note}")
     if reading.is_testable:
         next_step = f"To test a copy: rmqha verify {quote_operand(arguments.into)}"
     else:

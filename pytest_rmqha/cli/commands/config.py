@@ -156,7 +156,7 @@ def run_check(arguments: argparse.Namespace) -> int:
 
     balancer_image = haproxy_image.choose_image(settings, files, images, lambda text: print(text, file=sys.stderr))
     for note in haproxy_image.describe_choice(images["balancer"], balancer_image):
-        print(f"substituted: {note.text}.")
+        print(f"in the copy: {note.text}.")
     images = {**images, "balancer": balancer_image}
     images = {**images, **build_members(files, images)}
     labels = build_owner_labels(f"check-{secrets.token_hex(4)}")

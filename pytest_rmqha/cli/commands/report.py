@@ -135,7 +135,7 @@ def _add_schema(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -
 
 
 def _add_annotations(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    parser = commands.add_parser("annotations", help="print each failure at the suspect lines of your repository")
+    parser = commands.add_parser("annotations", help="print each failure at its lines in your repository")
     parser.add_argument(
         "--format",
         choices=FORMATS,

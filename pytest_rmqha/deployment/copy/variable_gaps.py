@@ -148,7 +148,7 @@ def map_hidden_settings(files: Configuration) -> dict[str, str]:
 
 @derived_once
 def list_variable_gaps(files: Configuration) -> list[VariableGap]:
-    """Return a gap for each use of an unset variable, including those on which no promise depends."""
+    """Return a gap for each use of an unset variable, including those on which no scenario depends."""
     gaps = []
     for balancer in files.topology.balancers:
         variables = list_server_variables(balancer, files.members[balancer.service])
@@ -175,8 +175,8 @@ def _describe_effect(gap: VariableGap) -> str:
         return f". The test clients depend on it, so no scenario can run. {advice}"
     if gap.affects_promises:
         ports = format_list([f"port {port}" for port in sorted(gap.ports)] or ["its port"])
-        return f", so the promises that use {ports} are undecided, and the run is INCOMPLETE at best. {advice}"
-    return ", on which no promise depends."
+        return f", so the scenarios that use {ports} are undecided, and the run is INCOMPLETE at best. {advice}"
+    return ", on which no scenario depends."
 
 
 def _find_reach(variable: UnsetVariable) -> _Reach:

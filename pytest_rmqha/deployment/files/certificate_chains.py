@@ -68,7 +68,7 @@ def _describe_risk(chain_files: Sequence[ConfigFile], authority: ConfigFile) -> 
     return (
         f"no valid chain leads from {certificate.target} to a CA in {authority.target}, so a member that verifies it "
         "with that file refuses it. The copy hides this, because it issues the certificate again. "
-        f"To confirm it, run: {shlex.join(command)}"
+        f"To test it, run: {shlex.join(command)}"
     )
 
 

@@ -56,7 +56,7 @@ def _describe_prediction(prediction: Prediction) -> str:
 def describe_deferral(edit: DeferredEdit) -> str:
     if edit.reason:
         return escape(f"It is not made yet, because {edit.reason}.")
-    return "It waits until a promise has failed because of this."
+    return "It waits until a scenario has failed because of this."
 
 
 def describe_question(decision: Repair) -> str:
@@ -81,12 +81,12 @@ def describe_decisions(effect: DecisionEffect) -> str:
     if not effect.was_run:
         return "The decisions were not tested, because no remaining failure points to them."
     if not effect.risks:
-        return f"Only the failed promises were run with the decisions. {_describe_effect(effect)}"
+        return f"Only the failed scenarios were run with the decisions. {_describe_effect(effect)}"
     sentences = [f"The whole gate and {', '.join(effect.risks)} were run with the decisions.", _describe_effect(effect)]
     if effect.unproven:
         sentences.append(f"No run has shown that the decisions do not harm: {format_list(effect.unproven, MAX_NAMES)}.")
     elif not effect.remaining and not effect.caused:
-        sentences.append("Every promise has passed.")
+        sentences.append("Every scenario has passed.")
     return " ".join(filter(None, sentences))
 
 

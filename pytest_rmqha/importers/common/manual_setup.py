@@ -17,7 +17,7 @@ NOT_APPLIED = (
     f"{FILE_NAME}"
 )
 _POLICIES_NOT_APPLIED = (
-    "the policies set there are MISSING from the run. If a queue needs one to keep its messages, the promises about "
+    "the policies set there are MISSING from the run. If a queue needs one to keep its messages, the scenarios about "
     "your queues are undecided. Run rabbitmqctl export_definitions, and name the file under 'definitions:' in "
     f"{FILE_NAME}"
 )

@@ -124,7 +124,7 @@ def note_vip_networks(
             continue
         notes.assume(
             f"{_format_position(statement)}: each balancer has an address of its own in {network}, with that prefix. "
-            "Otherwise the VIP may become the source of its connections. To confirm it, run 'ip -4 -brief address'."
+            "Otherwise the VIP may become the source of its connections. To test it, run 'ip -4 -brief address'."
         )
 
 

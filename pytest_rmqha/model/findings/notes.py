@@ -2,6 +2,7 @@
 
 Only a condition changes it, from SAFE to SAFE with conditions. A condition is a way to lose messages or to hang that
 depends on something which neither the files nor the run can decide. A known risk cannot lose a message.
+The reports call it a weakness, because a risk is a finding in the files.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ def summarise_notes(notes: Iterable[Note]) -> list[str]:
 
 
 def _format_note(note: Note) -> str:
-    kind = note.kind.replace("_", " ")
+    kind = "weakness" if note.kind == KNOWN_RISK else note.kind.replace("_", " ")
     if not note.names:
         return f"{kind}: {note.text}"
     return f"{kind}: {format_list(note.names, NAMES_IN_SUMMARY)}: {note.text}"

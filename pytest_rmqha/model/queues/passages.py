@@ -43,7 +43,7 @@ class Passage:
                     "it can lose messages" if shovel == self.shovel else f"it feeds {shovel}, which can lose messages"
                 )
             if shovel.risk:
-                return "it has a known risk" if shovel == self.shovel else f"it feeds {shovel}, which has a known risk"
+                return "it has a weakness" if shovel == self.shovel else f"it feeds {shovel}, which has a weakness"
         for queue in sorted(self.affected_queues, key=str):
             if len(queue.replicas.members) < 2:
                 return f"{queue} is not replicated"

@@ -135,4 +135,4 @@ def _describe_size(plan: Plan) -> str:
     if plan.scenario_tests:  # one may turn out not to apply
         tests = f"At most {tests}"
     duration = format_count(max(round(plan.seconds / 60), 1), "minute")
-    return f"{tests}, about {duration}. Add -v for the scenarios, what is left out, and the usual substitutions."
+    return f"{tests}, about {duration}. Add -v for the scenarios, what is left out, and the usual assumptions."

@@ -46,7 +46,7 @@ NEEDS_DISKS = (
 TRY_FIX = "run 'rmqha fix' on the same files"
 BLOCKERS_HEADING = "The upgrade is expected to stop at these lines. The rehearsal may find more:"
 CONFIRM = (
-    "A run is undecided until your files show these, or an agreement (--rmq-agreement) confirms them. "
+    "A run is undecided until your files show these, or an agreement (--rmq-agreement) accepts them. "
     "If each command succeeds, add this to the agreement, with your name as the owner:"
 )
 MAX_DRAFT_LINES = 150

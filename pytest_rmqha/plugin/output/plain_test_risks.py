@@ -35,6 +35,6 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         for report in reports:
             lines += getattr(report, RISKS, [])
     if lines:
-        terminalreporter.section("RabbitMQ HA known risks")
+        terminalreporter.section("RabbitMQ HA weaknesses")
     for line in lines:
         terminalreporter.line(line)

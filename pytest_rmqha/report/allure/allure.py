@@ -28,7 +28,10 @@ RESULTS_FOLDER = "allure-results"
 """Where the ``rmqha`` commands put the results, within the reports folder."""
 VERDICT_PREFIX = "Verdict: "
 """Begins the title and the message of the result that stands for the whole run."""
-EPICS = {"promise": "Tests of promises", "demonstration": "Demonstrations of unsafe settings and client behaviour"}
+EPICS = {
+    "promise": "Scenarios that the stack must pass",
+    "demonstration": "Demonstrations of unsafe settings and client behaviour",
+}
 ALLURE_MODULES = "allure_commons."
 MEDIA_TYPES = {
     ".svg": "image/svg+xml",
@@ -38,7 +41,7 @@ MEDIA_TYPES = {
     ".html": "text/html",
 }
 """The media type of each suffix. Older versions of Allure have the wrong type for SVG."""
-STEPS = {"inject": "inject “{}” and confirm its effect", "heal": "heal “{}” and confirm that it is gone"}
+STEPS = {"inject": "inject “{}” and observe its effect", "heal": "heal “{}” and observe that it is gone"}
 PASSED = (None, "passed")  # a successful fixture teardown has no status
 SHOWN_LABELS = frozenset({"epic", "feature", "story", "tag", "severity", COMMAND_LABEL})
 MARKER_PREFIX = "rmq_"
@@ -50,7 +53,7 @@ UNSAFE_IN_FILE_NAME = re.compile(r"[^A-Za-z0-9_.-]+")
 ERROR_MESSAGE = r"^(?:\w+\.)*(?:{class_names})\b[\s\S]*"
 """Matches ``pytest_rmqha.errors.ToolFailed: no answer``, given the class name ``ToolFailed``."""
 VERDICT_MESSAGE = rf"^{VERDICT_PREFIX}[\s\S]*"
-"""Matches ``Verdict: INCOMPLETE. No promise has failed``."""
+"""Matches ``Verdict: INCOMPLETE. No scenario has failed``."""
 TEST_LINE = "Test: {}\n"
 """Begins the trace of a failed scenario, because a category can select tests only by their message or trace."""
 

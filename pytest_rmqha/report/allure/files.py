@@ -20,7 +20,8 @@ _RESULT_MARKERS = (
     f'"name": "{COMMAND_LABEL}"',
     f'"fullName": "{VERDICT}"',
     f'"fullName": "{SHIPPED_MODULE}',
-    '"value": "Tests of promises"',
+    '"value": "Scenarios that the stack must pass"',
+    '"value": "Tests of promises"',  # in stored results
     '"value": "Demonstrations of unsafe settings',
 )
 """Without a command, as under plain pytest, the verdict and the scenarios are known by their names and epics."""

@@ -183,7 +183,7 @@ def annotate_assumptions(assumptions: Sequence[Difference], find_file: Callable[
     for group in group_differences(assumptions):
         is_blocking = group[0].is_blocking
         level = AnnotationLevel.ERROR if is_blocking else AnnotationLevel.NOTICE
-        title = "unconfirmed assumption" if is_blocking else "new assumption"
+        title = "assumption not accepted" if is_blocking else "new assumption"
         for name, line in dict.fromkeys((assumption.path, assumption.line) for assumption in group):
             file = find_file(name) if name else ""
             described = describe_assumption(ENGLISH, group, with_places=not file)
@@ -203,7 +203,7 @@ def annotate_losses(
             level = AnnotationLevel.ERROR
             lines += [ENGLISH("losses_advice"), format_confirmation(loss)]
 
-        title = "confirmed loss" if loss.is_confirmed else "loss"
+        title = "accepted loss" if loss.is_confirmed else "loss"
         annotation = Annotation(level=level, title=title, text="\n".join(lines))
         if loss.after and (file := find_file(loss.after.path)):
             annotation = replace(annotation, file=file, line=loss.after.line or 1)

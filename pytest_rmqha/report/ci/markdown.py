@@ -178,8 +178,7 @@ def _list_notes(assessment: Assessment) -> list[str]:
     notes += [f"preflight: {finding}" for finding in manifest.preflight]
     notes += list_note_lines(assessment)
     if manifest.deployment:
-        notes += [f"assumption: {text}" for text in list_assumptions(manifest)]
-        notes += [f"substitution: {text}" for text in list_substitutions(manifest)]
+        notes += [f"assumption: {text}" for text in (*list_assumptions(manifest), *list_substitutions(manifest))]
     return notes
 
 

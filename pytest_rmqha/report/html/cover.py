@@ -277,7 +277,7 @@ def _build_lists(doc: Document) -> Iterator[CoverList]:
     yield CoverList(words("notes_assumption"), "conditions", assumptions, count=len(assumptions))
     yield CoverList(words("cover_not_tested"), "not_tested", _list_not_tested(doc), least_entries=2, most_entries=LINES)
     substitutions = list_substitutions(manifest)
-    yield CoverList(words("substituted"), "understood", substitutions, count=len(substitutions), is_routine=True)
+    yield CoverList(words("cover_copy"), "understood", substitutions, count=len(substitutions), is_routine=True)
 
 
 def _list_upgrade_findings(doc: Document) -> list[str]:

@@ -12,15 +12,15 @@ TEXTS: Mapping[str, str] = {
     "verdict_not_safe": "NOT SAFE",
     "verdict_undecided": "UNDECIDED",
     "verdict_incomplete": "INCOMPLETE",
-    "summary_safe": "Every applicable promise of the profile “{profile}” was tested and has passed.",
+    "summary_safe": "Every applicable scenario of the profile “{profile}” was tested and has passed.",
     "summary_conditions": (
-        "Every promise of the profile “{profile}” was tested. The result holds only under the conditions below."
+        "Every scenario of the profile “{profile}” was tested. The result holds only under the conditions below."
     ),
     "summary_not_safe": "Do not rely on this stack until the failures are fixed.",
     "summary_upgrade_failed": "Fix the failures, and rehearse the upgrade again.",
-    "summary_undecided": "No promise has failed, but the evidence is not sufficient for a verdict. Do not release yet.",
+    "summary_undecided": "No scenario has failed, but the evidence is not enough for a verdict. Do not release yet.",
     "summary_incomplete": (
-        "No promise has failed, but the profile “{profile}” is not fully covered. Do not release yet."
+        "No scenario has failed, but the profile “{profile}” is not fully covered. Do not release yet."
     ),
     "counts": "{tests}: {results}",
     "tests_including": "{tests}, including {demonstrations}",
@@ -41,12 +41,10 @@ TEXTS: Mapping[str, str] = {
     "caveats": "The report lists what was assumed or not tested: {counts}.",
     "n_condition": "{n} conditions",
     "n_condition_one": "{n} condition",
-    "n_known_risk": "{n} known risks",
-    "n_known_risk_one": "{n} known risk",
+    "n_known_risk": "{n} weaknesses",
+    "n_known_risk_one": "{n} weakness",
     "n_assumption": "{n} assumptions",
     "n_assumption_one": "{n} assumption",
-    "n_substitution": "{n} substitutions",
-    "n_substitution_one": "{n} substitution",
     "n_loss_by_design": "{n} lossy queues",
     "n_loss_by_design_one": "{n} lossy queue",
     "n_not_tested": "{n} untested items",
@@ -63,7 +61,7 @@ TEXTS: Mapping[str, str] = {
     "next": "Next:",
     "next_safe": "Read what was assumed or not tested. If that is acceptable, sign the report.",
     "next_safe_with_mirrors": (
-        "Replace the mirrored queues with quorum queues, or accept the known risks and sign the report."
+        "Replace the mirrored queues with quorum queues, or accept their weaknesses and sign the report."
     ),
     "next_conditions": "Read the accepted failures and the conditions. If they are acceptable, sign the report.",
     "next_not_safe": "Fix what has failed, beginning with the first cause, and repeat the run.",
@@ -71,7 +69,7 @@ TEXTS: Mapping[str, str] = {
     "next_incomplete": "For a verdict, test what this run has left open.",
     "next_refused": "Correct the refused lines, and repeat the run.",
     "fault": "Fault",
-    "column_at_risk": "Messages at risk",
+    "column_at_risk": "Messages queued",
     "column_lost": "Lost",
     "faults_killed_broker": "Broker killed",
     "faults_cut_network": "Network cut",
@@ -88,13 +86,13 @@ TEXTS: Mapping[str, str] = {
     "n_intended": "{n} (intended)",
     "not_counted": "not counted",
     "outage_without_end": "no recovery",
-    "fault_row": "{fault}: {result} (at risk: {at_risk}; lost: {lost}; outage: {outage}).",
+    "fault_row": "{fault}: {result} (queued: {at_risk}; lost: {lost}; outage: {outage}).",
     "fault_row_without_figures": "{fault}: {result}.",
     "faults_legend": (
-        "At risk: confirmed messages in the queues when the fault struck. Later ones can be lost too. "
+        "Queued: confirmed messages in the queues when the fault struck. Later ones can be lost too. "
         "Outage: the longest wait of a client that reconnects as soon as a reply is overdue."
     ),
-    "each_fault": "Messages at risk in each fault",
+    "each_fault": "Messages queued and lost in each fault",
     "risk_mirrored_race": "Mirrored queues can lose messages if one link between brokers fails.",
     "risk_cold_start_race": "Mirrored queues can lose messages if stopped brokers start together.",
     "risk_missed_mirrors": "Mirrored queues can lack mirrors after the brokers start together.",
@@ -111,7 +109,7 @@ TEXTS: Mapping[str, str] = {
     "risk_no_deliveries": "After a cluster restart, a consumer can hang until it reconnects.",
     # Open items, by OpenReason
     "open": "Open items",
-    "open_nothing": "No promise was tested.",
+    "open_nothing": "No scenario was tested.",
     "open_undecided": "Undecided: {ids}",
     "open_blind": "These demonstrations did not pass, so a loss could go undetected: {ids}",
     "open_unsafe_demonstration": (
@@ -126,7 +124,7 @@ TEXTS: Mapping[str, str] = {
     "open_changed": "The servers are not as they were before the run: {detail}",
     "open_missing_part": "The copy lacks these parts of your stack, so they were not tested: {detail}",
     "open_unconfirmed": (
-        "The copy made up what the files do not show, and nobody has confirmed it: {detail}. "
+        "The copy made up what the files do not show, and nobody has accepted it: {detail}. "
         "“rmqha verify --plan” says what to do."
     ),
     "open_no_disks": (
@@ -138,8 +136,8 @@ TEXTS: Mapping[str, str] = {
     "open_elsewhere": (
         "Passed in the earlier run {detail}, which has the evidence: {ids}. Merge the runs with “rmqha report merge”."
     ),
-    "open_campaign": "A campaign or replay ran instead of the profile. Promises not tested: {ids}",
-    "open_not_reached": "The run ended early. Tests not reached: {detail}. Promises not tested: {ids}",
+    "open_campaign": "A campaign or replay ran instead of the profile. Scenarios not tested: {ids}",
+    "open_not_reached": "The run ended early. Tests not reached: {detail}. Scenarios not tested: {ids}",
     "open_not_collected": "Not collected: {ids}",
     "open_uncollected": "Could not be collected: {detail}",
     "open_narrowed": "Collection was restricted: {detail}",
@@ -159,10 +157,10 @@ TEXTS: Mapping[str, str] = {
     "ordinary_longest": "In another test ({fault}), they waited {wait}. ",
     "ordinary_advice": "To wait less, set TCP keepalive or a shorter heartbeat, and a timeout for confirms",
     "ordinary_alike": "those with default settings waited about as long as those that reconnect at once",
-    "at_risk": "At risk",
+    "at_risk": "Queued",
     "at_risk_once": "confirmed, unacknowledged messages in the queues that a fault struck. Each fault ran once",
     "at_risk_in_campaign": "confirmed, unacknowledged messages in the queues that a fault struck",
-    "at_risk_total": "of {n} that the faults put at risk",
+    "at_risk_total": "of {n} that were queued when the faults struck",
     "oldest_message": "Oldest message",
     "oldest_message_delay": "after a single failure, its delivery took {wait} ({fault})",
     "oldest_message_bound": (
@@ -198,6 +196,7 @@ TEXTS: Mapping[str, str] = {
     "cover_findings": "Upgrade findings",
     "cover_accepted": "Accepted failures",
     "cover_lossy": "Lossy queues",
+    "cover_copy": "In the copy",
     "cover_not_tested": "Not tested",
     "accepted_until": "accepted by {owner} until {expires}: {reason}",
     "see_section": "see section {section}",
@@ -208,7 +207,7 @@ TEXTS: Mapping[str, str] = {
     "appendix_lead": "The evidence behind the verdict. A folded part is printed only if you open it first.",
     # Causes
     "causes": "Causes, worst first",
-    "cause_failure": "Promise not kept: {promise}",
+    "cause_failure": "Scenario failed: {promise}",
     "cause_broker_bug": "This version of RabbitMQ has a bug",
     "cause_refusal": "The files were refused before the start",
     "cause_no_start": "The stack does not start",
@@ -330,7 +329,7 @@ TEXTS: Mapping[str, str] = {
     "known_draft": "To accept this, append the draft to the agreement, and fill in any owner and reason:",
     "known_long_draft": "The draft has {n} lines. To append it to the agreement, repeat the command with:",
     "known_smaller": "The stack has less than the list was made for",
-    "known_promise": "Promise: {promise}",
+    "known_promise": "Scenario: {promise}",
     "known_worse": "now {seen}; accepted: {accepted}",
     "known_until_repaired": "without recovery until the repair",
     "known_cut_short": "until the run stopped waiting",
@@ -349,38 +348,38 @@ TEXTS: Mapping[str, str] = {
     "plan_answer_no_worse": "✓ The files show nothing that is new or worse",
     "plan_answer_worse": "✕ The files show something that is new, worse or no longer accepted",
     "plan_answer_open": "? The plan could not be made",
-    "answer_unconfirmed": "? The change relies on something that is not confirmed",
-    "plan_answer_unconfirmed": "? The change relies on something that is not confirmed",
-    "known_unconfirmed": "--fail-on-new is undecided, because the change relies on something that is not confirmed.",
-    "cover_unconfirmed": "The change is undecided: it relies on something that is not confirmed for your hosts.",
-    "assumptions_blocking": "Not confirmed, although HAProxy's start or a tracked check depends on it",
+    "answer_unconfirmed": "? The change relies on an assumption that is not accepted",
+    "plan_answer_unconfirmed": "? The change relies on an assumption that is not accepted",
+    "known_unconfirmed": "--fail-on-new is undecided, because the change relies on an assumption that is not accepted.",
+    "cover_unconfirmed": "The change is undecided: it relies on an assumption about your hosts that is not accepted.",
+    "assumptions_blocking": "Not accepted, although HAProxy's start or a tracked check depends on it",
     "assumptions_shown": "New assumptions that do not block the check",
     "assumptions_advice": (
         "If a command fails, correct the line or the host. If it succeeds on each host, append the draft to the "
         "agreement, in place of any 'known_failures: []', and write your name as the owner."
     ),
-    "assumption_command": "To confirm it, run this on {hosts}:",
-    "assumption_confirmed": "Confirmed by {owner}.",
+    "assumption_command": "To test it, run this on {hosts}:",
+    "assumption_confirmed": "Accepted by {owner}.",
     "plan_only_files": "Nothing was started, so only a run can show that the change is harmless.",
     "answer_loss": "✕ The change takes something from today's clients",
     "plan_answer_loss": "✕ The change takes something from today's clients",
-    "cover_losses": "Today's clients may lose something by this change, and the agreement does not confirm that.",
+    "cover_losses": "Today's clients may lose something by this change, and the agreement does not accept that.",
     "losses_section": "Today's clients",
     "losses": "What the change takes from today's clients",
-    "losses_confirmed": "What the change takes from today's clients, as the agreement confirms",
-    "losses_minor": "What else goes, and needs no confirmation",
-    "losses_unused": "Confirmed losses that this change does not have; delete their lines from the agreement",
+    "losses_confirmed": "What the change takes from today's clients, as the agreement accepts",
+    "losses_minor": "What else goes, and need not be accepted",
+    "losses_unused": "Accepted losses that this change does not have; delete their lines from the agreement",
     "losses_more": "Further losses, which --json lists: {n}",
     "losses_advice": (
         "If a loss is meant, add its line to the agreement, beneath 'known_failures:'. Add that key if it is missing, "
         "and remove any '[]' after it."
     ),
-    "losses_not_judged": "This does not change the verdict. With --fail-on-new, each loss needs a confirmation.",
+    "losses_not_judged": "This does not change the verdict. With --fail-on-new, the agreement must accept each loss.",
     "loss_example": "For example, {example}.",
     "loss_before": "Deployed: {line}",
     "loss_after": "Now: {line}",
     "loss_no_line": "Now: no such line",
-    "loss_counts": "Losses: {unconfirmed} not confirmed, {confirmed} confirmed.",
+    "loss_counts": "Losses: {unconfirmed} not accepted, {confirmed} accepted.",
     "queue_changes": "What changes for the queues",
     "retired_remains": "What an import leaves behind, for you to delete",
     "queues_in_vhost": "{names} in vhost {vhost}",
@@ -392,7 +391,7 @@ TEXTS: Mapping[str, str] = {
     "queue_no_unroutable": "no longer receives the messages that {exchanges} cannot route",
     "queue_no_value": "none",
     "known_partial_draft": "The draft is partial, because not all tests have run. To adopt the gate, run all of it.",
-    "summary_notes": "What was assumed, substituted or not tested",
+    "summary_notes": "What was assumed or not tested",
     "known_list": "The other entries of the list",
     "fix_smaller": "Restore what is missing or, if the change is intended, append the draft to the agreement.",
     "standing_new": "New or worse",
@@ -401,7 +400,7 @@ TEXTS: Mapping[str, str] = {
     "standing_guards_nothing": "Not guarded, because a failure keeps it from being judged",
     "standing_repaired": "Repaired (remove these from the list)",
     "standing_removed": "Removed from the stack (remove these from the list)",
-    "standing_not_checked": "Listed, but neither confirmed nor refuted here",
+    "standing_not_checked": "Listed, but not checked here",
     "count_standing_new": "{n} new or worse",
     "count_standing_undecided": "{n} undecided",
     "count_standing_known": "{n} known",
@@ -410,7 +409,7 @@ TEXTS: Mapping[str, str] = {
     "count_standing_removed": "{n} removed",
     "count_standing_not_checked": "{n} not checked",
     "fix": "Fix: {text}",
-    "same_suspects": "Same suspect lines as above ({ids}): {positions}",
+    "same_suspects": "Same lines as above ({ids}): {positions}",
     "no_suspect": "No line of the configuration was identified as the cause.",
     "no_recovery": "no recovery until the fault was repaired",
     "no_recovery_from": "{fault}: no recovery until the fault was repaired.",
@@ -428,15 +427,15 @@ TEXTS: Mapping[str, str] = {
     # Conditions and notes
     "conditions": "Conditions",
     "deviations": "Accepted deviations",
-    "deviations_lead": "These promises have failed. Each failure is accepted for the reason and until the date given.",
-    "promise": "Promise",
+    "deviations_lead": "These scenarios have failed. Each failure is accepted for the reason and until the date given.",
+    "promise": "Scenario",
     "reason": "Reason",
     "owner": "Accepted by",
     "until": "Until",
     "costs": "What the settings cost",
     "proven_by_files": "in the files; no failure under a fault was traced to it",
     "notes_condition": "Conditions",
-    "notes_known_risk": "Known risks",
+    "notes_known_risk": "Weaknesses",
     "notes_client_limit": "Limit on clients",
     "notes_assumption": "Assumptions",
     "notes_loss_by_design": "Queues that lose messages by design",
@@ -464,7 +463,7 @@ TEXTS: Mapping[str, str] = {
         "It links to its plot, if that is in the folder of this report. "
         "Single messages can arrive later, if a dead connection holds them: the plots show that as latency."
     ),
-    "outages_none": "No client stalled for 0.25 s or more.",
+    "outages_none": "There was no outage of 0.25 s or more.",
     "outages_unknown": "Outages were not measured: no fault was recorded under load.",
     "outages_unmeasured": "Not measured, because no workload was running: {faults}",
     "outage_longest": "longest phase: {phase}, {part}",
@@ -509,7 +508,7 @@ TEXTS: Mapping[str, str] = {
     "joined_by": "Cluster formed by",
     "stated_version": "Version in the files",
     "imported": "Imported definitions",
-    "substituted": "Substituted",
+    "substituted": "Assumptions about the copy",
     "ignored": "Ignored",
     # Servers
     "servers": "The servers",
@@ -570,7 +569,7 @@ TEXTS: Mapping[str, str] = {
     "changed_none": "The copy's files are the same as in the deployed configuration, {base}.",
     "campaign": "Combined faults",
     "campaign_counts": (
-        "Episodes: {episodes}. Confirmed faults: {faults} ({rate} per minute and stack). Pairs of faults covered: "
+        "Episodes: {episodes}. Faults: {faults} ({rate} per minute and stack). Pairs of faults covered: "
         "{pairs} of {possible}."
     ),
     "campaign_lead": (
@@ -607,7 +606,7 @@ TEXTS: Mapping[str, str] = {
     "because_undecided": "{step} is undecided",
     "because_accepted": "{step} relies on an accepted deviation",
     "because_run": "every step passed, but the run as a whole did not",
-    "because_no_gate": "every step passed, but only “rmqha upgrade” tests the other promises on {target}",
+    "because_no_gate": "every step passed, but only “rmqha upgrade” tests the other scenarios on {target}",
     "gate_on_target": "The other scenarios ran after the upgrade, on RabbitMQ {target}.",
     "programs_before_upgrade": "Versions before the upgrade",
     "step_titled": "step {n} ({title})",
@@ -724,9 +723,9 @@ TEXTS: Mapping[str, str] = {
     ),
     "action": "Action",
     "on_host": "Host: {host}",
-    # Promises and demonstrations
-    "promises": "Promises and measurements",
-    "promises_lead": "A promise must hold on every highly available stack. Each row is one test on the running stack.",
+    # Scenarios and demonstrations
+    "promises": "Scenarios and measurements",
+    "promises_lead": "Every highly available stack must pass these scenarios. Each row is one test.",
     "own_scenarios": "User-defined scenarios",
     "result": "Result",
     "measured": "Measured value and limit",
@@ -760,7 +759,7 @@ TEXTS: Mapping[str, str] = {
     # Signatures and checksums
     "signatures": "Signatures",
     "signatures_lead": (
-        "By signing, you confirm the result for the stack and the configuration that this document identifies."
+        "By signing, you attest to the result for the stack and the configuration that this document identifies."
     ),
     "signed_tested": "Tested by",
     "signed_reviewed": "Reviewed by",
@@ -790,8 +789,8 @@ CHECKS: Mapping[str, str] = {
     "nothing_confirmed_is_lost": "confirmed messages lost",
     "ordinary_clients_lose_nothing": "confirmed messages of the ordinary publisher lost",
     "confirmed_messages_wait": "queued messages lost",
-    "publishing_stalls_for_at_most": "longest publishing stall",
-    "delivery_stalls_for_at_most": "longest delivery stall",
+    "publishing_stalls_for_at_most": "longest outage of a publisher",
+    "delivery_stalls_for_at_most": "longest outage of a consumer",
     "new_connections_are_served_within": "a new connection waited",
     "quiet_clients_are_served_within": "an idle client waited",
     "ordinary_clients_are_served_within": "an ordinary client waited",

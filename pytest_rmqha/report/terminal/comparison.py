@@ -27,7 +27,7 @@ WORST_FIRST = tuple(STATE_NAMES)
 def format_comparison(comparison: Comparison) -> list[str]:
     """Return the changes, the worst first."""
     changes = [
-        *_format_section("promises and demonstrations", _list_results(comparison)),
+        *_format_section("scenarios and demonstrations", _list_results(comparison)),
         *_format_section("further failures", _list_new_harms(comparison)),
         *_format_section("confirmed messages", _list_losses(comparison)),
         *_format_section("times", _list_times(comparison)),
@@ -78,7 +78,7 @@ def _conclude(comparison: Comparison) -> str:
         return "OPEN: files were changed or removed after their run"
     if comparison.is_open:
         return "OPEN: nothing is seen to be worse, but the later run has not judged everything"
-    return "no promise is worse than before"
+    return "no scenario is worse than before"
 
 
 def _list_new_harms(comparison: Comparison) -> Iterator[str]:

@@ -46,16 +46,16 @@ def _format_main_faults(assessment: Assessment, width: int) -> list[str]:
     fault_rows = list_fault_rows(ENGLISH, assessment)
     columns = {
         "fault": [row.fault for row in fault_rows],
-        "at risk": [row.at_risk for row in fault_rows],
+        "queued": [row.at_risk for row in fault_rows],
         "lost": [row.lost for row in fault_rows],
         "outage": [row.outage for row in fault_rows],
         "result": [row.result_text for row in fault_rows],
     }
-    if set(columns["at risk"]) == {NO_FIGURE}:
-        del columns["at risk"]
+    if set(columns["queued"]) == {NO_FIGURE}:
+        del columns["queued"]
     rows = [list(cells) for cells in zip(*columns.values(), strict=True)]
     lines = format_table([list(columns), *rows], right=range(1, len(columns) - 1))
-    if "at risk" in columns:
+    if "queued" in columns:
         lines += _format_at_risk_legend(assessment.manifest, width)
     return lines + wrap(SEE_EACH_FAULT, width)
 
@@ -65,7 +65,7 @@ def _format_each_fault(manifest: Manifest, experiments: Sequence[Experiment], wi
     cells_by_heading = [_format_figures(experiment) for experiment in experiments]
     headings = list(cells_by_heading[0])
     if all(experiment.at_risk is None for experiment in experiments):
-        headings.remove("at risk")
+        headings.remove("queued")
     if not any(experiment.longer_ordinary_outage for experiment in experiments):
         headings.remove("ordinary")
     figures = [[cells[heading] for heading in headings] for cells in cells_by_heading]
@@ -78,7 +78,7 @@ def _format_each_fault(manifest: Manifest, experiments: Sequence[Experiment], wi
         rows.append([first_line, *cells])
         rows += [[line, *[""] * len(headings)] for line in more_lines]
     lines = format_table(rows, right=range(1, len(headings)))
-    if "at risk" in headings:
+    if "queued" in headings:
         lines += _format_at_risk_legend(manifest, width)
     if "ordinary" in headings:
         lines += wrap(ORDINARY_LEGEND, width)
@@ -90,7 +90,7 @@ def _format_each_fault(manifest: Manifest, experiments: Sequence[Experiment], wi
 
 
 def _format_at_risk_legend(manifest: Manifest, width: int) -> list[str]:
-    return wrap(f"at risk: {explain_at_risk(ENGLISH, manifest)}", width)
+    return wrap(f"queued: {explain_at_risk(ENGLISH, manifest)}", width)
 
 
 def _explain_figures(experiments: Sequence[Experiment]) -> Iterator[str]:
@@ -139,7 +139,7 @@ def _format_figures(experiment: Experiment) -> dict[str, str]:
     wait = experiment.longer_ordinary_outage
     ordinary = PRECISION_SIGNS[wait.precision] + format_outage(wait.seconds) if wait else ""
     return {
-        "at risk": "-" if experiment.at_risk is None else str(experiment.at_risk),
+        "queued": "-" if experiment.at_risk is None else str(experiment.at_risk),
         "lost": _format_lost(experiment),
         "outage": outage,
         "ordinary": ordinary,

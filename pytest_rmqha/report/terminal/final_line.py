@@ -1,6 +1,6 @@
 """States the result of a run: its verdict, the most serious cause, where to look, and what was tested.
 
-    NOT SAFE: 1 promise failed (G1): 3 confirmed messages were lost (broker killed). See rabbitmq.conf:4. Tested: ...
+    NOT SAFE: 1 scenario failed (G1): 3 confirmed messages were lost (broker killed). See rabbitmq.conf:4. Tested: ...
 
 ``format_final_lines`` has all of that in one line, for JSON and Markdown. A terminal ends with ``format_last_line``,
 which can be read at a glance, and has the rest above it. The functions that explain a result return lists of sentences.
@@ -48,7 +48,7 @@ from pytest_rmqha.scenarios.catalogue import PROMISE
 
 MAX_IDS = 8
 MAX_CONDITIONS = 2
-NOT_FORBIDDEN = "which no promise forbids"
+NOT_FORBIDDEN = "which no scenario forbids"
 NONE_LOST = "No confirmed message was lost"
 MAX_REASON = 140
 """A longer failure message loses its last clauses. The report has all of it."""
@@ -113,7 +113,7 @@ def _explain_briefly(assessment: Assessment) -> list[str]:
     outage = _describe_longest_outage(manifest)
     if assessment.verdict is RunVerdict.SAFE:
         if impact.lost is None and not impact.unverified:
-            return ["every promise passed.", *outage]
+            return ["every scenario passed.", *outage]
         return [_describe_tolerated_loss(impact, NOT_FORBIDDEN), *outage]
     if assessment.verdict is RunVerdict.CONDITIONS:
         conditions, excuse = _name_conditions(assessment)
@@ -213,7 +213,7 @@ def _explain_result(assessment: Assessment) -> list[str]:
     """Return the sentences that follow the verdict."""
     manifest = assessment.manifest
     if assessment.verdict is RunVerdict.SAFE:
-        return ["every promise passed.", *_describe_impact(manifest)]
+        return ["every scenario passed.", *_describe_impact(manifest)]
     if assessment.verdict is RunVerdict.CONDITIONS:
         conditions, excuse = _name_conditions(assessment)
         return [conditions, *_describe_impact(manifest, excuse)]
@@ -228,7 +228,7 @@ def _explain_result(assessment: Assessment) -> list[str]:
         ids = _format_ids(assessment.failed)
         return [f"{ids} already failed in {earlier_runs[0]}, and a failure is never retried."]
     reason, *advice = _explain_undecided(assessment)
-    return [f"no promise failed, but {reason}", *advice]
+    return [f"no scenario failed, but {reason}", *advice]
 
 
 def _explain_incomplete(assessment: Assessment) -> list[str]:
@@ -324,7 +324,7 @@ def _describe_gap(item: OpenItem) -> str:
         OpenReason.NOT_COLLECTED: _count_promises(item.ids, "not collected"),
         OpenReason.PASSED_EARLIER: _count_promises(item.ids, f"tested in {item.detail}") + ", see rmqha report merge",
         OpenReason.UNEXPLAINED_ADDRESS: f"no file explains the address {item.detail}, so its failover was not tested",
-        OpenReason.CAMPAIGN: "a campaign or replay does not test the promises of the profile",
+        OpenReason.CAMPAIGN: "a campaign or replay does not test the scenarios of the profile",
         OpenReason.COLLECTION_ERROR: f"{item.detail} could not be collected",
         OpenReason.ALTERED_EVIDENCE: f"files were changed or removed after the run ({item.detail})",
         OpenReason.NARROWED: item.detail,
@@ -334,12 +334,12 @@ def _describe_gap(item: OpenItem) -> str:
 
 
 def _count_promises(ids: Sequence[str], state: str) -> str:
-    clause = _format_clause(len(ids), "promise", state)
+    clause = _format_clause(len(ids), "scenario", state)
     return f"{clause} ({_format_ids(ids)})"
 
 
 def _format_clause(count: int, noun: str, state: str) -> str:
-    """Return a clause such as "1 message was lost" or "2 promises were undecided"."""
+    """Return a clause such as "1 message was lost" or "2 scenarios were undecided"."""
     verb = "was" if count == 1 else "were"
     return f"{format_count(count, noun)} {verb} {state}"
 
@@ -444,7 +444,7 @@ def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:
         return f"{loss}, {excuse}{unverified}."
     if impact.unverified:
         return f"No confirmed message is known to be lost, but {impact.unverified} could not be verified."
-    at_risk = "" if impact.at_risk is None else f" ({impact.at_risk:,} at risk)"
+    at_risk = "" if impact.at_risk is None else f" ({impact.at_risk:,} were queued when the faults struck)"
     return f"{NONE_LOST}{at_risk}."
 
 
@@ -456,7 +456,7 @@ def _describe_failure(
     A known RabbitMQ bug is not blamed on the configuration.
     """
     ids = list_ids(failed)
-    summary = f"{format_count(len(ids), 'promise')} failed ({_format_ids(ids)})"
+    summary = f"{format_count(len(ids), 'scenario')} failed ({_format_ids(ids)})"
     blamed = [record for record in failed if not _get_known_defects(record)]
     if not blamed:
         reason = _format_reason("; ".join(_get_known_defects(failed[0])))
@@ -473,7 +473,7 @@ def _describe_failure(
     if len(causes) > 1 and len(ids) > 1:
         loss = f", and {_describe_loss(blamed, lossy_experiments)}" if lossy_experiments else ""
         worst_cause = describe_worst_cause(assessment) if names_worst_cause else []
-        return [f"{len(ids)} promises failed{loss}.", *worst_cause]
+        return [f"{len(ids)} scenarios failed{loss}.", *worst_cause]
 
     reason = _describe_loss(blamed, lossy_experiments) if lossy_experiments else problem.message
     same_test = [other for other in assessment.problems if other.nodeid == problem.nodeid]
@@ -528,7 +528,7 @@ def _describe_loss(failed: Sequence[ScenarioRecord], lossy_experiments: Sequence
     clause = _format_clause(lost, noun, "lost")
     if len(lossy_experiments) == 1:
         return f"{clause} ({lossy_experiments[0].title})"
-    return f"{clause} in {len(lossy_experiments)} experiments"
+    return f"{clause} in {len(lossy_experiments)} faults"
 
 
 def _refer_to(locations: Sequence[Location]) -> list[str]:

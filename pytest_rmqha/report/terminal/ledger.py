@@ -33,7 +33,7 @@ def format_ledger(history: History, events: Sequence[Event] = ()) -> str:
 
     blocks = [_format_totals(totals)]
     if history.at_risk is not None:
-        blocks.append([f"at risk {history.at_risk}"])
+        blocks.append([f"queued {history.at_risk}"])
     blocks += [_format_fault(outage, origin) for outage in totals.outages]
     blocks.append(_format_latencies(history, events))
     blocks.append(_format_rows([_build_stream_row(stream) for stream in history.streams]))

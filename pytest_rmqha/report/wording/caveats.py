@@ -27,8 +27,7 @@ from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.results.verdict.untested import collect_notes, collect_untested
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 
-SUBSTITUTION = "substitution"
-COUNTED = (CONDITION, KNOWN_RISK, ASSUMPTION, SUBSTITUTION, LOSS_BY_DESIGN, NOT_TESTED)
+COUNTED = (CONDITION, KNOWN_RISK, ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED)
 SENTENCES = {"single_broker": "single_broker", "orchestrator": "orchestrator_untested"}
 """The untested items that limit a result so much that they stand beside it, each with the key of its sentence."""
 
@@ -43,8 +42,7 @@ def count_caveats(manifest: Manifest) -> dict[str, int]:
             counts[note.kind] += 1
 
     if manifest.deployment:
-        counts[ASSUMPTION] += len(list_assumptions(manifest))
-        counts[SUBSTITUTION] += len(list_substitutions(manifest))
+        counts[ASSUMPTION] += len(list_assumptions(manifest)) + len(list_substitutions(manifest))
     return {kind: counts[kind] for kind in COUNTED if counts[kind]}
 
 

@@ -36,7 +36,7 @@ TEXTS = {
     "protocols": "other protocols (messages were tracked only over AMQP 0-9-1)",
     "application": "your application",
     "rollout": "the rollout",
-    "profile": "promises of the {profile} profile ({n})",
+    "profile": "scenarios of the {profile} profile ({n})",
 }
 """The wording of each code. ``report.locales`` has the translations."""
 

@@ -41,7 +41,7 @@ def test_too_many_connections_are_not_safe(tmp_path):
     result, position = run(tmp_path, 500, write_agreement(tmp_path, 501))
 
     assert result.code == 1
-    assert "NOT SAFE: 1 promise failed (G24)" in result.out
+    assert "NOT SAFE: 1 scenario failed (G24)" in result.out
     assert f"Raise the limit at {position} (maxconn 500) to 1002." in result.out
 
 
@@ -53,7 +53,7 @@ def test_enough_connections_pass(tmp_path, connections, is_tight):
     [folder] = (tmp_path / "reports").glob("*/")
     outcomes = {record.ids: record.outcome for record in read_manifest(folder, asked_by="test").scenarios}
     assert outcomes["G24",] == "passed"
-    assert ("known risk: the agreement's connections leave room for only" in result.out) == is_tight
+    assert ("weakness: the agreement's connections leave room for only" in result.out) == is_tight
 
 
 def test_plan_predicts_the_failure(tmp_path):

@@ -63,7 +63,9 @@ def run(session: Session, folder: Path, *options: str) -> tuple[Manifest, Path]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("lang", "heading"), [("en", "<h3>Substituted</h3>"), ("zh", "<h3>替换</h3>")])
+@pytest.mark.parametrize(
+    ("lang", "heading"), [("en", "<h3>Assumptions about the copy</h3>"), ("zh", "<h3>关于副本的假设</h3>")]
+)
 def test_document_describes_the_imported_deployment(session: Session, shop: Path, lang: str, heading: str) -> None:
     manifest, folder = run(session, shop, f"--rmq-lang={lang}")
 

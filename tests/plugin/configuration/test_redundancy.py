@@ -160,7 +160,7 @@ def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
     [allure] = read_test_results(tmp_path / "allure")
     reason = "the deployment has only one broker, whose loss stops every client"
     assert result.code == 1
-    assert f"\nNOT SAFE: 1 promise failed (G14): {reason}. See mq1/etc/rabbitmq/rabbitmq.conf:1. " in result.out
+    assert f"\nNOT SAFE: 1 scenario failed (G14): {reason}. See mq1/etc/rabbitmq/rabbitmq.conf:1. " in result.out
     assert f"    Fix:  {REMEDY}.\n" in result.out
     assert REMEDY in junit.read_text()
     assert (record.ids, record.outcome, allure["status"]) == (("G14",), "failed", "failed")

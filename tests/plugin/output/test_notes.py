@@ -31,7 +31,7 @@ def test_known_risk_of_a_test_without_a_scenario_id_is_printed_once(session):
     result = session(PLAIN_TEST)
 
     result.assert_outcomes(passed=1)
-    assert result.stdout.str().count("::test_plain: known risk: rmq3: had to be killed") == 1
+    assert result.stdout.str().count("::test_plain: weakness: rmq3: had to be killed") == 1
 
 
 def test_summary_abridges_a_note_and_the_document_has_all_of_it(session, pytester):

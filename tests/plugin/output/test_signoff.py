@@ -107,4 +107,6 @@ def test_three(): raise KeyboardInterrupt
     assert {entry["name"]: entry["status"] for entry in results} == {
         f"{name}: {CATALOGUE[name].title}": status for name, status in statuses.items()
     }
-    assert all(entry["labels"].count({"name": "epic", "value": "Tests of promises"}) == 1 for entry in results)
+    assert all(
+        entry["labels"].count({"name": "epic", "value": "Scenarios that the stack must pass"}) == 1 for entry in results
+    )

@@ -158,7 +158,7 @@ def test_a_failure_counts_although_its_worker_dies(session: Session) -> None:
     result = session(body, "-n2", *VERIFY)
 
     assert result.ret == 1
-    result.stdout.fnmatch_lines(["ENDED: worker gw1 died", "NOT SAFE: 1 promise failed (N2)*"])
+    result.stdout.fnmatch_lines(["ENDED: worker gw1 died", "NOT SAFE: 1 scenario failed (N2)*"])
 
 
 @pytest.mark.slow

@@ -35,7 +35,7 @@ def test_shards_partition_the_tests_and_keep_an_experiment_together(
         [
             "merged: 3 runs",
             *(f"* ({name}) * passed" for name in ("N1", "N2", "N3", "K1")),
-            "INCOMPLETE: nothing failed, but * promises were not collected (*",
+            "INCOMPLETE: nothing failed, but * scenarios were not collected (*",
         ]
     )
 

@@ -67,7 +67,7 @@ def test_scenarios_deselected_on_the_command_line_are_listed(session: Session) -
         [
             "deselected N6 N8 P2 (3 tests): not chosen on the command line*",
             "deselected L8: requires --rmq-profile=nightly",
-            "INCOMPLETE: nothing failed, but 2 promises were deselected on the command line (N6 P2); *",
+            "INCOMPLETE: nothing failed, but 2 scenarios were deselected on the command line (N6 P2); *",
         ]
     )
 
@@ -77,7 +77,7 @@ def test_run_limited_to_named_files_is_incomplete(session: Session) -> None:
     result.stdout.fnmatch_lines(
         [
             (
-                "INCOMPLETE: nothing failed, but * promises were not collected (*; "
+                "INCOMPLETE: nothing failed, but * scenarios were not collected (*; "
                 "the run was limited to test_scenarios.py. *"
             )
         ]
@@ -207,5 +207,5 @@ def test_a_marker_declares_a_user_scenario_and_the_run_stays_incomplete(
     )
 
     result.assert_outcomes(passed=2)
-    result.stdout.fnmatch_lines(["*INCOMPLETE: *promises were not collected*"])
+    result.stdout.fnmatch_lines(["*INCOMPLETE: *scenarios were not collected*"])
     assert read_newest_manifest(pytester)["own_scenarios"] == {"X1": "ours"}

@@ -65,7 +65,7 @@ def test_audit_decides_the_status_and_is_in_allure(session, traces, status, word
         (
             "(), (ServerDifference('the user <b> is new', 'delete it'),)",
             1,
-            "UNDECIDED: no promise failed, but the servers are not as they were: the user <b> is new*",
+            "UNDECIDED: no scenario failed, but the servers are not as they were: the user <b> is new*",
             "the user &lt;b&gt; is new</td>",
         ),
         (

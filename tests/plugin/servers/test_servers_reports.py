@@ -44,7 +44,7 @@ collecting.settle = refuse
 """
 PREVIOUS_REPORTS = {
     "junit.xml": '<?xml version="1.0"?><testsuites><testsuite name="pytest"><testcase classname="suites.test_1_kill">',
-    "allure-results/old-result.json": '{"labels": [{"name": "epic", "value": "Tests of promises"}]}',
+    "allure-results/old-result.json": '{"labels": [{"name": "epic", "value": "Scenarios that the stack must pass"}]}',
 }
 PREVIEW = REFUSAL.format('ConsentRequired("A run would reboot 5 hosts.", "on mq1:")')
 DRIFT = REFUSAL.format('UserInputError("--rmq-servers", "drift", "none", "add --rmq-no-reboot")')

@@ -37,7 +37,7 @@ def test_plan_shows_the_stack_and_the_faults_in_words(tmp_path):
         faults,
     )
     assert "G4" not in result.out
-    assert re.findall(r"substituted: (\w+)", result.out) == ["HAProxy"], "only its version is shown by default"
+    assert re.findall(r"in the copy: (\w+)", result.out) == ["HAProxy"], "only its version is shown by default"
     assert result.out.splitlines()[-1].startswith("Nothing was started.")
 
 
@@ -46,13 +46,13 @@ def test_verbose_plan_adds_the_ids_and_the_usual_substitutions(tmp_path):
     result = plan(tmp_path, "-v")
 
     assert "G4" in result.out
-    assert "substituted: Connections between the brokers pass through Toxiproxy." in result.out
+    assert "in the copy: Connections between the brokers pass through Toxiproxy." in result.out
     assert "test session starts" not in result.out
 
 
 @pytest.mark.slow
 def test_unusual_substitution_is_shown_without_being_asked_for(tmp_path):
-    assert "substituted: your RabbitMQ 4.3 is replaced by 4.2" in plan(tmp_path, "--version=4.2").out
+    assert "in the copy: your RabbitMQ 4.3 is replaced by 4.2" in plan(tmp_path, "--version=4.2").out
 
 
 @pytest.mark.slow

@@ -52,7 +52,7 @@ def test_printed_line_confirms_exactly_that_loss_for_a_while(rmqha, propose, tmp
     follow_advice(agreement, first.text)
     confirmed = rmqha(PLAN)
     assert confirmed.code == SAFE, confirmed.text
-    assert f"as the agreement confirms: On every balancer, {STATEMENT}" in unwrap(confirmed)
+    assert f"as the agreement accepts: On every balancer, {STATEMENT}" in unwrap(confirmed)
 
     propose(3000)
     larger = rmqha(PLAN)
@@ -173,7 +173,7 @@ def test_one_line_closes_a_port_that_the_list_was_made_for(rmqha, tmp_path):
     write_pair(tmp_path / "config", changes)
     first = rmqha(PLAN)
     assert HEADLINE in first.text
-    assert "needs no confirmation: On every balancer, port 15692 closes." in unwrap(first)
+    assert "need not be accepted: On every balancer, port 15692 closes." in unwrap(first)
     follow_advice(tmp_path / "agreement.yaml", first.text)
     assert rmqha(PLAN).code == SAFE
 

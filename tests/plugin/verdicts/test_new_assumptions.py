@@ -13,7 +13,7 @@ from tests.support.manifests import validate
 RUN = ["verify", "config", "--fail-on-new", "--agreement=agreement.yaml"]
 CHANGE = [*RUN, "--config-base=deployed"]
 PLAN = [*CHANGE, "--plan"]
-HEADLINE = "? The change relies on something that is not confirmed"
+HEADLINE = "? The change relies on an assumption that is not accepted"
 NEW_USER = with_global("user proxy")
 
 
@@ -52,7 +52,7 @@ def test_plan_is_undecided_until_its_draft_is_appended(rmqha, propose, tmp_path)
     append_draft(tmp_path / "agreement.yaml", copy_draft(first))
     confirmed = rmqha(PLAN)
     assert confirmed.code == SAFE, confirmed.text
-    assert "Confirmed by ops." in " ".join(confirmed.text.split())
+    assert "Accepted by ops." in " ".join(confirmed.text.split())
 
     propose(with_global("user proxxy"))
     second = rmqha(PLAN)
@@ -91,7 +91,7 @@ def test_each_form_of_the_plan_says_so_and_a_new_defect_wins(rmqha, propose, tmp
     assert "`getent passwd proxy`" in summary
     assert "- user proxy on east" in summary
     annotations = rmqha(["report", "annotations", "plan.json"]).text
-    assert annotations.startswith("::error file=config/haproxy.cfg,line=2,title=unconfirmed assumption::")
+    assert annotations.startswith("::error file=config/haproxy.cfg,line=2,title=assumption not accepted::")
 
     propose(NEW_USER, (HAPROXY, "inter 1s", "inter 60s"))
     worse = rmqha(PLAN)

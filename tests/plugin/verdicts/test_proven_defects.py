@@ -87,7 +87,7 @@ def test_defect_fails_a_run_of_another_scenario_and_names_its_line(tmp_path, ver
     assert result.code == 1
     assert " 1. Mirrored queues can lose confirmed messages\n    export.json:" in result.out
     assert "Seen: in the files; no failure under a fault was traced to it (G25)" in result.out
-    assert "NOT SAFE: 1 promise failed (G25)" in result.out
+    assert "NOT SAFE: 1 scenario failed (G25)" in result.out
 
 
 @pytest.mark.slow

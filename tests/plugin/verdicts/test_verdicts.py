@@ -97,7 +97,7 @@ def test_stack_failures_are_distinguished_from_harness_errors(session: Session) 
     )
     result.stdout.fnmatch_lines(
         [
-            " 1. Promise not kept: *",
+            " 1. Scenario failed: *",
             "    Seen: *: 3 confirmed messages were never delivered (N1, V11)",
             " 2. Undecided: * (N2)",
             "    Seen: the pause is still there",
@@ -192,5 +192,5 @@ def test_sigterm_tears_down_and_writes_the_reports(session: Session, pytester: p
     assert (pytester.path / "torn-down").exists()
     assert (pytester.path / "junit.xml").exists()
     assert "not reached: N2 N3" in output
-    assert re.search(r"INCOMPLETE: nothing failed, but \d+ promises were not reached \(G1 ", output)
+    assert re.search(r"INCOMPLETE: nothing failed, but \d+ scenarios were not reached \(G1 ", output)
     assert list((pytester.path / "reports").glob("*/manifest.json"))

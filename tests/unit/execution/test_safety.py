@@ -63,7 +63,7 @@ def test_a_loss_is_found_however_the_scenario_ends(stack, error):
     assert run(stack, scenario) == [(LOSS, BROKEN)]
 
 
-@pytest.mark.parametrize(("method", "action"), [("dump", "save the evidence"), ("suspects", "find the suspect lines")])
+@pytest.mark.parametrize(("method", "action"), [("dump", "save the evidence"), ("suspects", "find the lines at fault")])
 def test_an_error_in_explaining_a_loss_is_logged_and_keeps_the_verdict(stack, monkeypatch, caplog, method, action):
     def fail(*_):
         raise OSError("the disk is full")

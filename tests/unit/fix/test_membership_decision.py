@@ -190,7 +190,7 @@ def test_decision_is_tested_with_the_whole_gate_and_its_own_promise(stack, open_
     assert result.revision == {}
     assert selections == [(), (*GATE, "C17")]
     assert "has passed with it" in describe_decision(decision, result.decision_effect)
-    assert "Every promise has passed" in describe_decisions(result.decision_effect)
+    assert "Every scenario has passed" in describe_decisions(result.decision_effect)
 
 
 @pytest.mark.slow
@@ -210,6 +210,6 @@ def test_decision_is_credited_with_no_more_than_its_run_shows(stack, open_stack,
 
     summary = describe_decisions(result.decision_effect)
     assert sentence in summary
-    assert "Every promise has passed" not in summary
+    assert "Every scenario has passed" not in summary
     assert result.decision_effect.averted_risks == averted
     assert result.decision_effect.has_kept_the_gate == (problems == {"failing": ["C17"]})

@@ -426,7 +426,7 @@ def list_reporters(scripts: BalancerScripts) -> Iterator[Difference]:
     if not _has_our_programs(scripts):
         return
     for use in list_reporting_programs(scripts):
-        text = f"{use.program} is not run. By its name it only reports an event, so no promise depends on it"
+        text = f"{use.program} is not run. By its name it only reports an event, so no scenario depends on it"
         yield locate_assumption(
             Difference(kind=DifferenceKind.REPORTER, subject=use.program, text=text, effect=Effect.NAMED_IF_NEW),
             use.file,

@@ -65,7 +65,7 @@ def describe_hosts(files: Configuration, image: str) -> list[str]:
     sentences += [_describe_gap(assumption) for assumption in assumptions if assumption.kind in _GAPS]
     for assumption in filter(_is_own_account, assumptions):
         account = f"the {assumption.kind} {assumption.subject}"
-        sentences.append(f"The balancers have {account}. To confirm it, run '{assumption.command}'.")
+        sentences.append(f"The balancers have {account}. To test it, run '{assumption.command}'.")
     return list(dict.fromkeys(sentences))
 
 
@@ -103,17 +103,17 @@ def _describe_risks(scripts: BalancerScripts) -> Iterator[str]:
         if account not in PACKAGED_ACCOUNTS:
             yield (
                 f"keepalived disables its checks if the server lacks the account {account.name}, which the copy only "
-                f"assumes. To confirm it, run '{ask_for_account(account)}' there"
+                f"assumes. To test it, run '{ask_for_account(account)}' there"
             )
 
     for rule in list_sudo_rules(scripts):
-        yield f"{rule.text}. To confirm it, run '{rule.command}' there {rule.precondition}"
+        yield f"{rule.text}. To test it, run '{rule.command}' there {rule.precondition}"
 
     yield from describe_version_risks(scripts)
 
     may_lack_curl = StandIn.CURL in scripts.configuration.deployment.services[balancer.service].stand_ins
     if may_lack_curl and any("curl" in line for call in scripts.checks.values() for line in call.code):
         yield (
-            "a check runs curl, which the copy's image has, and yours is not known to. To confirm it, run "
+            "a check runs curl, which the copy's image has, and yours is not known to. To test it, run "
             "'curl --version' in the container of keepalived"
         )

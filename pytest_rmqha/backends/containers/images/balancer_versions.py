@@ -51,7 +51,7 @@ def describe_version_risks(scripts: BalancerScripts) -> Iterator[str]:
     if balancer.system.breaks_pidof is None and list_pidof_checks(statements):
         yield (
             "a check that is only pidof passes in the copy, but always fails with keepalived before 2.3 on Debian and "
-            f"Ubuntu, as on Debian 12 and Ubuntu 24.04. To confirm that it passes, {confirmation}"
+            f"Ubuntu, as on Debian 12 and Ubuntu 24.04. To test whether it passes, {confirmation}"
         )
 
     linked_checks = list_linked_checks(statements, [ROOT] if balancer.has_script_account else [ROOT, DEFAULT_USER])
@@ -65,7 +65,7 @@ def describe_version_risks(scripts: BalancerScripts) -> Iterator[str]:
     if balancer.server is not None and any(map(_depends_on_start, read_tracked_processes(statements))):
         yield (
             f"vrrp_track_process depends on how HAProxy is started. The copy runs {HAPROXY_PATH} as a master and one "
-            "worker, and compares no parameters. To confirm that yours matches, run 'ps -ww -C haproxy -o args' on "
+            "worker, and compares no parameters. To test whether yours matches, run 'ps -ww -C haproxy -o args' on "
             "the server"
         )
 

@@ -205,7 +205,7 @@ def _note_supplied_names(members: Members) -> None:
         for broker in missing:
             members.notes.assume(
                 f"a name server resolves {broker.hostname}, which /etc/hosts lacks. "
-                f"To confirm it, run 'getent hosts {broker.hostname}'.",
+                f"To test it, run 'getent hosts {broker.hostname}'.",
                 member.name,
             )
 

@@ -107,7 +107,7 @@ def test_variable_that_no_promise_uses_costs_no_verdict(change, tmp_path):
     gap = get_gap(tmp_path, change)
 
     assert not gap.affects_promises
-    assert describe_variable_gaps([gap])[0].endswith("on which no promise depends.")
+    assert describe_variable_gaps([gap])[0].endswith("on which no scenario depends.")
 
 
 def test_container_has_no_gap_because_its_environment_is_known(tmp_path):
@@ -124,7 +124,9 @@ def test_advice_fills_the_gap(tmp_path):
 
     filled = load_servers(tmp_path / "after", IN_MANAGEMENT_CHECK, *values)
 
-    assert "haproxy.cfg:24: the folder does not set the variable LOGIN, so the promises that use port 15672" in sentence
+    assert (
+        "haproxy.cfg:24: the folder does not set the variable LOGIN, so the scenarios that use port 15672" in sentence
+    )
     assert "Set LOGIN in etc/default/haproxy in each balancer's folder" in sentence
     assert list_variable_gaps(filled) == []
     assert "Basic b3BzOmxvbmctd29yZA==" in expand_haproxy_config(filled.members["east"])[0].text

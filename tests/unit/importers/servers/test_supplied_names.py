@@ -35,5 +35,5 @@ def test_broker_that_a_hosts_file_leaves_out_is_an_assumption(
 
     assumptions = [text for text in write_and_load(tmp_path, files).assumptions if "getent hosts" in text]
 
-    expected = f"{host}: a name server resolves mq3, which /etc/hosts lacks. To confirm it, run 'getent hosts mq3'."
+    expected = f"{host}: a name server resolves mq3, which /etc/hosts lacks. To test it, run 'getent hosts mq3'."
     assert assumptions == ([expected] if is_assumed else [])

@@ -77,7 +77,7 @@ def labels(result: dict[str, Any], name: str) -> list[str]:
 def test_a_scenario_is_labelled_with_its_chapter_and_ids(results: dict[str, dict[str, Any]]) -> None:
     passing = results["test_green"]
 
-    assert labels(passing, "epic") == ["Tests of promises"]
+    assert labels(passing, "epic") == ["Scenarios that the stack must pass"]
     assert labels(passing, "feature") == ["1 Node failure"]
     assert labels(passing, "story") == ["N1 SIGKILL the leader", "N5"]
     assert labels(passing, "tag") == ["N1", "N5", "promise"]
@@ -90,7 +90,7 @@ def test_actions_are_steps_and_attachments_keep_their_types(results: dict[str, d
     passing = results["test_green"]
 
     steps = [step["name"] for step in passing["steps"]]
-    assert steps == ["inject “rmq2 killed” and confirm its effect", "heal “rmq2 killed” and confirm that it is gone"]
+    assert steps == ["inject “rmq2 killed” and observe its effect", "heal “rmq2 killed” and observe that it is gone"]
     assert {a["name"]: a["type"] for a in passing["attachments"]} == {
         "ledger.txt": "text/plain",
         "figures.json": "application/json",

@@ -22,7 +22,7 @@ ABSENT = (
 )
 UNTESTED = (
     "real servers and their network; power cuts; your application; "
-    "other protocols (messages were tracked only over AMQP 0-9-1); promises of the nightly profile (1)"
+    "other protocols (messages were tracked only over AMQP 0-9-1); scenarios of the nightly profile (1)"
 )
 
 
@@ -131,7 +131,7 @@ def test_summary_names_imported_definitions_without_a_host(tmp_path: Path, capsy
 
 def test_the_summary_of_a_passing_run_is_short(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     out = run_report(capsys, "summary", write_run(tmp_path, old_manifest("one")), "--lang=zh")
-    assert out.startswith("## ✓ RabbitMQ: 安全（SAFE）\n\nSAFE: every promise passed.")
+    assert out.startswith("## ✓ RabbitMQ: 安全（SAFE）\n\nSAFE: every scenario passed.")
     assert "|" not in out
 
 

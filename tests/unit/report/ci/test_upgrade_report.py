@@ -126,7 +126,7 @@ def test_safe_upgrade_has_one_runbook_in_order(render):
         (make_manifest(FIRST, make_step(2, "accepted")), "step 2 (title 2) relies on an accepted deviation"),
         (make_manifest(SECOND, GATE), "step 1 has no result"),
         (make_manifest(FIRST, SECOND, make_failed_record("N1", LOSS)), "the run as a whole did not"),
-        (make_manifest(FIRST, SECOND, GATE, upgrade_first=False), "tests the other promises on 4.3"),
+        (make_manifest(FIRST, SECOND, GATE, upgrade_first=False), "tests the other scenarios on 4.3"),
     ],
 )
 def test_upgrade_is_not_signed_off(render, manifest, reason):

@@ -72,7 +72,7 @@ def test_cover_has_everything_needed_for_sign_off(tmp_path: Path) -> None:
         "Next: ",
         "200 messages/s",
         "cores: 2, memory: 7.7 GiB",
-        "Known risks (1) see section 1 a race",
+        "Weaknesses (1) see section 1 a race",
         "your application",
         "Released by",
         "its files cannot be verified",

@@ -42,7 +42,7 @@ def test_document_states_the_result_and_what_was_tested(tmp_path: Path) -> None:
     text = render_document(tmp_path, manifest).text
 
     wanted = (
-        ("SAFE Every applicable promise of the profile “gate” was tested and has passed. 12 tests: 12 passed"),
+        ("SAFE Every applicable scenario of the profile “gate” was tested and has passed. 12 tests: 12 passed"),
         "longest outage from a single failure 6.3 s N1: rmq3 killed confirmed messages lost 0",
         "2025-01-01 00:00 to 2025-01-01 01:00 UTC",
         "RabbitMQ 3.10, topology 3node, VIP 198.18.40.46",
@@ -61,7 +61,7 @@ def test_promise_is_shown_with_its_value_and_limit(tmp_path: Path) -> None:
     text = render_document(tmp_path, old_manifest()).text
     row = text[text.index("N1 a synchronised replica takes over from a killed queue leader") :]
     assert row.startswith(
-        "N1 a synchronised replica takes over from a killed queue leader passed plot longest publishing stall 6.3 "
+        "N1 a synchronised replica takes over from a killed queue leader passed plot longest outage of a publisher 6.3 "
         "s, limit 15 s "
         "confirmed messages lost 0 of 98, limit 0"
     )
@@ -115,7 +115,7 @@ def test_untested_scenarios_are_listed_with_the_reason(tmp_path: Path) -> None:
         tmp_path, old_manifest(left_out=[*old_manifest()["left_out"], *deselected], not_reached=["x.py::test_it_holds"])
     ).text
     assert "x.py::test_it_holds not reached before the run ended" in text
-    assert "promises of the nightly profile (1) N3 killing a mirror or follower does not move the queue leader" in text
+    assert "scenarios of the nightly profile (1) N3 killing a mirror or follower does not move the queue leader" in text
     assert "3node has 3 brokers, it takes exactly 1 B13 a single broker" in text
     assert "in shard 2/3 N2" in text
 
@@ -298,7 +298,7 @@ def test_causes_and_conditions_come_before_the_appendix(tmp_path: Path) -> None:
     parts += ("Conditions", "a race", "clients reconnect", "5 s more")
     parts += ("Appendix", "What happened too slow", "hosts reported lb1 logged")
     parts += ("a.cfg:3 : inter 60s", "Why: checks are rare", "Fix: set inter 2s")
-    positions = [text.rindex(part) for part in (*parts, "Outages", "Promises and measurements", "sha256:aa")]
+    positions = [text.rindex(part) for part in (*parts, "Outages", "Scenarios and measurements", "sha256:aa")]
     assert positions == sorted(positions)
 
 

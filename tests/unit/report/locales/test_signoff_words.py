@@ -41,6 +41,13 @@ def test_a_sentence_names_the_same_values_in_both_languages() -> None:
     assert differ == []
 
 
+def test_english_texts_have_no_second_term_for_a_thing() -> None:
+    second_terms = re.compile(r"promise|known risk|at risk|substitut|suspect|not confirmed|confirmation", re.IGNORECASE)
+    literals = [literal for text in texts_en.TEXTS.values() for literal, *_ in Formatter().parse(text)]
+
+    assert [literal for literal in literals if second_terms.search(literal)] == []
+
+
 def test_every_title_is_translated_or_falls_back_to_english() -> None:
     assert texts_zh.CHAPTERS.keys() == catalogue.CHAPTERS.keys()
     assert texts_zh.TITLES.keys() <= {scenario.id for scenario in catalogue.SHIPPED}

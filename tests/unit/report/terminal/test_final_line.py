@@ -56,20 +56,20 @@ def render_final_lines(*records: ScenarioRecord, **fields: Any) -> str:
 def test_safe_run_says_how_many_messages_were_at_risk() -> None:
     kill = replace(KILL, measured=replace(KILL.measured, at_risk=5460))
 
-    assert "No confirmed message was lost (5,460 at risk)." in render_final_lines(kill)
+    assert "No confirmed message was lost (5,460 were queued when the faults struck)." in render_final_lines(kill)
 
 
 def test_passing_run_is_safe_and_shows_its_worst_figures() -> None:
     shares = record("S2", outage=90.0, lost=500, experiment="restarts")
     assert render_final_lines(KILL, COLD, SHOWN, shares) == (
-        "SAFE: every promise passed. No confirmed message was lost. "
+        "SAFE: every scenario passed. No confirmed message was lost. "
         "Longest outage from a single failure: 4.2 s (queue leader killed). "
         "Longest outage from several failures at once: 38.0 s (cluster restarted in the right order)."
     )
 
 
 def test_unmeasured_figures_are_omitted() -> None:
-    assert render_final_lines(record("G10")) == "SAFE: every promise passed."
+    assert render_final_lines(record("G10")) == "SAFE: every scenario passed."
 
 
 def test_a_loss_names_its_situation_and_the_line_to_look_at() -> None:
@@ -77,7 +77,7 @@ def test_a_loss_names_its_situation_and_the_line_to_look_at() -> None:
         "N1", FAILED, reason=f"3 were never delivered{SUSPECT_LINES} (measured 3, budget 1)", lost=3, experiment="kill"
     )
     assert render_final_lines(losing, COLD) == (
-        "NOT SAFE: 1 promise failed (N1): 3 confirmed messages were lost (queue leader killed). "
+        "NOT SAFE: 1 scenario failed (N1): 3 confirmed messages were lost (queue leader killed). "
         "See reference/definitions.json:12."
     )
 
@@ -87,7 +87,7 @@ def test_other_failed_promise_shows_its_observation() -> None:
         "V2", FAILED, reason="refused for 34 s; see my files/k.conf:9: advert_int 5", outage=34.0, experiment="host"
     )
     assert render_final_lines(KILL, slow) == (
-        "NOT SAFE: 1 promise failed (V2): refused for 34 s. See my files/k.conf:9."
+        "NOT SAFE: 1 scenario failed (V2): refused for 34 s. See my files/k.conf:9."
     )
 
 
@@ -97,7 +97,7 @@ def test_known_broker_defect_is_not_blamed_on_the_files() -> None:
         f"Seen: rmq1 is away{SUSPECT_LINES}"
     )
     assert render_final_lines(record("B5", FAILED, error=text)) == (
-        "NOT SAFE: 1 promise failed "
+        "NOT SAFE: 1 scenario failed "
         "(B5) because of a bug in this RabbitMQ version, not the configuration: its boot hangs."
     )
 
@@ -121,7 +121,7 @@ def test_stack_that_never_started_is_reported_once() -> None:
 
 def test_undecided_run_is_neither_safe_nor_unsafe() -> None:
     assert render_final_lines(KILL, record("N2", HARNESS)) == (
-        "UNDECIDED: no promise failed, but 1 promise was undecided (N2). Continue with --rmq-resume=run-1."
+        "UNDECIDED: no scenario failed, but 1 scenario was undecided (N2). Continue with --rmq-resume=run-1."
     )
 
 
@@ -135,14 +135,14 @@ def test_untestable_promise_is_named_without_advice_to_resume() -> None:
     untestable = record("G8", "undecided", error="UnsupportedSetting: preempt_delay is too long")
 
     assert render_final_lines(KILL, record("N2", HARNESS), untestable) == (
-        "UNDECIDED: no promise failed, but this configuration prevents a verdict on G8: preempt_delay is too long."
+        "UNDECIDED: no scenario failed, but this configuration prevents a verdict on G8: preempt_delay is too long."
     )
 
 
 def test_demonstration_never_counts_against_the_configuration() -> None:
     failed_demonstration = record("S1", FAILED, kind=DEMONSTRATION, reason="nothing was lost")
     assert render_final_lines(KILL, failed_demonstration).startswith(
-        "UNDECIDED: no promise failed, but a demonstration did not show"
+        "UNDECIDED: no scenario failed, but a demonstration did not show"
     )
     assert render_final_lines(SHOWN).startswith("INCOMPLETE: nothing failed, but only demonstrations ran.")
 
@@ -153,8 +153,8 @@ CHOICE = (Deselected("a", ("P2", "G1"), NOT_CHOSEN), Deselected("b", ("S1",), NO
 @pytest.mark.parametrize(
     ("left_out", "gaps"),
     [
-        (CHOICE, "2 promises were deselected on the command line (G1 P2)"),
-        ((Deselected("a", ("N2",), "belongs to shard 2/3"),), "1 promise was left to other shards (N2)"),
+        (CHOICE, "2 scenarios were deselected on the command line (G1 P2)"),
+        ((Deselected("a", ("N2",), "belongs to shard 2/3"),), "1 scenario was left to other shards (N2)"),
     ],
 )
 def test_untested_promises_are_named_and_the_run_is_not_safe(left_out: tuple[Deselected, ...], gaps: str) -> None:
@@ -162,14 +162,14 @@ def test_untested_promises_are_named_and_the_run_is_not_safe(left_out: tuple[Des
 
     first, last = render_final_lines(record("N1", FAILED, reason="x"), left_out=left_out).splitlines()
     assert first == f"The run is also incomplete: {gaps}."
-    assert last == "NOT SAFE: 1 promise failed (N1): x."
+    assert last == "NOT SAFE: 1 scenario failed (N1): x."
 
 
 def test_a_long_reason_is_shortened_between_clauses() -> None:
     first = "word " * 40 + "failed"
 
     assert render_final_lines(record("N1", FAILED, reason=f"{first}; more")) == (
-        f"NOT SAFE: 1 promise failed (N1): {first}."
+        f"NOT SAFE: 1 scenario failed (N1): {first}."
     )
 
 
@@ -184,7 +184,7 @@ def test_inapplicable_or_out_of_profile_promise_is_not_a_gap() -> None:
 def test_resumed_run_is_complete_only_with_the_earlier_run() -> None:
     settled = Deselected("c", ("N2",), "passed already in run-0")
     assert render_final_lines(KILL, left_out=(settled,)) == (
-        "INCOMPLETE: nothing failed, but 1 promise was tested in run-0 (N2), see rmqha report merge."
+        "INCOMPLETE: nothing failed, but 1 scenario was tested in run-0 (N2), see rmqha report merge."
     )
 
 
@@ -193,10 +193,10 @@ def test_resumed_run_is_complete_only_with_the_earlier_run() -> None:
     [
         (
             {"not_reached": ["a"], "promises": ["N1", "N2"]},
-            "1 promise was not reached (N2). Continue with --rmq-resume=run-1",
+            "1 scenario was not reached (N2). Continue with --rmq-resume=run-1",
         ),
         ({"not_reached": ["a"]}, "the session ended with 1 of its tests not run. Continue with --rmq-resume=run-1"),
-        ({"promises": ["N1", "N2", "G1"]}, "2 promises were not collected (G1 N2)"),
+        ({"promises": ["N1", "N2", "G1"]}, "2 scenarios were not collected (G1 N2)"),
         ({"uncollected": ["a.py"]}, "a.py could not be collected"),
         ({"narrowed": ["only a.py was asked"]}, "only a.py was asked"),
         ({"lacking": ["x", "y"], "merged": ["a", "b"]}, "the merged runs leave gaps"),
@@ -211,7 +211,7 @@ def test_final_line_is_safe_only_if_the_document_is(fields: dict[str, Any], gaps
 def test_custom_scenarios_alone_do_not_make_a_run_safe() -> None:
     own = render_final_lines(record("X1"), promises=list(list_promises("gate")))
     assert own.startswith(
-        f"INCOMPLETE: nothing failed, but {len(list_promises('gate'))} promises were not collected (G1 "
+        f"INCOMPLETE: nothing failed, but {len(list_promises('gate'))} scenarios were not collected (G1 "
     )
 
 

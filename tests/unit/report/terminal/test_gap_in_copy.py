@@ -32,7 +32,7 @@ def test_final_line_names_each_scenario_that_a_gap_leaves_undecided():
 
     assert incomplete == "The run is also incomplete: the copy lacks nmap (east/probe.sh:2, west/probe.sh:2)."
     assert final.startswith(
-        "UNDECIDED: no promise failed, but a gap in the copy prevents a verdict on G7 V4: HAProxy cannot be judged. "
+        "UNDECIDED: no scenario failed, but a gap in the copy prevents a verdict on G7 V4: HAProxy cannot be judged. "
         "See east/probe.sh:2."
     )
     assert "--rmq-resume" not in final

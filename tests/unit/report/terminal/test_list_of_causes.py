@@ -135,10 +135,10 @@ def test_many_queues_are_one_short_cause():
 def test_known_risks_are_only_counted_beside_failures():
     risky = replace(make_record("N2"), notes=(Note(KNOWN_RISK, "one"), Note(KNOWN_RISK, "two")))
 
-    assert "known risk: two" in summarise(risky)
-    assert "known risk: two" in summarise(risky, *RUN.scenarios, verbose=True)
-    [count] = [line for line in summarise(risky, *RUN.scenarios) if "known risk" in line]
-    assert count.endswith(": 2 known risks.")
+    assert "weakness: two" in summarise(risky)
+    assert "weakness: two" in summarise(risky, *RUN.scenarios, verbose=True)
+    [count] = [line for line in summarise(risky, *RUN.scenarios) if "weakness" in line]
+    assert count.endswith(": 2 weaknesses.")
 
 
 def test_advice_for_ordinary_clients_is_given_once():
@@ -148,7 +148,7 @@ def test_advice_for_ordinary_clients_is_given_once():
     text = "\n".join(summarise(record, width=400))
 
     assert text.count("a shorter heartbeat") == 1
-    assert text.count("known risk: ") == 2
+    assert text.count("weakness: ") == 2
 
 
 @pytest.mark.parametrize("stored", ["format-1", "format-2", "format-3"])

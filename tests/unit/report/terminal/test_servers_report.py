@@ -85,7 +85,7 @@ def test_document_lists_servers_as_text_and_nothing_of_a_copy(lang, tmp_path):
     copy, servers = map(html.unescape, texts)
     for text in (words("servers_tested", cluster="orders"), f"OS {MARKUP}", "Erlang 25", f"echo {MARKUP}", CLEAN):
         assert (text in copy, text in servers) == (False, True), text
-    for text in (words("limit_host"), words("understood_lead"), "a made-up key", words("substituted") + " (1)"):
+    for text in (words("limit_host"), words("understood_lead"), "a made-up key", words("cover_copy") + " (1)"):
         assert (text in copy, text in servers) == (True, False), text
     assert "a guess" in servers
 

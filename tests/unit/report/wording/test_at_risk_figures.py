@@ -30,5 +30,5 @@ def test_tests_that_share_a_fault_count_its_messages_once():
 def test_stored_run_without_the_figure_claims_none():
     run = make_run(None)
 
-    assert "at risk" not in "\n".join(format_summary(assess(run), None))
+    assert "queued" not in "\n".join(format_summary(assess(run), None))
     assert list_risk_rows(ENGLISH, run) == []

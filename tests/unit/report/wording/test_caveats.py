@@ -26,7 +26,7 @@ NOTES = (
     Note(NOT_TESTED, "partitions"),
     Note(TESTED, "loaded", ("queue f",)),
 )
-COUNTS = "1 known risk, 2 assumptions, 3 substitutions, 1 lossy queue, 3 untested items"
+COUNTS = "1 weakness, 5 assumptions, 1 lossy queue, 3 untested items"
 SINGLE = "High availability was not tested, because the stack has one broker."
 
 
@@ -36,7 +36,7 @@ def run_of(outcome="passed", ids=("N1",), changes=None, **fields):
     return run.model_copy(update={"scenarios": [replace(record, **changes or {}) for record in run.scenarios]})
 
 
-@pytest.mark.parametrize(("outcome", "start"), [("passed", "SAFE: every promise passed."), ("failed", "NOT SAFE: ")])
+@pytest.mark.parametrize(("outcome", "start"), [("passed", "SAFE: every scenario passed."), ("failed", "NOT SAFE: ")])
 def test_each_caveat_is_counted_once_and_listed(tmp_path, outcome, start):
     deployment = Description("shop", (), "", "", assumptions=("a guess",), substitutions=("one", "two", "the third"))
     run = run_of(outcome, changes={"notes": NOTES}).model_copy(update={"deployment": deployment})
@@ -70,7 +70,7 @@ def test_an_unsupported_setting_is_undecided_and_named_once(status):
 
     assert assess(run).exit_code == NO_VERDICT
     assert format_final_lines(assess(run))[-1] == (
-        "UNDECIDED: no promise failed, but this configuration prevents a verdict: no virtual host can be added. "
+        "UNDECIDED: no scenario failed, but this configuration prevents a verdict: no virtual host can be added. "
         "See shop/rabbitmq.conf:7. Tested: the reference stack (3node)."
     )
 

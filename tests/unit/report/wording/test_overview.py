@@ -168,7 +168,7 @@ def test_last_line_has_the_loss_and_the_longest_outage_of_any_client() -> None:
     waiting = make_record("V1", play="stop", outage=1.0, ordinary_outage=WaitLength(36.1, Precision.AT_MOST))
 
     assert summarise(*GATE, waiting)[-1] == (
-        "SAFE: no confirmed message was lost (14,085 at risk). "
+        "SAFE: no confirmed message was lost (14,085 were queued when the faults struck). "
         "Longest outage: 22.0 s (ordinary clients: at most 37 s). Report: reports/r/verdict.html"
     )
     assert (
@@ -242,7 +242,7 @@ def test_no_report_says_that_nothing_was_lost_beside_a_fault_without_a_count(tmp
 
     assert read_table(*GATE, ended_early)["Broker killed"][1] == "not counted"
     assert "No confirmed message was lost" not in summarise(*GATE, ended_early)[-1]
-    assert "that the faults put at risk" not in first_page.text
+    assert "that were queued when the faults struck" not in first_page.text
 
 
 def test_address_whose_failover_was_not_tested_keeps_the_vip_from_passing() -> None:

@@ -28,7 +28,7 @@ def report(request, tmp_path):
 
 def test_shared_cause_is_given_once(report):
     assert report.count(LIMIT.why) == 1
-    assert report.count("Same suspect lines as above (G4): my stack/topology.json:21") == 2
+    assert report.count("Same lines as above (G4): my stack/topology.json:21") == 2
 
 
 def test_each_failure_keeps_its_message_and_its_own_suspects(report):

@@ -42,7 +42,7 @@ def test_safe_run_is_summarised() -> None:
         "rolling restart, mirrors unsynchronised (S1 S2)  500 (intended)  90.0 s  passed",
         "",
         "not tested: real servers and their network; power cuts; your application; other protocols (messages",
-        "  were tracked only over AMQP 0-9-1); promises of the nightly profile (1)",
+        "  were tracked only over AMQP 0-9-1); scenarios of the nightly profile (1)",
         "2 tests deselected (see -v): 1 by profile, 1 not applicable",
         "6 tests, including 1 demonstration: 6 passed",
         "to repeat: rmqha verify",
@@ -76,7 +76,7 @@ def test_tests_with_the_same_problem_are_shown_once() -> None:
     assert read_first_row(lines).split()[-3:] == ["54", "-", "FAILED"]
     assert lines[:7] == [
         "causes, worst first:",
-        " 1. Promise not kept: each durable queue survives the loss of its home node",
+        " 1. Scenario failed: each durable queue survives the loss of its home node",
         '    my stack/topology.json:21   "x-delivery-limit": 0 (a redelivery drops the message)',
         "    Seen: queue's home node killed: 54 were lost (G4, G5)",
         "    State: rmq1 logged x",

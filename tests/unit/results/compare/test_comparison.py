@@ -60,7 +60,7 @@ def test_identical_runs_have_no_differences(tmp_path: Path, capsys: pytest.Captu
     assert output[-2].startswith(
         "1 measured time within noise: a time counts as changed when it moved by more than 1 s"
     )
-    assert output[-1] == "no promise is worse than before"
+    assert output[-1] == "no scenario is worse than before"
 
 
 def test_newly_failed_promise_comes_first_and_fails_the_command(
@@ -75,13 +75,13 @@ def test_newly_failed_promise_comes_first_and_fails_the_command(
     code, output = compare(capsys, before, now)
 
     assert code == 1
-    head = output.index("promises and demonstrations:")
+    head = output.index("scenarios and demonstrations:")
     assert output[head + 1].startswith("  FAILED (before: passed): N1 ")
     assert output[head + 2].startswith("      nothing was confirmed for 6.3 s, budget 15 s")
     assert output[head + 3].startswith("  not run (before: passed): S2 ")
     assert output[head + 4] == f"      {NO_MIRRORS}"
     assert output[head + 5].startswith("  passed (before: not run): V1 ")
-    assert "  longest publishing stall: 6.3 s, now 22.0 s, limit 15 s (N1)" in output
+    assert "  longest outage of a publisher: 6.3 s, now 22.0 s, limit 15 s (N1)" in output
     assert output[-1] == "WORSE: N1 passed before and failed now"
     assert compare(capsys, now, before)[0] == 0, "what is kept again is no trouble"
 
@@ -138,7 +138,7 @@ def test_an_outage_says_which_phase_has_grown(tmp_path: Path, capsys: pytest.Cap
 
     _, output = compare(capsys, before, now)
 
-    place = output.index("  longest publishing stall: 6.3 s, now 12.7 s, limit 15 s (N1)")
+    place = output.index("  longest outage of a publisher: 6.3 s, now 12.7 s, limit 15 s (N1)")
     assert output[place + 1 : place + 3] == ["      rmq1 killed: new leader 5.5 s, now 12.0 s", ""]
 
 
@@ -221,7 +221,7 @@ def test_interrupted_run_has_no_result_for_unreached_scenarios(
 
     code, output = compare(capsys, write_run(tmp_path, whole), write_run(tmp_path, ended))
 
-    assert output[output.index("promises and demonstrations:") + 1 : -2] == [
+    assert output[output.index("scenarios and demonstrations:") + 1 : -2] == [
         "  undecided (before: passed): V1 V2",
         "      the run ended early",
         (
@@ -240,7 +240,7 @@ def test_a_merged_run_is_compared_like_any_other(tmp_path: Path, capsys: pytest.
 
     _, output = compare(capsys, write_run(tmp_path, old_manifest("one")), write_run(tmp_path, merged))
 
-    head = output.index("promises and demonstrations:")
+    head = output.index("scenarios and demonstrations:")
     assert output[head + 1].startswith("  passed (before: not run): V1 ")
     assert output[head + 2] == ""
 

@@ -323,9 +323,9 @@ def test_command_writes_and_prints_the_merged_result(tmp_path: Path, capsys: pyt
     assert code == 1
     output = capsys.readouterr().out
     assert "queue leader killed (N1) 0 1.5 s passed" in " ".join(output.split())
-    assert "Promise not kept: a stopped queue leader" in output
+    assert "Scenario failed: a stopped queue leader" in output
     assert "merged: 2 runs\n" in output
-    assert output.splitlines()[-1].startswith("NOT SAFE: 1 promise failed (N2)")
+    assert output.splitlines()[-1].startswith("NOT SAFE: 1 scenario failed (N2)")
     assert json.loads((destination / "manifest.json").read_text())["merged"] == ["run-1", "run-2"]
     assert "manifest.json" in (destination / "SHA256SUMS").read_text()
     with pytest.raises(UserInputError, match="a new or empty folder"):
@@ -390,7 +390,7 @@ def test_merge_with_a_gap_is_not_safe(tmp_path: Path, capsys: pytest.CaptureFixt
     )
     assert command(str(first), "--into", str(tmp_path / "whole")) == 3
     assert capsys.readouterr().out.splitlines()[-1] == (
-        "INCOMPLETE: nothing failed, but 1 promise was left to other shards (N2); the merged runs leave gaps. "
+        "INCOMPLETE: nothing failed, but 1 scenario was left to other shards (N2); the merged runs leave gaps. "
         f"Report: {tmp_path}/whole/verdict.html"
     )
 

@@ -49,7 +49,7 @@ def test_a_stored_promise_that_lost_messages_has_failed(tmp_path, capsys, number
     reports = f"--reports={tmp_path}"
 
     assert cli.main(["report", "merge", "again", "lost", reports, f"--into={tmp_path / 'all'}"]) == UNSAFE
-    assert "NOT SAFE: 1 promise failed (N13): 10 confirmed messages were lost" in capsys.readouterr().out
+    assert "NOT SAFE: 1 scenario failed (N13): 10 confirmed messages were lost" in capsys.readouterr().out
     cli.main(["report", "verdict", "lost", "all", reports])
     assert capsys.readouterr().out.count("NOT SAFE: ") == 2
 
@@ -82,7 +82,7 @@ def test_failed_safety_check_of_a_demonstration_prevents_any_later_verdict(tmp_p
         assert assess(candidate).exit_code == NO_VERDICT
         assert format_final_lines(assess(candidate)) == [
             (
-                "UNDECIDED: no promise failed, but a demonstration failed a safety check (N13): it was observed. "
+                "UNDECIDED: no scenario failed, but a demonstration failed a safety check (N13): it was observed. "
                 "Tested: the reference stack (3node)."
             )
         ]

@@ -58,7 +58,7 @@ def test_plan_promises_neither_versions_nor_programs_of_the_users_image(tmp_path
     [
         (with_global("nbproc 2"), "haproxy.cfg:2: nbproc is left out, because HAProxy 2.6 no longer accepts it."),
         (with_global("maxconn 100000"), "haproxy.cfg:2: if necessary, the copy lowers maxconn 100000 to"),
-        (with_global("user proxy"), "The balancers have the user proxy. To confirm it, run 'getent passwd proxy'."),
+        (with_global("user proxy"), "The balancers have the user proxy. To test it, run 'getent passwd proxy'."),
         (with_check("/opt/probe.sh"), f"{EAST}:2: /opt/probe.sh is not in the folder, so a failure of HAProxy cannot"),
     ],
 )

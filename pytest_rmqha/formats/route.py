@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,6 +34,8 @@ class PortRoute:
     requires_certificate: bool = False
     tls13_line: int = 0
     """The line that makes the proxy refuse TLS 1.2, if any."""
+    blocked_by: SourceLine | None = None
+    """A line that keeps every client from its servers, such as one of those that give them all ``weight 0``."""
     is_selective: bool = False
     """Whether a rule may turn a test client away, or send it elsewhere."""
     is_in_range: bool = False

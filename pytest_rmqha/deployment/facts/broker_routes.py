@@ -48,6 +48,8 @@ def list_proxy_routes(topology: Topology, files: Files, running: KindsByPort | N
         else:
             routes = read_nginx_routes(files[proxy.service])
         for route in routes:
+            if route.blocked_by and not route.servers:  # they are all disabled, so it leads nowhere
+                continue
             servers = _find_broker_servers(route, proxy, topology)
             yield ProxyRoute(proxy, route, _find_kind(route, list(servers.values()), kinds), servers)
 

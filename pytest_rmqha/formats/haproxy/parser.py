@@ -321,6 +321,11 @@ class BackendServer:
         return self.find_last("disabled", "enabled") == "disabled"
 
     @property
+    def is_balanced(self) -> bool:
+        """Return whether the balancing algorithm may choose it. With ``weight 0``, only a rule can."""
+        return not self.is_disabled and self.value_of("weight") != "0"
+
+    @property
     def is_backup(self) -> bool:
         """Return whether this is a backup server, which is used only when all others are down."""
         return self.find_last("backup", "no-backup") == "backup"

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_haproxy_config
 from pytest_rmqha.formats.haproxy.binds import (
     FAMILY,
     MAX_PORTS_PER_RANGE,
@@ -158,15 +158,41 @@ def _follow_backend(route: PortRoute, backend: Section, sections: Sections, visi
     if _may_refuse(backend, route.port):
         route = replace(route, is_selective=True)
 
+    servers = _select_servers(backend, route.port)
+    if number := _find_blocking_line(backend):
+        route = replace(route, blocked_by=SourceLine(route.file, number, route.file.lines[number - 1]))
+        if not servers:
+            yield route
+
     final_servers = []
-    for server in _select_servers(backend, route.port):
+    for server in servers:
         if link := find_link(server.address, sections, visited):
             yield from _follow_bind(_pass_server(route, server), link, sections, visited)
         else:
             final_servers.append(server)
     if final_servers:
-        servers = tuple(_describe_server(server, route) for server in final_servers)
-        yield replace(_pass_server(route, final_servers[0]), servers=servers)
+        described = tuple(_describe_server(server, route) for server in final_servers)
+        yield replace(_pass_server(route, final_servers[0]), servers=described)
+
+
+def _find_blocking_line(backend: Section) -> int:
+    """Return the last line that takes a server out of service, if none is left to take a client, and otherwise 0."""
+    if not backend.servers:
+        return 0
+    if backend.is_disabled:
+        return backend.find_all("disabled")[-1].number
+
+    named_by_rules = {get_word(rule.words, 1) for rule in backend.find_all("use-server")}
+    for server in backend.servers:
+        is_named = not named_by_rules.isdisjoint(server.names)
+        if server.is_balanced or (is_named and not server.is_disabled):
+            return 0
+    return max(line.number for line in backend.find_all() if _withdraws_server(line.words))
+
+
+def _withdraws_server(words: Sequence[str]) -> bool:
+    describes_server = get_word(words, 0) in ("server", "server-template", "default-server")
+    return describes_server and ("disabled" in words or find_option_value(words, "weight") == "0")
 
 
 def _select_servers(backend: Section, port: int) -> list[BackendServer]:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 from pytest_rmqha.formats.haproxy.binds import MAX_PORTS_PER_RANGE
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.formats.route import PortRoute, RouteServer
@@ -147,7 +147,16 @@ def _follow_block(route: PortRoute, block: Directive, upstreams: Sequence[Direct
             case _:
                 addresses = []  # the files do not show which one is meant
         servers = [_describe_server(address, directive, block) for address, directive in addresses]
-        yield replace(route, servers=tuple(servers))
+        blocked_by = _find_blocking_line([directive for _address, directive in addresses])
+        yield replace(route, servers=tuple(servers), blocked_by=blocked_by)
+
+
+def _find_blocking_line(servers: Sequence[Directive]) -> SourceLine | None:
+    """Return the line of the last server, if all are marked ``down``."""
+    if not servers or not all("down" in server.words[2:] for server in servers):
+        return None
+    last = servers[-1]
+    return SourceLine(last.file, last.line, " ".join(last.words))
 
 
 def _find_upstreams(name: str, block: Directive, upstreams: Sequence[Directive]) -> list[Directive]:

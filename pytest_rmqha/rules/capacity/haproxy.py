@@ -126,7 +126,7 @@ class HaproxyLimits:
     def _list_slots(self, backend: Section) -> list[_Slot]:
         slots = []
         for server in backend.servers:
-            if not server.is_disabled and server.value_of("weight") != "0":
+            if server.is_balanced:
                 slots += [_Slot(server=server, broker=broker) for broker in self._identify_brokers(server)]
         return slots
 

@@ -110,6 +110,8 @@ def list_proxy_entrances(files: Configuration, service: str, listeners: Mapping[
     vips = map_vips(files)
     entrances = []
     for route in _read_routes(files, service):
+        if route.blocked_by:
+            continue
         for protocol, listener in _find_destinations(route, listeners).items():
             entrance = Entrance(
                 protocol=protocol,
@@ -121,6 +123,14 @@ def list_proxy_entrances(files: Configuration, service: str, listeners: Mapping[
             )
             entrances.append(entrance)
     return entrances
+
+
+def find_blocking_line(files: Configuration, service: str, port: int) -> QuotedLine | None:
+    """Return a line because of which the servers behind a port of a proxy get no clients, if there is one."""
+    for route in _read_routes(files, service):
+        if route.port == port and route.blocked_by:
+            return quote_line(*route.blocked_by)
+    return None
 
 
 def _read_routes(files: Configuration, service: str) -> Iterator[PortRoute]:

@@ -13,6 +13,7 @@ from pytest_rmqha.rules.changes.connections.entrances import (
     OWN_ADDRESS,
     Demand,
     Entrance,
+    find_blocking_line,
     list_broker_entrances,
     list_local_entrances,
     list_proxy_entrances,
@@ -58,7 +59,8 @@ def find_closed_proxy_ports(deployed: Revision, tested: Revision) -> Iterator[Lo
                 place = f"port {entrance.port} of {address}" if address else f"port {entrance.port}"
                 loss = _compare_entrance(entrance, place, _select_reachable(successors, address))
                 if loss and address not in lost_vips:
-                    after = loss.after or _find_moved_line(entrance, remaining, deployed.files, old)
+                    after = loss.after or find_blocking_line(tested.files, new, entrance.port)
+                    after = after or _find_moved_line(entrance, remaining, deployed.files, old)
                     is_port_gone = all(other.port != entrance.port for other in remaining)
                     yield replace(loss, after=after, closed_port=entrance.port if is_port_gone else None)
 

@@ -1,4 +1,4 @@
-"""Compares the effective settings of one queue, and finds those under which it drops more messages, or sooner."""
+"""Compares the effective settings of one queue, and finds those under which it serves its clients worse."""
 
 from __future__ import annotations
 
@@ -23,6 +23,8 @@ SMALL_LENGTHS = {"max-length": 1000, "max-length-bytes": 1024 * 1024}
 """A limit that rejects messages where there was none is a loss below this."""
 FEW_DELIVERIES = 2
 """Below this delivery-limit, the reconnections of one failover can dead-letter a sound message."""
+SINGLE_ACTIVE_CONSUMER = "single-active-consumer"
+MAX_PRIORITY = "max-priority"
 _MAX_AGE = re.compile(r"(\d{1,12})([YMDhms])")
 """Matches ``7D`` and ``30m``."""
 _AGE_UNITS = {"Y": 365 * DAY, "M": 30 * DAY, "D": DAY, "h": 3_600_000, "m": 60_000, "s": 1000}
@@ -64,6 +66,17 @@ class RunningQueue:
         return self.queue.type != "stream" and self.queue.rejects_publishes
 
     @property
+    def has_single_active_consumer(self) -> bool:
+        """Only an argument can ask for that. The consumers of a stream ask for it themselves."""
+        return self.queue.type != "stream" and self.queue.arguments.get(f"x-{SINGLE_ACTIVE_CONSUMER}") is True
+
+    @property
+    def max_priority(self) -> int:
+        """The highest priority that a classic queue tells from lower ones. Only an argument can set it."""
+        value = self.queue.arguments.get(f"x-{MAX_PRIORITY}")
+        return value if isinstance(value, int) else 0
+
+    @property
     def drops_when_full(self) -> bool:
         """Whether its length limit destroys messages that nobody has consumed. A stream's limit is a retention."""
         return self.queue.type != "stream" and not self.rejects and not self.dead_letters
@@ -98,6 +111,8 @@ def list_weakenings(old: RunningQueue, new: RunningQueue, *, is_delay_queue: boo
         yield from _compare_delays(old, new)
     yield from _compare_delivery_limits(old, new)
     yield from _compare_consumer_timeouts(old, new)
+    yield from _compare_active_consumers(old, new)
+    yield from _compare_priorities(old, new)
     yield from _compare_replicas(old, new)
     yield from _compare_types(old, new)
 
@@ -243,6 +258,39 @@ def _compare_consumer_timeouts(old: RunningQueue, new: RunningQueue) -> Iterator
             after=_format_time(after),
             effect=f"gives a consumer {_format_time(after)} to acknowledge, in place of {_format_time(before)}",
             example="a slower consumer loses its channel",
+        )
+
+
+def _compare_active_consumers(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening]:
+    """Yield a change in either direction: consumers rely on the order of messages, or else on sharing them."""
+    if "stream" in (old.queue.type, new.queue.type):
+        return  # the change of its type is the loss
+    if old.has_single_active_consumer and not new.has_single_active_consumer:
+        yield Weakening(
+            key=SINGLE_ACTIVE_CONSUMER,
+            before="true",
+            after="false",
+            effect="delivers to all its consumers at once, where only one is active today",
+            example="a standby consumer gets messages too, so they are no longer processed in order",
+        )
+    elif new.has_single_active_consumer and not old.has_single_active_consumer:
+        yield Weakening(
+            key=SINGLE_ACTIVE_CONSUMER,
+            before="false",
+            after="true",
+            effect="delivers to only one of its consumers, where they all share its messages today",
+            example="a second consumer gets no message while the first is connected",
+        )
+
+
+def _compare_priorities(old: RunningQueue, new: RunningQueue) -> Iterator[Weakening]:
+    if old.queue.type == new.queue.type == "classic" and new.max_priority < old.max_priority:
+        yield Weakening(
+            key=MAX_PRIORITY,
+            before=str(old.max_priority),
+            after=str(new.max_priority),
+            effect=f"has a max-priority of {new.max_priority} in place of {old.max_priority}",
+            example=f"a message of priority {old.max_priority} waits behind those of priority {new.max_priority}",
         )
 
 

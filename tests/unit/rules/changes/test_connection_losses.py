@@ -140,6 +140,8 @@ def test_change_of_the_brokers_is_one_loss(compare, deployed, tested, subject):
         (add_to_listener("timeout tunnel 3h"), [], "idle time on port 5672: 3 h -> 5 min"),
         ([], edit("bind :5672", "bind :5673"), f"AMQP at port 5672 of {VIP}: closed"),
         ([], edit("bind :5672", "bind 198.18.5.21:5672"), f"AMQP at port 5672 of {VIP}: closed"),
+        ([], edit("5672 check", "5672 check weight 0"), f"AMQP at port 5672 of {VIP}: closed"),
+        ([], edit("default-server", "default-server disabled"), f"AMQP at port 5672 of {VIP}: closed"),
         (add_to_listener(TLS_BIND), [], f"AMQP with TLS at port 5671 of {VIP}: closed"),
         ([], edit("bind :5672", TLS_BIND.replace("5671", "5672")), f"AMQP at port 5672 of {VIP}: needs TLS"),
         ([], edit("bind :5672", "bind :5672 accept-proxy"), f"AMQP at port 5672 of {VIP}: needs a PROXY header"),
@@ -175,6 +177,9 @@ def test_change_of_the_balancers_is_one_loss(compare, deployed, tested, subject)
     [
         ([], edit("maxconn 4000", "maxconn 401")),
         ([], edit("connect 3s", "connect 200ms")),
+        ([], edit("mq1:5672 check", "mq1:5672 check weight 0") + edit("mq2:5672 check", "mq2:5672 check disabled")),
+        ([], edit("default-server", "default-server weight 0") + edit("5672 check", "5672 check weight 10")),
+        ([], edit("default-server", "default-server weight 0") + add_to_listener("use-server mq1 if TRUE")),
         ([], add_to_listener("rate-limit sessions 500")),
         (admit("198.18.5.0/24"), admit("198.18.0.0/16", "198.19.0.7")),
         (
@@ -213,6 +218,27 @@ def test_loss_cites_both_lines(compare):
     (loss,) = compare([], add_to_listener("maxconn 40"))
     assert (loss.before.position, loss.before.text) == ("haproxy.cfg:2", "maxconn 4000")
     assert (loss.after.position, loss.after.text) == ("haproxy.cfg:11", "maxconn 40")
+
+
+OWN_BACKEND = edit("    option tcp-check", "    default_backend brokers\nbackend brokers\n    option tcp-check")
+ROLES = [("rmqha.yaml", "", "roles: {mq1: broker, mq2: broker, mq3: broker}\n")]
+CHAIN = edit("    option tcp-check", "    server next abns@mq\nlisten inner\n    bind abns@mq\n    option tcp-check")
+
+
+@pytest.mark.parametrize(
+    ("layout", "old", "new", "line"),
+    [
+        ([], "5672 check", "5672 weight 0", "server mq3 mq3:5672 weight 0"),
+        ([], "5672 check", "5672 disabled", "server mq3 mq3:5672 disabled"),
+        ([], "inter 1s on-marked-down shutdown-sessions", "weight 0", "default-server weight 0"),
+        (OWN_BACKEND + ROLES, "\nbackend brokers", "\nbackend brokers\n    disabled", "disabled"),
+        (CHAIN, "next abns@mq", "next abns@mq weight 0", "server next abns@mq weight 0"),
+    ],
+)
+def test_port_without_a_server_in_service_cites_the_line_that_withdraws_them(compare, layout, old, new, line):
+    (loss,) = compare(layout, layout + edit(old, new))
+    assert loss.subject == f"AMQP at port 5672 of {VIP}: closed{BALANCERS}"
+    assert (loss.before.text, loss.after.text) == ("bind :5672", line)
 
 
 def test_loss_on_one_host_names_it(compare):
@@ -284,6 +310,8 @@ stream {
         ("listen 5673;", "listen 5673; proxy_timeout 30s;", ["idle time on port 5673: 1 h -> 30 s"]),
         ("4096", "40", ["connections to ports 5672, 5673: 2048 -> 20"]),
         ("1h", "3600", []),
+        (":5672;", ":5672 down;", ["AMQP at port 5672: closed", "AMQP at port 5673: closed"]),
+        ("mq1:5672;", "mq1:5672 down;", []),
     ],
 )
 def test_nginx_is_compared_too(compare, old, new, subjects):

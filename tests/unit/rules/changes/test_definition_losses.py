@@ -76,11 +76,11 @@ EXPORT = {
         "federate": policy("federate", "^tagged$", {"federation-upstream-set": "all"}),
     },
     "queues": {
-        "orders": queue("work.orders"),
+        "orders": queue("work.orders", settings={"single-active-consumer": True}),
         "mail": queue("work.mail"),
         "retry": retry_queue(),
         "dead": queue("dead"),
-        "audit": queue("audit", "classic"),
+        "audit": queue("audit", "classic", {"max-priority": 5}),
         "log": queue("log", "stream", {"max-age": "7D"}),
     },
     "exchanges": {
@@ -206,6 +206,12 @@ HARMFUL = [
     ),
     ({"queues.audit": queue("audit", "stream")}, "queue-type of queue audit in vhost /: classic -> stream"),
     ({"queues.audit": {"auto_delete": True}}, "auto_delete of queue audit"),
+    ({"queues.orders": queue("work.orders")}, "single-active-consumer of queue work.orders in vhost /: true -> false"),
+    (
+        {"queues.mail": queue("work.mail", settings={"single-active-consumer": True})},
+        "single-active-consumer of queue work.mail in vhost /: false -> true",
+    ),
+    ({"queues.audit": queue("audit", "classic")}, "max-priority of queue audit in vhost /: 5 -> 0"),
     ({"queues.log": queue("log", "stream", {"max-age": "7m"})}, "604800 s -> 420 s"),
 ]
 
@@ -251,6 +257,7 @@ HARMLESS = {
     "generous limit that rejects": {
         "policies.x": policy("cap", "^audit", {"max-length": 9000, "overflow": "reject-publish"})
     },
+    "more priorities": {"queues.audit": queue("audit", "classic", {"max-priority": 9})},
     "shorter delay": {"queues.retry": retry_queue(ttl=10000)},
 }
 

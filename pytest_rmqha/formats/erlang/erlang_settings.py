@@ -9,7 +9,7 @@ path ``rabbit.tcp_listeners``, and becomes ``listeners.tcp.1 = 5672``.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from functools import cache
+from functools import cache, lru_cache
 from typing import NamedTuple
 
 from pytest_rmqha.formats.erlang.erlang_expressions import parse_expressions
@@ -67,6 +67,7 @@ class ErlangVariable(NamedTuple):
     entries: tuple[SettingEntry, ...]
 
 
+@lru_cache(maxsize=8)  # each broker has the same text, and several rules read it
 def parse_erlang_settings(text: str) -> tuple[ErlangVariable, ...]:
     """Return each variable, such as ``rabbit.tcp_listeners``, with its settings, in file order.
 

@@ -14,6 +14,7 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.haproxy.parser import Section
 
 _NAME_FETCH = re.compile(
@@ -54,6 +55,15 @@ class ClientTraits:
 
 
 @dataclass(frozen=True)
+class _SortedTests:
+    """The tests of a term. Those of the client's address are one set, because a list of clients can be long."""
+
+    networks: frozenset[ipaddress.IPv4Network | ipaddress.IPv6Network]
+    prefix_lengths: frozenset[int]
+    others: Sequence[Sequence[str]]
+
+
+@dataclass(frozen=True)
 class _ConditionTerm:
     """A term, which holds if any of its tests does. An ACL has a test for each of its lines."""
 
@@ -77,10 +87,15 @@ def may_be_met(words: Sequence[str], section: Section, client: ClientTraits) -> 
 
 def _evaluate_condition(words: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
     results = []
-    for alternative in _split_alternatives(words):
-        term_results = [_evaluate_term(term, section, client) for term in _parse_terms(alternative, section)]
-        results.append(_all(term_results))
+    for terms in _parse_condition(section, tuple(words)):
+        results.append(_all(_evaluate_term(term, section, client) for term in terms))
     return _any(results)
+
+
+@derived_once
+def _parse_condition(section: Section, words: tuple[str, ...]) -> Sequence[Sequence[_ConditionTerm]]:
+    """Return the terms of each alternative."""
+    return [list(_parse_terms(alternative, section)) for alternative in _split_alternatives(words)]
 
 
 def _split_alternatives(words: Iterable[str]) -> list[list[str]]:
@@ -129,19 +144,45 @@ def _take_braced_words(remaining: Iterator[str]) -> list[str] | None:
 
 
 def _evaluate_term(term: _ConditionTerm, section: Section, client: ClientTraits) -> bool | None:
-    result = _any(_evaluate_test(test, section, client) for test in term.tests)
+    tests = _sort_tests(term)
+    results = [_evaluate_test(test, section, client) for test in tests.others]
+    if tests.networks:
+        results.append(_is_within(client, tests))
+    result = _any(results)
     return _not(result) if term.is_negated else result
 
 
+@derived_once
+def _sort_tests(term: _ConditionTerm) -> _SortedTests:
+    networks = []
+    others = []
+    for test in term.tests:
+        if own_networks := _parse_networks(test):
+            networks += own_networks
+        else:
+            others.append(test)
+    return _SortedTests(frozenset(networks), frozenset(network.prefixlen for network in networks), others)
+
+
+def _parse_networks(test: Sequence[str]) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
+    """Return those of a test such as ``src 10.0.0.0/8``. One that has anything else, such as a file, has none."""
+    if not test or _FETCH_NAME_END.split(test[0])[0] != "src":
+        return []
+    try:
+        return [ipaddress.ip_network(network, strict=False) for network in test[1:]]
+    except ValueError:
+        return []
+
+
 def _evaluate_test(test: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
-    """Evaluate a fetch and its patterns, such as ``src 10.0.0.0/8``."""
+    """Evaluate a fetch and its patterns, such as ``dst_port 5672``."""
     if not test:
         return None
     fetch, *patterns = test
     name = _FETCH_NAME_END.split(fetch)[0]
 
-    if name == "src" and client.address:
-        return _is_within(client, patterns)
+    if name == "src" and client.address and not patterns:  # an empty list
+        return False
     if name == "dst_port" and client.port is not None:
         return _matches_port(client.port, patterns)
     if _COUNTS_CLIENTS.fullmatch(name) and _is_unreached_limit(patterns):
@@ -171,15 +212,14 @@ def _is_unreached_limit(patterns: Sequence[str]) -> bool:
     return False
 
 
-def _is_within(client: ClientTraits, networks: Iterable[str]) -> bool | None:
+def _is_within(client: ClientTraits, tests: _SortedTests) -> bool | None:
     """Return whether the client's address is in one of the networks."""
-    try:
-        parsed = [ipaddress.ip_network(network, strict=False) for network in networks]
-    except ValueError:
+    if not client.address:
         return None
-    if not client.is_exact_address:
-        parsed = [network for network in parsed if network.num_addresses > 1]
-    return any(ipaddress.ip_address(client.address) in network for network in parsed)
+    address = ipaddress.ip_address(client.address)
+    longest = address.max_prefixlen if client.is_exact_address else address.max_prefixlen - 1
+    lengths = [length for length in tests.prefix_lengths if length <= longest]
+    return any(ipaddress.ip_network((address, length), strict=False) in tests.networks for length in lengths)
 
 
 def _matches_port(port: int, patterns: Sequence[str]) -> bool | None:
@@ -231,7 +271,7 @@ def list_tests(words: Sequence[str], section: Section) -> Iterator[tuple[Sequenc
     if not keywords:
         return
     is_inverted = keywords[0] == "unless"
-    for alternative in _split_alternatives(words[words.index(keywords[0]) + 1 :]):
-        for term in _parse_terms(alternative, section):
+    for terms in _parse_condition(section, tuple(words[words.index(keywords[0]) + 1 :])):
+        for term in terms:
             for test in filter(None, term.tests):
                 yield test, term.is_negated != is_inverted

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.haproxy.parser import Directive, Section, get_word
 
 _SWITCHES = ("no", "default")
@@ -38,11 +39,11 @@ _IGNORED_DEFAULTS: Mapping[str, Collection[tuple[str, ...]]] = {
 def select_effective_lines(serving: Sequence[Section], sections: Sequence[Section]) -> list[Directive]:
     """Return the lines of the ``serving`` sections, and each default that at least one of them inherits.
 
-    If ``serving`` is empty, return the lines of all ``sections``.
+    If ``serving`` is empty, return the lines of all ``sections``. Lines without a word are left out.
     """
     effective = []
     for section in serving or sections:
-        effective += [Directive(line.number, line.words) for line in section.lines]
+        effective += [Directive(line.number, line.words) for line in section.lines if line.words]
 
     children_by_defaults: dict[Section, list[Section]] = {}
     for section in serving:
@@ -50,7 +51,7 @@ def select_effective_lines(serving: Sequence[Section], sections: Sequence[Sectio
             children_by_defaults.setdefault(defaults, []).append(section)
     for defaults, children in children_by_defaults.items():
         for line in defaults.lines:
-            if any(_inherits_default(child, line.words, defaults) for child in children):
+            if line.words and any(_inherits_default(child, line.words, defaults) for child in children):
                 effective.append(Directive(line.number, line.words))
     return sorted(effective)
 
@@ -67,9 +68,14 @@ def _inherits_default(child: Section, words: Sequence[str], defaults: Section) -
     for section in (child, *child.ancestors()):
         if section is defaults:
             break
-        if any(_get_setting_key(line.words) == key for line in section.lines):
+        if key in _collect_setting_keys(section):
             return False
     return True
+
+
+@derived_once
+def _collect_setting_keys(section: Section) -> Collection[tuple[str, ...] | None]:
+    return {_get_setting_key(line.words) for line in section.lines if line.words}
 
 
 def _get_setting_key(words: Sequence[str]) -> tuple[str, ...] | None:

@@ -205,9 +205,15 @@ class _SettingsReader:
         except ErlangSyntaxError as error:
             self.unparsed.append(LineProblem(file, error.line, f"could not be parsed: {error.why}"))
             return
+        keys_by_variable: dict[str, list[str]] = {}
+        for key in self.values:
+            keys_by_variable.setdefault(get_erlang_variable(key), []).append(key)
+
         for variable, entries in variables:
-            self.values = {key: setting for key, setting in self.values.items() if get_erlang_variable(key) != variable}
+            for key in keys_by_variable.pop(variable, ()):
+                self.values.pop(key, None)
             for key, value, line in entries:
+                keys_by_variable.setdefault(get_erlang_variable(key), []).append(key)
                 self.values[key] = BrokerSetting(key=key, value=value, file=file, line=line)
                 if UNKNOWN_VALUE in value:
                     self.unparsed.append(LineProblem(file, line, f"only the broker can evaluate the value of {key}"))

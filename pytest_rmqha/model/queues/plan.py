@@ -30,6 +30,8 @@ MAX_FAN_OUT = 10
 ABSENCE = delivery_after(RECONNECT)
 """Seconds without consumers, equal to the default time allowed for a broker failover."""
 ABSENCE_MS = ABSENCE * 1000
+LONGEST_ABSENCE, _ = Objectives().longest_absence
+"""The longest that any situation allows by default."""
 BACKLOG = 100
 """Messages that accumulate during the absence."""
 LONGEST_POWER_CUT = 300  # seconds that a message may spend in its queue before it is read back
@@ -300,8 +302,7 @@ def _find_obstacle(target: Target, consumed: Collection[Queue]) -> str:
 
 def _depends_on_dead_letters(queue: Queue) -> bool:
     """Return whether the queue can reach a limit at which only its dead-letter route saves the messages."""
-    absence, _situation = Objectives().longest_absence
-    limits = limits_in_reach(queue, absence)
+    limits = limits_in_reach(queue, LONGEST_ABSENCE)
     may_be_deleted = "auto_delete" in limits or "expires" in limits  # a deleted queue dead-letters nothing
     return bool(limits) and not may_be_deleted
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -96,6 +96,10 @@ class LossyQueues:
     def matches(self, vhost: str, name: str) -> bool:
         """Return whether the queue is one of them. Raise PatternTimeout if the match takes too long."""
         return self.vhost in ("", vhost) and compile_pattern(self.pattern).search(name)
+
+    def select(self, vhost: str, names: Collection[str]) -> set[str]:
+        """Return the names that ``matches`` accepts. This is much faster than to ask for each."""
+        return compile_pattern(self.pattern).select(names) if self.vhost in ("", vhost) else set()
 
 
 @dataclass(frozen=True)

@@ -27,4 +27,6 @@ def place(key: str, placement: Placement, *, otherwise: Area) -> set[Area]:
 
 def mentions(text: str, name: str) -> bool:
     """Return whether a name or a port is in the text, and not only as a part of a longer one."""
-    return bool(name) and re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", text) is not None
+    if not name or name not in text:  # compiling a pattern for each name is slow
+        return False
+    return re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", text) is not None

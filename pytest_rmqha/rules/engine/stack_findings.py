@@ -114,11 +114,16 @@ def _name_unbound_routes(stack: StackContext) -> dict[str, DeadLetterRoute]:
 
 
 def _name_lossy_queues(files: Configuration, lossy: Sequence[LossyQueues]) -> set[str]:
-    subjects = set()
+    subjects_by_vhost: dict[str, dict[str, str]] = {}
     for file in files.definitions if lossy else ():
         for queue in read_definitions(file).get("queues", ()):
-            if any(queues.matches(*get_name(queue)) for queues in lossy):
-                subjects.add(name_entry("queue", queue))
+            vhost, name = get_name(queue)
+            subjects_by_vhost.setdefault(vhost, {})[name] = name_entry("queue", queue)
+
+    subjects: set[str] = set()
+    for vhost, subjects_by_name in subjects_by_vhost.items():
+        for queues in lossy:
+            subjects.update(subjects_by_name[name] for name in queues.select(vhost, subjects_by_name))
     return subjects
 
 

@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.definitions import read_definitions
@@ -46,8 +47,10 @@ from pytest_rmqha.formats.haproxy.parser import (
     BackendServer,
     Section,
     SectionLine,
+    Sections,
     find_option_value,
     get_word,
+    index_sections,
     mentions_port,
     parse_duration,
 )
@@ -83,11 +86,15 @@ def _get_config(context: Context) -> ConfigFile:
 
 
 def _find_line(match: Match) -> tuple[Section, SectionLine]:
-    for section in match.context.sections:
-        for line in section.lines:
-            if line.number == match.number:
-                return section, line
-    raise NotEditable("the setting is on no line of haproxy.cfg")
+    lines = _index_lines(index_sections(match.context.sections))
+    if match.number not in lines:
+        raise NotEditable("the setting is on no line of haproxy.cfg")
+    return lines[match.number]
+
+
+@derived_once
+def _index_lines(sections: Sections) -> dict[int, tuple[Section, SectionLine]]:
+    return {line.number: (section, line) for section in sections for line in section.lines}
 
 
 def _list_amqp_proxies(context: Context) -> list[Section]:
@@ -471,7 +478,7 @@ def check_more_often(match: Match, _: Configuration) -> Iterator[Change]:
         seconds = parse_duration(find_option_value(line.words, option))
         if seconds is not None and seconds > CHECK_INTERVAL_SECONDS:
             yield replace_words(config, match.number, rf"\s{option}\s+(?P<old>\d\w*)", CHECK_TIMING["inter"])
-    for backend in match.context.sections:
+    for backend in match.context.sections if section.kind == "defaults" else [section]:
         is_timed_by_line = backend.servers and section in (backend, *backend.ancestors())
         if is_timed_by_line and not backend.find_last("timeout", "check"):  # or the whole check must end within inter
             yield add_to_section(config, backend, [f"timeout check {CHECK_TIMEOUT}"])

@@ -9,6 +9,8 @@ from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.catalogue import ALL_RULES
+from pytest_rmqha.rules.changes.connections.access_rules import find_refused_clients
+from pytest_rmqha.rules.changes.revision import Revision
 from pytest_rmqha.rules.engine.stack_check import match_configuration
 from scripts.bench import scale
 from scripts.bench.shapes import SHAPES, write_folder
@@ -25,11 +27,32 @@ def count_calls(shape, count, parent):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("shape", ["proxies", "acls", "amqp-listeners", "variables"])
+@pytest.mark.parametrize("shape", ["proxies", "acls", "amqp-listeners", "variables", "erlang-terms"])
 def test_further_sections_add_equal_work(shape, tmp_path):
     count_calls(shape, 50, tmp_path / "first")  # fills the caches of the process
 
     small, medium, large = (count_calls(shape, count, tmp_path) for count in (10, 30, 50))
+
+    assert large - medium < 1.03 * (medium - small)
+
+
+def count_calls_of_comparison(shape, count, parent):
+    revisions = []
+    for own_count in (count, count - 1):
+        folder = parent / str(own_count)
+        write_folder(folder, SHAPES[shape].generate(own_count))
+        revisions.append(Revision(Configuration.of_deployment(load_deployment(folder)), Series("4.2")))
+    with cProfile.Profile() as profile:
+        list(find_refused_clients(*revisions))
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shape", ["allowed-addresses", "refused-addresses"])
+def test_further_addresses_add_equal_work_to_a_comparison(shape, tmp_path):
+    count_calls_of_comparison(shape, 50, tmp_path / "first")
+
+    small, medium, large = (count_calls_of_comparison(shape, count, tmp_path) for count in (10, 30, 50))
 
     assert large - medium < 1.03 * (medium - small)
 

@@ -32,7 +32,8 @@ def find_absent_names(
         names = [*ignored_servers, *_list_project_names(proxy, left_out)]
         known_names = member_names | {name for name, _ in proxy.extra_hosts}
         unknown_names = [name for name in dict.fromkeys(names) if name not in known_names and not is_ipv4(name)]
-        names_by_proxy[proxy.name] = [name for name in unknown_names if mentions(proxy.configuration, [name])]
+        configuration = proxy.configuration
+        names_by_proxy[proxy.name] = [name for name in unknown_names if mentions(configuration, [name])]
     return names_by_proxy
 
 

@@ -5,7 +5,7 @@ The networks that either side names divide the IPv4 addresses into ranges. One a
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from enum import IntEnum
 from ipaddress import IPv4Address, IPv4Network
@@ -36,7 +36,16 @@ class _Admission(IntEnum):
 
 class _Decision(NamedTuple):
     admission: _Admission
-    line: QuotedLine | None = None
+    line: int = 0
+    """That of the rule which refuses the client, or may do so."""
+
+
+class _ApplyingRule(NamedTuple):
+    """A rule whose condition holds for a client, or may hold."""
+
+    line: int
+    action: str
+    is_certain: bool
 
 
 class _Range(NamedTuple):
@@ -66,29 +75,51 @@ class _Rules:
             for rule in rules:
                 yield from _list_networks(rule, section)
 
-    def decide(self, address: int) -> _Decision:
-        client = ClientTraits(
-            address=str(IPv4Address(address)), is_exact_address=True, port=self._route.port, tls=self._route.tls
-        )
-        decisions = [self._apply(rules, section, client) for section, rules in self._lists]
-        return min(decisions, key=lambda decision: decision.admission, default=_Decision(_Admission.ADMITTED))
+    def decide(self, ranges: Sequence[_Range]) -> list[_Decision]:
+        """Return the decision on each range. They ascend from the first address, and no network ends within one."""
+        decisions = [_Decision(_Admission.ADMITTED)] * len(ranges)
+        for section, rules in self._lists:
+            for index, decision in enumerate(self._apply(rules, section, ranges)):
+                if decision.admission < decisions[index].admission:
+                    decisions[index] = decision
+        return decisions
 
-    def _apply(self, rules: Sequence[Directive], section: Section, client: ClientTraits) -> _Decision:
-        """Apply one list. A refusal is certain only if no earlier rule may have accepted the client."""
-        may_be_accepted = False
-        decision = _Decision(_Admission.ADMITTED)
+    def quote(self, decision: _Decision) -> QuotedLine:
+        return quote_own_line(self._route.file, decision.line)
+
+    def _apply(self, rules: Sequence[Directive], section: Section, ranges: Sequence[_Range]) -> Iterator[_Decision]:
+        """Apply one list to each range. A rule is evaluated again only at the borders of its own networks."""
+        rules_by_border: dict[int, list[Directive]] = {}
         for rule in rules:
-            applies = is_met(rule.words, section, client)
-            if applies is False:
-                continue
-            if rule.words[2] == _ACCEPT:
-                may_be_accepted = True
-            else:
-                admission = _Admission.REFUSED if applies and not may_be_accepted else _Admission.UNKNOWN
-                decision = _Decision(admission, quote_own_line(self._route.file, rule.number))
-            if applies:
-                break
-        return decision
+            for border in _list_borders(_list_networks(rule, section)):
+                rules_by_border.setdefault(border, []).append(rule)
+
+        applying: dict[int, _ApplyingRule] = {}
+        for addresses in ranges:
+            address = str(IPv4Address(addresses.first))
+            client = ClientTraits(address=address, is_exact_address=True, port=self._route.port, tls=self._route.tls)
+            for rule in rules_by_border.get(addresses.first, ()):
+                applies = is_met(rule.words, section, client)
+                if applies is False:
+                    applying.pop(rule.number, None)
+                else:
+                    applying[rule.number] = _ApplyingRule(rule.number, rule.words[2], is_certain=bool(applies))
+            yield _decide(sorted(applying.values()))
+
+
+def _decide(rules: Iterable[_ApplyingRule]) -> _Decision:
+    """Follow the rules in their order. A refusal is certain only if no earlier rule may have accepted the client."""
+    may_be_accepted = False
+    decision = _Decision(_Admission.ADMITTED)
+    for rule in rules:
+        if rule.action == _ACCEPT:
+            may_be_accepted = True
+        else:
+            admission = _Admission.REFUSED if rule.is_certain and not may_be_accepted else _Admission.UNKNOWN
+            decision = _Decision(admission, rule.line)
+        if rule.is_certain:
+            break
+    return decision
 
 
 def _list_networks(rule: Directive, section: Section) -> Iterator[IPv4Network]:
@@ -112,10 +143,12 @@ def find_refused_clients(deployed: Revision, tested: Revision) -> Iterator[Loss]
 
 def _compare_rules(entrance: Entrance, old: _Rules, new: _Rules) -> Iterator[Loss]:
     lost: dict[_Admission, list[_Range]] = {}
-    for addresses in _divide_addresses([*old.list_networks(), *new.list_networks()]):
-        admission = new.decide(addresses.first).admission
-        if admission < old.decide(addresses.first).admission:
-            _append_range(lost.setdefault(admission, []), addresses)
+    all_ranges = _divide_addresses([*old.list_networks(), *new.list_networks()])
+    new_decisions = {}
+    for addresses, before, after in zip(all_ranges, old.decide(all_ranges), new.decide(all_ranges), strict=True):
+        new_decisions[addresses.first] = after
+        if after.admission < before.admission:
+            _append_range(lost.setdefault(after.admission, []), addresses)
 
     for admission, ranges in lost.items():
         origins = name_all(map(str, ranges), quote=str)
@@ -133,15 +166,20 @@ def _compare_rules(entrance: Entrance, old: _Rules, new: _Rules) -> Iterator[Los
             text=text,
             example=example_text,
             before=entrance.line,
-            after=new.decide(example).line,
+            after=new.quote(new_decisions[example]),
         )
 
 
-def _divide_addresses(networks: Sequence[IPv4Network]) -> list[_Range]:
+def _divide_addresses(networks: Iterable[IPv4Network]) -> list[_Range]:
+    return [_Range(first, following - 1) for first, following in pairwise(_list_borders(networks))]
+
+
+def _list_borders(networks: Iterable[IPv4Network]) -> list[int]:
+    """Return, in order, the first address of each network and the one after its last, and those of all addresses."""
     borders = {0, _ADDRESS_COUNT}
     for network in networks:
         borders |= {int(network.network_address), int(network.broadcast_address) + 1}
-    return [_Range(first, following - 1) for first, following in pairwise(sorted(borders))]
+    return sorted(borders)
 
 
 def _append_range(ranges: list[_Range], addresses: _Range) -> None:

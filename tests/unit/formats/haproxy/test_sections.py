@@ -44,7 +44,7 @@ def select_amqp_lines(*sections: str) -> list[tuple[int, str]]:
 def test_sections_with_the_port_are_kept_with_their_dependencies(
     sections: tuple[str, ...], kept: tuple[str, ...]
 ) -> None:
-    assert [text for _, text in select_amqp_lines(*sections)] == "\n".join(kept).split("\n")
+    assert [text for _, text in select_amqp_lines(*sections)] == "\n".join(kept).splitlines()
 
 
 def test_a_line_keeps_its_number() -> None:

@@ -6,12 +6,20 @@ The exit code is 1 if ten times the input takes more than ten times the extra pr
 from __future__ import annotations
 
 import argparse
+import gc
+import multiprocessing
+import os
 import resource
-import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
+from contextlib import chdir, contextmanager, redirect_stderr, redirect_stdout
 from pathlib import Path
+from unittest.mock import patch
 
+from pytest_rmqha import cli
+from pytest_rmqha.cli import launcher
+from pytest_rmqha.cli.commands import verify
 from pytest_rmqha.errors import ToolFailed
 from scripts.bench.row import AT_MOST, Row, table
 from scripts.bench.shapes import SHAPES, write_folder
@@ -22,21 +30,43 @@ NOISE = 0.2
 MAX_SECONDS = 120
 """The processor time after which a command is stopped."""
 SAVED_PLAN = "plan.json"
+OUTPUT = "output.txt"
+ERRORS = "errors.txt"
 AGREEMENT = "stack/agreement.yaml"
 COMMANDS = {
     "plan": ("verify", "stack", "--plan"),
     "json": ("verify", "stack", "--plan", "--json"),
-    "change": ("verify", "stack", "--plan", "--config-base", "deployed"),
+    "change": ("verify", "stack", "--plan", "--config-base", "smaller"),
+    "loss": ("verify", "smaller", "--plan", "--config-base", "stack"),
     "annotations": ("report", "annotations", SAVED_PLAN),
     "fix": ("fix", "stack", "--plan"),
     "upgrade": ("upgrade", "stack", "--to", "4.3", "--plan"),
 }
-_ANSWERED = (0, 1)
-"""The exit codes of a command that has done its work, whatever it has found."""
+ANSWERED = 0
+"""The exit code of a fork whose command has done its work, whatever it has found."""
+REFUSED = 2
 
 
-def _limit_time() -> None:
+def _execute(command: str, folder: Path) -> int:
+    """Run the command in this process, with its output in files of the folder."""
+    words = list(COMMANDS[command])
+    if (folder / AGREEMENT).exists() and SAVED_PLAN not in words:
+        words += ["--agreement", AGREEMENT]
+    with (
+        chdir(folder),
+        Path(OUTPUT).open("w") as output,
+        Path(ERRORS).open("w") as errors,
+        redirect_stdout(output),
+        redirect_stderr(errors),
+        patch.dict(os.environ, DOCKER_HOST=f"unix://{folder}/no-engine"),  # a plan would ask it for its images
+        patch.object(verify, "_become_pytest", launcher.main),  # a new process would import everything again
+    ):
+        return cli.main(words)
+
+
+def _execute_as_child(command: str, folder: Path) -> None:
     resource.setrlimit(resource.RLIMIT_CPU, (MAX_SECONDS, MAX_SECONDS))
+    sys.exit(ANSWERED if _execute(command, folder) in (0, 1) else REFUSED)
 
 
 def _read_children_time() -> float:
@@ -44,29 +74,42 @@ def _read_children_time() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-def _run(command: str, folder: Path) -> str:
-    """Return the command's output. Raise ToolFailed if it was refused or stopped, which would look fast."""
-    words = [sys.executable, "-P", "-m", "pytest_rmqha.cli", *COMMANDS[command]]  # -P starts it like the command
-    if (folder / AGREEMENT).exists() and SAVED_PLAN not in words:
-        words += ["--agreement", AGREEMENT]
-    process = subprocess.run(words, cwd=folder, capture_output=True, text=True, preexec_fn=_limit_time)
-    if process.returncode not in _ANSWERED or "Traceback" in process.stderr:
-        raise ToolFailed(f"{command} ended with {process.returncode}: {process.stderr.strip()[-300:]}")
-    return process.stdout
+def _run(command: str, folder: Path) -> float:
+    """Return the processor time of a command. Raise ToolFailed if it was refused or stopped, which would look fast."""
+    child = multiprocessing.get_context("fork").Process(target=_execute_as_child, args=(command, folder))
+    before = _read_children_time()
+    child.start()
+    child.join()
+    if child.exitcode != ANSWERED:
+        raise ToolFailed(f"{command} ended with {child.exitcode}: {(folder / ERRORS).read_text().strip()[-300:]}")
+    return _read_children_time() - before
 
 
-def measure_seconds(shape: str, count: int, command: str) -> float:
-    """Return the processor time of a command on a new stack. The deployed one has a tenth fewer items."""
+@contextmanager
+def _prepare(shape: str, count: int, command: str) -> Iterator[Path]:
+    """Provide a folder with a new stack, and a smaller one that has a tenth fewer items."""
     generate = SHAPES[shape].generate
     with tempfile.TemporaryDirectory() as scratch:
         folder = Path(scratch)
         write_folder(folder / "stack", generate(count))
-        write_folder(folder / "deployed", generate(count - count // 10))
+        write_folder(folder / "smaller", generate(count - count // 10))
         if SAVED_PLAN in COMMANDS[command]:
-            (folder / SAVED_PLAN).write_text(_run("json", folder))
-        before = _read_children_time()
-        _run(command, folder)
-        return _read_children_time() - before
+            _run("json", folder)
+            (folder / OUTPUT).rename(folder / SAVED_PLAN)
+        yield folder
+
+
+def import_modules(command: str) -> None:
+    """Run the command once here, so that its forks import nothing. The noise of imports would hide the growth."""
+    gc.set_threshold(cli.ALLOCATIONS_PER_COLLECTION)  # as the command does
+    with _prepare("proxies", FACTOR, command) as folder:
+        _execute(command, folder)
+    gc.freeze()
+
+
+def measure_seconds(shape: str, count: int, command: str) -> float:
+    with _prepare(shape, count, command) as folder:
+        return _run(command, folder)
 
 
 def measure_growth(shape: str, command: str) -> Row:
@@ -81,7 +124,7 @@ def measure_growth(shape: str, command: str) -> Row:
         unit="times",
         bound=AT_MOST,
         target=FACTOR,
-        detail={f"{count}:": f"{duration:.1f} s" for count, duration in seconds.items()},
+        detail={f"{count}:": f"{duration:.2f} s" for count, duration in seconds.items()},
     )
 
 
@@ -91,7 +134,8 @@ def main() -> int:
     parser.add_argument("--command", action="append", choices=list(COMMANDS), help="default: all")
     options = parser.parse_args()
 
-    measure_seconds("proxies", 1, "plan")  # the first command may have to compile the modules
+    for command in options.command or COMMANDS:
+        import_modules(command)
     rows = []
     has_failed = False
     for shape in options.shape or SHAPES:

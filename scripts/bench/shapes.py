@@ -25,6 +25,7 @@ HAPROXY = f"{DEFAULTS}listen amqp\n  bind :5672\n{BROKER_SERVERS}"
 RABBITMQ = "cluster_formation.peer_discovery_backend = classic_config\n" + "".join(
     f"cluster_formation.classic_config.nodes.{number} = rabbit@{name}\n" for number, name in enumerate(BROKERS, 1)
 )
+COMMENT = "# A line that explains a setting at some length, as in the packages' files.\n"
 CHECK = 'vrrp_script haproxy {\n  script "/usr/bin/killall -0 haproxy"\n  interval 2\n}\n'
 
 
@@ -137,10 +138,28 @@ def acls(count: int) -> Texts:
     return _make_stack(frontend + backends)
 
 
+@shape(small=100)
+def allowed_addresses(count: int) -> Texts:
+    lines = [f"  acl known src {_make_address(2 * number)}\n" for number in range(count)]
+    return _make_stack("".join(lines) + "  tcp-request connection reject unless known\n")
+
+
+@shape(small=20)
+def refused_addresses(count: int) -> Texts:
+    rules = [f"  tcp-request connection reject if {{ src {_make_address(2 * number)} }}\n" for number in range(count)]
+    return _make_stack("".join(rules))
+
+
 @shape(small=2000)
 def comments(count: int) -> Texts:
-    comment = "# A line that explains a setting at some length, as in the packages' files.\n" * count
-    return {name: comment + text if name.endswith((".cfg", ".conf")) else text for name, text in _make_stack().items()}
+    comments = COMMENT * count
+    return {name: comments + text if name.endswith((".cfg", ".conf")) else text for name, text in _make_stack().items()}
+
+
+@shape(small=6200)
+def haproxy_comments(count: int) -> Texts:
+    """Return a stack whose haproxy.cfg, at the large count, is just below the limit on a file's size."""
+    return _make_stack(COMMENT * count)
 
 
 @shape(small=30)
@@ -157,6 +176,12 @@ def vrrp_instances(count: int) -> Texts:
         for number in range(2, count + 2):
             texts[f"{name}/keepalived.conf"] += _format_instance(number, priority, _make_address(number))
     return texts
+
+
+@shape(small=20)
+def vips(count: int) -> Texts:
+    addresses = "".join(f"    {_make_address(number)}\n" for number in range(count))
+    return {name: text.replace("100/24\n", f"100/24\n{addresses}") for name, text in _make_stack().items()}
 
 
 @shape(small=20)
@@ -192,9 +217,41 @@ def settings(count: int) -> Texts:
     return _make_stack() | {"rabbitmq.conf": RABBITMQ + "".join(lines)}
 
 
-@shape(small=300)
+@shape(small=100)
+def erlang_terms(count: int) -> Texts:
+    terms = ",\n".join(f'  {{key{number}, [{{name, <<"value{number}">>}}]}}' for number in range(count))
+    return _make_stack() | {"advanced.config": f"[{{site, [\n{terms}\n]}}].\n"}
+
+
+@shape(small=1000)
 def classic_queues(count: int) -> Texts:
     return _make_stack(queues=_define_queues(count, {}))
+
+
+@shape(small=1000)
+def quorum_queues(count: int) -> Texts:
+    return _make_stack(queues=_define_queues(count, QUORUM))
+
+
+@shape(small=20)
+def backtracking_names(count: int) -> Texts:
+    """Return a stack with a policy whose pattern backtracks on the name of each queue."""
+    queues = [_define_queue(f"{'a' * 40}-{number}", QUORUM) for number in range(count)]
+    return _make_stack(queues=queues, policies=[_define_policy("words", r"^(\w|a)+$")])
+
+
+@shape(small=50)
+def services(count: int) -> Texts:
+    """Return a stack in which each service has its own user, rights, exchange and queue."""
+    names = [f"service{number}" for number in range(count)]
+    rights = [dict.fromkeys(("configure", "write", "read"), rf"^{name}\.") | {"user": name} for name in names]
+    return _make_stack(
+        users=[{"name": name, "password": f"example-{name}-only", "tags": []} for name in names],
+        permissions=[{"vhost": "/", **entry} for entry in rights],
+        exchanges=[_define(f"{name}.events", type="topic") for name in names],
+        queues=[_define_queue(f"{name}.jobs", QUORUM) for name in names],
+        bindings=[_define_binding(f"{name}.events", f"{name}.jobs", "job.#") for name in names],
+    )
 
 
 @shape(small=200)

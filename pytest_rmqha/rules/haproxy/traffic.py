@@ -6,10 +6,11 @@ A predicate usually reports a duration that cannot be parsed, such as a variable
 from __future__ import annotations
 
 import statistics
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 
+from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.haproxy.binds import FAMILY
-from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, may_be_met
+from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met
 from pytest_rmqha.formats.haproxy.parser import BackendServer, Section, split_words
 from pytest_rmqha.formats.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
@@ -248,32 +249,36 @@ def misses_the_vip(line: str, context: Context) -> bool:
 )
 def rejects_clients(line: str, context: Context) -> bool:
     """Return whether the condition may match the test clients, and no earlier ``tcp-request`` has decided on them."""
-    client = ClientTraits(context.member.address)
-    rejection = split_words(line)
+    rejection = tuple(split_words(line))
     for section in context.client_sections:
-        requests = _list_tcp_requests(section)
-        if rejection not in requests:
-            continue
-        earlier_requests = requests[: requests.index(rejection)]
-        if any(_decides_on(client, request, section, stage=rejection[1]) for request in earlier_requests):
-            return False
-        return may_be_met(rejection, section, client)
+        may_apply = _judge_tcp_requests(section, context.member.address)
+        if rejection in may_apply:
+            return may_apply[rejection]
     return False
 
 
-def _list_tcp_requests(section: Section) -> list[Sequence[str]]:
-    """Return the words of each complete ``tcp-request STAGE ACTION [CONDITION]``, in order."""
-    return [request.words for request in section.find_all("tcp-request") if len(request.words) > 2]
-
-
-def _decides_on(client: ClientTraits, request: Sequence[str], section: Section, *, stage: str) -> bool:
-    """Return whether a ``tcp-request`` certainly keeps the client from the later rules of a stage.
+@derived_once
+def _judge_tcp_requests(section: Section, address: str) -> dict[tuple[str, ...], bool]:
+    """Return, by the words of each complete ``tcp-request STAGE ACTION [CONDITION]``, whether it may apply to a client.
 
     An ``accept`` ends only its own stage: after ``connection``, HAProxy still evaluates ``session`` and ``content``.
     """
-    _, own_stage, action, *_ = request
-    is_final = action == "reject" or (action == "accept" and own_stage == stage)
-    return is_final and bool(is_met(request, section, client))
+    client = ClientTraits(address)
+    may_apply: dict[tuple[str, ...], bool] = {}
+    accepted_stages = set()
+    is_rejected = False
+    for _number, words in section.find_all("tcp-request"):
+        if len(words) <= 2:
+            continue
+        _, stage, action, *_ = words
+        applies = is_met(words, section, client)
+        is_reached = not is_rejected and stage not in accepted_stages
+        may_apply.setdefault(tuple(words), is_reached and applies is not False)
+        if applies and action == "reject":
+            is_rejected = True
+        elif applies and action == "accept":
+            accepted_stages.add(stage)
+    return may_apply
 
 
 rule(

@@ -27,7 +27,7 @@ def count_calls(shape, count, parent):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("shape", ["proxies", "acls", "amqp-listeners", "variables", "erlang-terms"])
+@pytest.mark.parametrize("shape", ["proxies", "acls", "amqp-listeners", "variables", "refused-addresses"])
 def test_further_sections_add_equal_work(shape, tmp_path):
     count_calls(shape, 50, tmp_path / "first")  # fills the caches of the process
 

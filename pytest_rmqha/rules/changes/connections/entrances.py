@@ -125,12 +125,9 @@ def list_proxy_entrances(files: Configuration, service: str, listeners: Mapping[
     return entrances
 
 
-def find_blocking_line(files: Configuration, service: str, port: int) -> QuotedLine | None:
-    """Return a line because of which the servers behind a port of a proxy get no clients, if there is one."""
-    for route in _read_routes(files, service):
-        if route.port == port and route.blocked_by:
-            return quote_line(*route.blocked_by)
-    return None
+def map_blocking_lines(files: Configuration, service: str) -> dict[int, QuotedLine]:
+    """Return by port of a proxy a line because of which the servers behind it get no clients."""
+    return {route.port: quote_line(*route.blocked_by) for route in _read_routes(files, service) if route.blocked_by}
 
 
 def _read_routes(files: Configuration, service: str) -> Iterator[PortRoute]:

@@ -13,10 +13,10 @@ from pytest_rmqha.rules.changes.connections.entrances import (
     OWN_ADDRESS,
     Demand,
     Entrance,
-    find_blocking_line,
     list_broker_entrances,
     list_local_entrances,
     list_proxy_entrances,
+    map_blocking_lines,
     map_listeners,
     map_vips,
 )
@@ -53,14 +53,16 @@ def find_closed_proxy_ports(deployed: Revision, tested: Revision) -> Iterator[Lo
 
     def compare(old: str, new: str) -> Iterator[Loss]:
         remaining = list_proxy_entrances(tested.files, new, new_listeners)
-        for entrance in list_proxy_entrances(deployed.files, old, old_listeners):
+        former = list_proxy_entrances(deployed.files, old, old_listeners)
+        blocking_lines = map_blocking_lines(tested.files, new)
+        moved_lines = _map_moved_lines(former, remaining)
+        for entrance in former:
             successors = _select_same(entrance, remaining)
             for address in _list_dialled_addresses(entrance, list(old_vips)):
                 place = f"port {entrance.port} of {address}" if address else f"port {entrance.port}"
                 loss = _compare_entrance(entrance, place, _select_reachable(successors, address))
                 if loss and address not in lost_vips:
-                    after = loss.after or find_blocking_line(tested.files, new, entrance.port)
-                    after = after or _find_moved_line(entrance, remaining, deployed.files, old)
+                    after = loss.after or blocking_lines.get(entrance.port) or moved_lines.get(entrance.protocol)
                     is_port_gone = all(other.port != entrance.port for other in remaining)
                     yield replace(loss, after=after, closed_port=entrance.port if is_port_gone else None)
 
@@ -87,15 +89,14 @@ def _select_reachable(entrances: Sequence[Entrance], address: str) -> list[Entra
     return [entrance for entrance in entrances if entrance.address in (None, address)]
 
 
-def _find_moved_line(
-    closed: Entrance, remaining: Sequence[Entrance], deployed: Configuration, service: str
-) -> QuotedLine | None:
-    """Return the line that offers the same protocol on a new port or address, if there is one."""
-    former = {(old.address, old.port) for old in list_proxy_entrances(deployed, service, map_listeners(deployed))}
+def _map_moved_lines(former: Sequence[Entrance], remaining: Sequence[Entrance]) -> dict[str, QuotedLine | None]:
+    """Return by protocol the first line that offers it on a new port or address."""
+    former_places = {(entrance.address, entrance.port) for entrance in former}
+    lines: dict[str, QuotedLine | None] = {}
     for entrance in remaining:
-        if entrance.protocol == closed.protocol and (entrance.address, entrance.port) not in former:
-            return entrance.line
-    return None
+        if (entrance.address, entrance.port) not in former_places:
+            lines.setdefault(entrance.protocol, entrance.line)
+    return lines
 
 
 def _compare_entrance(entrance: Entrance, place: str, successors: Sequence[Entrance]) -> Loss | None:

@@ -31,8 +31,8 @@ ASSUMED_REACTION = 10.0
 """The seconds after which a check whose timing is not read is expected to have reacted."""
 
 _AMQP_HEADER = "414d5150"
-_PARAMETER_WRITE = "PUT /api/global-parameters/"
-"""An alarm blocks only publishers, so this write of the reference configuration succeeds during one."""
+_PARAMETER_WRITE = re.compile(r"PUT \S*/api/global-parameters/")
+"""Matches the request of the writing check. An alarm blocks only publishers, so it succeeds during one."""
 _LOGIN_ONLY = re.compile(r"GET \S*/api/whoami\s")
 """Matches the request of the membership check, which only logs in."""
 _SERVER_CHECKS = ("agent-check", "healthcheck")
@@ -142,8 +142,8 @@ def _find_in_section(haproxy: ConfigFile, section: Section) -> Iterator[AlarmChe
     for directive in section.find_all("tcp-check"):
         is_request = get_word(directive.words, 1).startswith("send")
         content = get_word(directive.words, 2)
-        is_blind = content.lower().startswith(_AMQP_HEADER) or content.startswith(("AMQP", _PARAMETER_WRITE))
-        if is_request and not is_blind and not _LOGIN_ONLY.match(content):
+        is_blind = content.lower().startswith(_AMQP_HEADER) or content.startswith("AMQP")
+        if is_request and not (is_blind or _PARAMETER_WRITE.match(content) or _LOGIN_ONLY.match(content)):
             lines.append(directive.number)
     for server in section.servers:
         # Another port may belong to an agent that closes it during an alarm.

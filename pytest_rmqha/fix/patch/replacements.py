@@ -6,13 +6,13 @@ whose edit is refused, needs a decision or leaves something to do keeps its own 
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.fix.output.blocks import list_blocks, list_changed_sections
+from pytest_rmqha.fix.output.blocks import list_blocks, list_changed_sections, list_sections_with
 from pytest_rmqha.fix.patch.repairs import repair
 from pytest_rmqha.fix.patch.workspace import MemoryWorkspace
 from pytest_rmqha.formats.editing.changes import NotEditable
@@ -39,13 +39,12 @@ def draft_replacements(files: Configuration, series: Series, findings: Sequence[
     # A block would repeat the broken line, and undo its repair.
     broken_programs = {rule.program for rule in ALL_RULES if rule.id in stated and rule.hides_settings}
     rules = [rule for rule in _select_rules(findings) if rule.program not in broken_programs]
-    causes_by_program = Counter(program for program, _cause in {(rule.program, rule.cause) for rule in rules})
-    rules = [rule for rule in rules if causes_by_program[rule.program] > 1]
 
     replacements: list[Replacement] = []
-    for group in _group_by_section(rules, files, series):
-        if len({rule.cause for rule in group.rules}) > 1:
-            replacements += _draft_replacement(group.rules, files, series)
+    for program in dict.fromkeys(rule.program for rule in rules):
+        own_rules = [rule for rule in rules if rule.program == program]
+        if len({rule.cause for rule in own_rules}) > 1:
+            replacements += _draft_for_program(own_rules, files, series, findings)
     return replacements
 
 
@@ -77,41 +76,62 @@ def _apply(rule: Rule, workspace: MemoryWorkspace, series: Series) -> None:
         raise NotEditable("a finding remains")
 
 
-def _group_by_section(rules: Sequence[Rule], files: Configuration, series: Series) -> list[_Group]:
+def _draft_for_program(
+    rules: Sequence[Rule], files: Configuration, series: Series, findings: Sequence[Finding]
+) -> Iterator[Replacement]:
+    """Apply the edits of one program in turn, and cut the result into the places in which they meet."""
+    workspace = MemoryWorkspace(files)
     groups: list[_Group] = []
     for cause in dict.fromkeys(rule.cause for rule in rules):
         own_rules = [rule for rule in rules if rule.cause == cause]
-        workspace = MemoryWorkspace(files)
+        before = workspace.revision
         try:
-            for rule in own_rules:
-                _apply(rule, workspace, series)
-            sections = set(list_changed_sections(workspace.edited_files, own_rules[0].program))
+            joined = _Group(own_rules, _apply_all(own_rules, workspace, series))
         except NotEditable:
+            workspace.check_out(before)
             continue
 
-        joined = _Group(own_rules, sections)
-        for group in [group for group in groups if not group.sections.isdisjoint(sections)]:
+        # An earlier edit may have settled its findings in a section, and left it nothing to change there.
+        place = joined.sections | _find_edited_sections(own_rules, findings, workspace)
+        for group in [group for group in groups if not group.sections.isdisjoint(place)]:
             groups.remove(group)
             joined = _Group([*group.rules, *joined.rules], group.sections | joined.sections)
         groups.append(joined)
-    return groups
+
+    for group in groups:
+        if len({rule.cause for rule in group.rules}) > 1:
+            with suppress(NotEditable):  # the changed lines cannot be shown
+                yield _describe(group, workspace)
 
 
-def _draft_replacement(rules: Sequence[Rule], files: Configuration, series: Series) -> Iterator[Replacement]:
-    """Yield nothing if the edits do not work together, or if the changed lines cannot be shown."""
-    workspace = MemoryWorkspace(files)
-    program = rules[0].program
-    try:
-        for rule in sorted(rules, key=ALL_RULES.index):
-            _apply(rule, workspace, series)
-        sections = list_changed_sections(workspace.edited_files, program)
-        blocks = list_blocks(workspace.edited_files, program)
-    except NotEditable:
-        return
-    conditional = [rule.cause for rule in rules if rule.edit and rule.edit.has_conditions]
-    yield Replacement(
+def _apply_all(rules: Sequence[Rule], workspace: MemoryWorkspace, series: Series) -> set[str]:
+    """Return the sections that the edits have changed."""
+    earlier = workspace.edited_files
+    for rule in rules:
+        _apply(rule, workspace, series)
+    versions = {earlier.get(original, original): edited for original, edited in workspace.edited_files.items()}
+    return set(list_changed_sections(versions, rules[0].program))
+
+
+def _find_edited_sections(rules: Sequence[Rule], findings: Sequence[Finding], workspace: MemoryWorkspace) -> set[str]:
+    """Return the sections with a finding of these rules, in the files that any edit has changed."""
+    ids = {rule.id for rule in rules}
+    sections: set[str] = set()
+    for file in workspace.edited_files:
+        numbers = {finding.line for finding in findings if finding.rule in ids and finding.file == str(file.origin)}
+        sections.update(list_sections_with(file, numbers))
+    return sections
+
+
+def _describe(group: _Group, workspace: MemoryWorkspace) -> Replacement:
+    program = group.rules[0].program
+    edited_files = workspace.edited_files
+    sections = [name for name in list_changed_sections(edited_files, program) if name in group.sections]
+    blocks = list_blocks(edited_files, program, group.sections, workspace.files.services.management.prefix)
+    conditional = [rule.cause for rule in group.rules if rule.edit and rule.edit.has_conditions]
+    return Replacement(
         sections=tuple(sections),
-        rules=tuple(dict.fromkeys(rule.cause for rule in rules)),
+        rules=tuple(dict.fromkeys(rule.cause for rule in group.rules)),
         blocks=tuple(blocks),
         conditional_rules=tuple(dict.fromkeys(conditional)),
     )

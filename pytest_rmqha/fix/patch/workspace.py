@@ -95,6 +95,7 @@ class MemoryWorkspace:
     def __init__(self, files: Configuration) -> None:
         self._original = files
         self._own_files: dict[str, ConfigFile] = {}
+        self._with_content = cache(_replace_content)  # each version of a file is parsed once
         self.revision: Revision = {}
         self.files = files
 
@@ -106,10 +107,9 @@ class MemoryWorkspace:
     def check_out(self, revision: Revision) -> None:
         self.revision = revision
         deployment = self._original.deployment
-        revise = cache(self._revise)  # a file that several members share is parsed once
         services = {}
         for name, service in deployment.services.items():
-            services[name] = replace(service, files=tuple(map(revise, service.files)))
+            services[name] = replace(service, files=tuple(map(self._revise, service.files)))
         revised = Configuration.of_deployment(replace(deployment, services=services))
         # A member that has not changed keeps what the parsers have read from its files.
         unchanged = {name: files for name, files in self.files.members.items() if files == revised.members[name]}
@@ -142,7 +142,11 @@ class MemoryWorkspace:
 
     def _revise(self, file: ConfigFile) -> ConfigFile:
         state = self.revision.get(str(file.origin))
-        return replace(file, content=state.content) if state else file
+        return self._with_content(file, state.content) if state else file
+
+
+def _replace_content(file: ConfigFile, content: bytes) -> ConfigFile:
+    return replace(file, content=content)
 
 
 def _move_to_sources(changes: Iterable[Change]) -> Iterator[Change]:

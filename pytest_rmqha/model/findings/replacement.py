@@ -14,8 +14,13 @@ class Block:
     section: str
     first: int
     last: int
+    """Both numbers are 0 for new sections that are added to the end of the files."""
     lines: tuple[str, ...]
     omits_comments: bool = False
+
+    @property
+    def is_appended(self) -> bool:
+        return self.first == 0
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -293,6 +293,7 @@ TEXTS: Mapping[str, str] = {
     "joined_title": "{worst} (and {n} more in {sections})",
     "fix_paste": "Paste the lines. Their numbers are those of the unchanged file, so work from its end upwards.",
     "fix_paste_includes": "The lines below carry out this remedy, so meet its conditions first: {remedy}",
+    "block_appended": "Add {section} to the end of {files}:",
     "block_line": "Replace line {first} of {files} ({section}) with:",
     "block_lines": "Replace lines {first} to {last} of {files} ({section}) with:",
     "block_without_comments": "Your comments are left out here. {instruction}",

@@ -271,6 +271,7 @@ TEXTS: Mapping[str, str] = {
     "joined_title": "{worst}，{sections} 中另有 {n} 个问题",
     "fix_paste": "请粘贴下面的配置行。行号以未修改的文件为准，因此请从文件末尾向前逐处修改。",
     "fix_paste_includes": "下面的配置行包含以下修复，粘贴之前请先满足其前提：{remedy}",
+    "block_appended": "在 {files} 的末尾添加 {section}：",
     "block_line": "将 {files}（{section}）的第 {first} 行替换为：",
     "block_lines": "将 {files}（{section}）的第 {first} 至 {last} 行替换为：",
     "block_without_comments": "此处省略了您的注释。{instruction}",

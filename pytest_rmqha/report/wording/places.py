@@ -44,6 +44,8 @@ def describe_blocks(words: Words, cause: JoinedCause) -> list[BlockText]:
 def _describe_block(words: Words, block: Block) -> BlockText:
     files = words.format_list(block.files, len(block.files))
     key = "block_line" if block.first == block.last else "block_lines"
+    if block.is_appended:
+        key = "block_appended"
     instruction = words(key, files=files, section=block.section, first=block.first, last=block.last)
     if block.omits_comments:
         instruction = words("block_without_comments", instruction=instruction)

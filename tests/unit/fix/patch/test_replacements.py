@@ -11,7 +11,7 @@ from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.fix.patch.replacements import draft_replacements
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.rules.engine.stack_findings import list_findings
-from tests.support.inputs.balancer_pair import EAST, HAPROXY, WEST, on_both, summarise_findings, write_pair
+from tests.support.inputs.balancer_pair import COMMAND, EAST, HAPROXY, WEST, on_both, summarise_findings, write_pair
 from tests.support.inputs.fix_folders import apply_rules, open_workspace
 
 MANUAL = Path(__file__).parents[4] / "docs/health-checks.md"
@@ -40,7 +40,10 @@ def paste(replacement, folder):
     for block in replacement.blocks:
         for name in block.files:
             lines = (folder / name).read_text().splitlines()
-            lines[block.first - 1 : block.last] = block.lines
+            if block.is_appended:
+                lines += block.lines
+            else:
+                lines[block.first - 1 : block.last] = block.lines
             (folder / name).write_text("\n".join(lines) + "\n")
 
 
@@ -100,6 +103,38 @@ def test_secret_divides_a_block_and_stays_in_the_file(tmp_path):
     for name, priority in ((EAST, 150), (WEST, 100)):
         assert "auth_pass tern-91" in (folder / name).read_text()
         assert f"priority {priority}" in (folder / name).read_text()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("command", "weight", "sections"),
+    [
+        pytest.param("/usr/bin/killall -0 haproxy", -60, {"vrrp_script probe"}, id="the check is replaced"),
+        pytest.param("/usr/bin/test -e /run/haproxy.pid", 0, set(), id="a check is added"),
+    ],
+)
+def test_check_that_needs_a_new_frontend_is_in_the_cause_of_its_instance(command, weight, sections, tmp_path):
+    page = (HAPROXY, "frontend alive\n    mode http\n    bind 127.0.0.1:8405\n    monitor-uri /alive\n", "")
+    check = on_both(COMMAND, command) + on_both("    interval 1\n", f"    interval 1\n    weight {weight}\n")
+    folder = write_pair(tmp_path, [*WEAK_BACKEND, *WEAK_INSTANCE, page, *check])
+
+    instance, backend = sorted(draft(folder), key=lambda replacement: replacement.rules, reverse=True)
+    paste(instance, folder)
+    paste(backend, folder)
+
+    assert set(instance.sections) == {"frontend keepalived_check", "vrrp_instance BUS", *sections}
+    assert instance.blocks[0].is_appended
+    assert summarise_findings(folder) == set()
+
+
+@pytest.mark.slow
+def test_writing_check_has_the_prefix_of_the_management_api(tmp_path):
+    prefix = ("rabbitmq.conf", "", "management.path_prefix = /mq/admin\n")
+
+    (replacement,) = draft(write_pair(tmp_path, [*WEAK_BACKEND, *KHEPRI, prefix]))
+
+    assert 'tcp-check send "PUT /mq/admin/api/global-parameters/balancer-check ' in join_lines(replacement)
+    assert set(replacement.rules) == {*BACKEND_RULES, "haproxy.read-only-check"}
 
 
 @pytest.mark.slow

@@ -1,7 +1,8 @@
 """``python -m tests.mutation.count_links DIR [ID ...]`` counts the right links and leads, with no rule.
 
-It finds the link again from each run's timeline and checks, and the leads from that link. A case that has no run in
-the folder is run first, so a later count with the same folder needs no engine. Several counts can share the runs.
+It finds the link again from each run's timeline and checks, and the leads from that link. A case that has no folder
+in DIR is run first, so a later count needs no engine, and two counts can share the runs. To repeat a case, or to finish
+an interrupted one, delete its folder.
 """
 
 from __future__ import annotations

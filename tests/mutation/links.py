@@ -62,4 +62,4 @@ UNKNOWN_TO_RULES = {
     _add("late-start", "G3", _VRRP, "global_defs {\n", "vrrp_startup_delay 600\n"): FailureMode.VIP_UNHELD,
     _add("rare-recheck", "G5", _CFG, _BACKEND, "default-server downinter 10m\n"): FailureMode.PROXY_UNUSED_BROKER,
 }
-"""Further mistakes, written after the ranking, with the way in which each was expected to fail."""
+"""Further mistakes, for which the plan reports nothing, with the way in which each was expected to fail."""

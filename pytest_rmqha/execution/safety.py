@@ -68,7 +68,7 @@ def _check_workloads(stage: Stage) -> Iterator[Verdict]:
 def _report_uncollected(stage: Stage, batch: Batch) -> Iterator[Verdict]:
     streams = [name for name in batch.vhosts if not _is_loss_expected(stage, name)]
     if streams:
-        reason = f"the messages of {format_list(streams)} were never accounted for; end the workload with collect()"
+        reason = f"the messages of {format_list(streams)} were never accounted for: the test ended before collect()"
         yield Verdict(Outcome.UNDECIDED, LOSS, reason)
 
 

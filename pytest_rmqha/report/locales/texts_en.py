@@ -292,7 +292,7 @@ TEXTS: Mapping[str, str] = {
     "fix_read_logs": "No rule knows a remedy. The logs are in the run's evidence folder.",
     "joined_title": "{worst} (and {n} more in {sections})",
     "fix_paste": "Paste the lines. Their numbers are those of the unchanged file, so work from its end upwards.",
-    "fix_paste_includes": "The lines below carry out this remedy, so meet its conditions first: {remedy}",
+    "fix_paste_includes": "The lines below carry out this advice, so meet its conditions first: {remedy}",
     "block_appended": "Add {section} to the end of {files}:",
     "block_line": "Replace line {first} of {files} ({section}) with:",
     "block_lines": "Replace lines {first} to {last} of {files} ({section}) with:",

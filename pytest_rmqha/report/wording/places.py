@@ -30,11 +30,12 @@ def describe_title(words: Words, cause: JoinedCause) -> str:
 def describe_remedy(words: Words, cause: JoinedCause) -> str:
     """Return what the lines cannot say. That includes the conditions of a rule that this run has not blamed."""
     fixes = {part.rule: part.fix for part in cause.parts}
-    sentences = []
-    for rule in cause.replacement.conditional_rules:
-        remedy = words.remedy(rule, fixes.get(rule, RULES_BY_ID[rule].fix))
-        sentences.append(words("fix_paste_includes", remedy=remedy))
-    return " ".join([*sentences, words("fix_paste")])
+    rules = cause.replacement.conditional_rules
+    remedies = [words.remedy(rule, fixes.get(rule, RULES_BY_ID[rule].fix)) for rule in rules]
+    if not remedies:
+        return words("fix_paste")
+    conditions = words("fix_paste_includes", remedy=" ".join(remedies))
+    return f"{conditions} {words('fix_paste')}"
 
 
 def describe_blocks(words: Words, cause: JoinedCause) -> list[BlockText]:

@@ -52,7 +52,10 @@ class Installer:
 
     def install(self, step: RolloutStep) -> None:
         """Put the step's files on the running member. Its programs read them when they reload or start."""
+        stack = self.stack
         self._replace_files(step.member, step.files, step.removed)
+        if step.reloads:  # a member that restarts gets them with its start
+            member_files.supply_named_files(stack, stack.topology.member(step.member), stack.config_files[step.member])
 
     def prepare_start(self, step: RolloutStep, release: Release, *, is_installed: bool = True) -> None:
         """Complete the change of a stopped member: a new container if the step needs one, and the files it lacks."""

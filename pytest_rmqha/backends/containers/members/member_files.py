@@ -156,6 +156,14 @@ def _copy_member_files(stack: Parts, member: Member, secrets: Sequence[FileToPut
     if finder := _get_gap_finder(stack, service):
         errors_file = FileToPut(ERRORS_FILE, b"", mode=0o666)  # the scripts may run as any user
         engine.put(service, [errors_file, *finder.list_stand_ins()])
+    supply_named_files(stack, member, files)
+    adaptation.adapt_member(stack, service)
+
+
+def supply_named_files(stack: Parts, member: Member, files: Sequence[ConfigFile]) -> None:
+    """Give a member the accounts, folders and certificates that its files name, and that only its server has."""
+    service = member.service
+    engine = stack.engine
     image = stack.composition.image_of(service)
     supply_host(member, files, image, read=partial(engine.read, service), put=partial(engine.put, service))
     generate_certificates(
@@ -166,7 +174,6 @@ def _copy_member_files(stack: Parts, member: Member, secrets: Sequence[FileToPut
         provide=lambda: adaptation.provide_certificates(stack),
         holds_generated_key=lambda path: adaptation.holds_generated_key(stack, service, path),
     )
-    adaptation.adapt_member(stack, service)
 
 
 def find_changed_files(stack: Parts, member: str) -> list[str]:

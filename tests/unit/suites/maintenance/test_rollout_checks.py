@@ -279,6 +279,16 @@ def test_default_login_goes_with_a_retired_user():
     assert compare_states({**OBJECTS, LOGIN: {}}, OBJECTS, {**OBJECTS, LOGIN: {}}).retired == ()
 
 
+def test_reload_gets_the_certificates_that_the_new_files_name(monkeypatch):
+    supply = Mock()
+    monkeypatch.setattr("pytest_rmqha.backends.containers.members.member_files.supply_named_files", supply)
+    stack = Mock(config_files={"lb1": []})
+
+    Rollout(stack, Mock(), Mock(), {}, {}).install(RolloutStep(PROXIES, "lb1", (), reloads=("haproxy",)))
+
+    supply.assert_called_once_with(stack, stack.topology.member("lb1"), [])
+
+
 @pytest.mark.parametrize("removed", [(), ("/etc/haproxy/conf.d/new.cfg",)])
 @pytest.mark.parametrize("state", ["exited", "restarting"])
 def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monkeypatch, state, removed):

@@ -449,7 +449,9 @@ class QueueLoad:
         statistics = api.queue(queue.vhost, queue.name)
         not_ready = (statistics.get("messages") or 0) - (statistics.get("messages_ready") or 0)
         unacknowledged = statistics.get("messages_unacknowledged")
-        if unacknowledged and not count_unacknowledged(self.stage.cluster.any_answering().evaluate, queue.vhost):
+        # A quorum queue can keep messages for a consumer whose broker has died, and then no channel knows them.
+        needs_channel = unacknowledged and queue.type != "quorum"
+        if needs_channel and not count_unacknowledged(self.stage.cluster.any_answering().evaluate, queue.vhost):
             not_ready -= unacknowledged  # no channel holds them, so the statistics are stale
         if not_ready and self._uses_statistics:
             return True

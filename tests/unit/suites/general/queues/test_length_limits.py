@@ -215,12 +215,12 @@ def test_stale_count_of_ready_messages_does_not_hide_a_loss(ready, holds):
     assert load.workload.holds(["q"]) is holds
 
 
-@pytest.mark.parametrize("held", [0, 2])
-def test_stale_count_of_unacknowledged_messages_does_not_hide_a_loss(monkeypatch, held):
-    load = make_load(*prepare(queue("q")), statistics={"messages": 2, "messages_unacknowledged": 2})
+@pytest.mark.parametrize(("kind", "held", "holds"), [("classic", 0, False), ("classic", 2, True), ("quorum", 0, True)])
+def test_only_a_quorum_queue_can_hold_messages_that_no_channel_knows(monkeypatch, kind, held, holds):
+    load = make_load(*prepare(queue("q", kind)), statistics={"messages": 2, "messages_unacknowledged": 2})
     monkeypatch.setattr(Node, "evaluate", lambda _node, _expression: str(held))
 
-    assert load.workload.holds(["q"]) is bool(held)
+    assert load.workload.holds(["q"]) is holds
 
 
 def test_overflow_setting_of_a_shovel_source_is_checked():

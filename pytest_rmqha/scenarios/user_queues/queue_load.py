@@ -448,7 +448,7 @@ class QueueLoad:
         api = self.stage.cluster.any_answering().api
         statistics = api.queue(queue.vhost, queue.name)
         not_ready = (statistics.get("messages") or 0) - (statistics.get("messages_ready") or 0)
-        unacknowledged = statistics.get("messages_unacknowledged")
+        unacknowledged = statistics.get("messages_unacknowledged") or 0
         # A quorum queue can keep messages for a consumer whose broker has died, and then no channel knows them.
         needs_channel = unacknowledged and queue.type != "quorum"
         if needs_channel and not count_unacknowledged(self.stage.cluster.any_answering().evaluate, queue.vhost):

@@ -22,7 +22,7 @@ from pytest_rmqha.importers.common.discovery import strip_domain
 from pytest_rmqha.importers.common.listing import read_head
 from pytest_rmqha.importers.servers.folder.account_files import GROUP, PASSWD, find_account, is_collected
 from pytest_rmqha.importers.servers.folder.layout import Layout
-from pytest_rmqha.importers.servers.folder.main_files import HAPROXY_CFG, MAIN_FILES, NGINX_CONF
+from pytest_rmqha.importers.servers.folder.main_files import HAPROXY_CFG, MAIN_FILES, NGINX_CONF, is_backup
 from pytest_rmqha.importers.servers.folder.units import (
     HAPROXY_UNIT,
     KEEPALIVED_UNIT,
@@ -31,6 +31,8 @@ from pytest_rmqha.importers.servers.folder.units import (
 )
 
 _SUFFIXES_FOUND_BY_NAME = (".sh", ".py", ".pem", ".crt", ".key", ".json")
+_FOLDERS_OF_OWN_SCRIPTS = ("/etc/keepalived/", "/usr/local/bin/", "/usr/local/sbin/", "/opt/")
+"""A script for one of these is found by its name even without a suffix."""
 _BASE_FOLDER_KEYWORDS = ("ca-base", "crt-base", "key-base", "chroot")
 _HAPROXY_DROP_INS = "/etc/haproxy/conf.d"
 _HAPROXY_OPTIONS = ("EXTRAOPTS", "OPTIONS")
@@ -88,19 +90,24 @@ class _CopyableFiles(Tree):
         if _SYSTEM_PATH.fullmatch(target):
             return None
         name = PurePosixPath(target).name
-        path = self.find_unfiltered(target) or self._find_by_name(name)
+        path = self.find_unfiltered(target) or self._find_by_name(target)
         if path and name.endswith(".sh"):
             self._requested_scripts.add(path)
         return path
 
-    def _find_by_name(self, name: str) -> Path | None:
+    def _find_by_name(self, target: str) -> Path | None:
         """Find a script or a certificate that is kept in another folder, such as ``scripts/``."""
-        if not name.endswith(_SUFFIXES_FOUND_BY_NAME) or name == "definitions.json":
+        name = PurePosixPath(target).name
+        has_known_suffix = name.endswith(_SUFFIXES_FOUND_BY_NAME) and name != "definitions.json"
+        if not has_known_suffix and not target.startswith(_FOLDERS_OF_OWN_SCRIPTS):
             return None
         for layer in reversed(self.layers):
-            paths = [path for key, path in layer.items() if key.endswith(f"/{name}") and not key.startswith("etc/")]
+            keys = [key for key in layer if key.endswith(f"/{name}") and not key.startswith("etc/")]
+            if not has_known_suffix:
+                keys = [key for key in keys if not is_backup(key) and read_head(layer[key]).startswith("#!")]
+            paths = {layer[key] for key in keys}  # one file can have several keys
             if len(paths) == 1:
-                return paths[0]
+                return paths.pop()
         return None
 
     def below(self, target: str) -> dict[str, Path]:

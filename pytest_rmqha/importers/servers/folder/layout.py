@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
@@ -65,6 +65,8 @@ class Layout:
     hosts: dict[str, FileGroup] = field(default_factory=dict)
     hosts_by_shared_root: dict[str, list[str]] = field(default_factory=dict)
     """The roots that are taken to be shared for what they hold, and not for their names, with their hosts' roots."""
+    generic_folders: dict[str, list[str]] = field(default_factory=dict)
+    """By root, those of its folders with a generic name that hold main files."""
 
     @property
     def groups(self) -> list[FileGroup]:
@@ -102,9 +104,14 @@ class Layout:
 
     def _rank_shared_root(self, root: str, host_group: FileGroup) -> int:
         """Rank a folder that completes the host above the other shared ones, and one for other hosts below them."""
-        if root not in self.hosts_by_shared_root:
+        host_roots = self.hosts_by_shared_root.get(root) or self._list_host_roots_below(root)
+        if not host_roots:
             return 0
-        return -1 if set(host_group.roots).isdisjoint(self.hosts_by_shared_root[root]) else 1
+        return -1 if set(host_group.roots).isdisjoint(host_roots) else 1
+
+    def _list_host_roots_below(self, root: str) -> list[str]:
+        """Return ``lb/lb1`` for ``lb``. The top level has no hosts of its own."""
+        return [own for group in self.hosts.values() for own in group.roots if own.startswith(f"{root}/")]
 
     def _find_group(self, host: str) -> FileGroup:
         if host in self.hosts:
@@ -118,7 +125,7 @@ class Layout:
         A main file also appears at its standard path, wherever the user keeps it.
         """
         layer = {}
-        for root in group.roots:
+        for root in self._add_generic_folders(group.roots):
             root_prefix = f"{root}/" if root else ""
             is_renamed_etc = root_prefix in self.etc_copies  # as after "cp -r /etc mq1"
             target_prefix = "etc/" if is_renamed_etc else ""
@@ -129,6 +136,12 @@ class Layout:
             if kind in MAIN_FILES:
                 layer[MAIN_FILES[kind].removeprefix("/")] = path
         return layer
+
+    def _add_generic_folders(self, roots: Sequence[str]) -> Iterator[str]:
+        """Yield each root, and then its folders such as ``lb/common``, whose names are no part of a path on a host."""
+        for root in roots:
+            yield root
+            yield from self.generic_folders.get(root, ())
 
 
 @dataclass(frozen=True)
@@ -142,6 +155,12 @@ class _Root:
     @property
     def name(self) -> str:
         return PurePosixPath(self.path).name
+
+    def list_generic_folders(self) -> list[str]:
+        """Return the folders such as ``lb1/conf`` that lie between it and a main file."""
+        names = {PurePosixPath(file.name).relative_to(self.path).parts[0] for file in self.files}
+        generic_names = [name for name in names if name != "etc" and GENERIC_FOLDER.fullmatch(name)]
+        return [str(PurePosixPath(self.path, name)) for name in sorted(generic_names)]
 
 
 def read_layout(listing: Listing, overrides: Overrides, problems: Problems) -> Layout:
@@ -204,6 +223,7 @@ def _add_root(layout: Layout, root: _Root, ignored: Collection[str], problems: P
     root_group = layout.shared if root.is_shared else layout.hosts.setdefault(root.name, FileGroup())
     if root.path not in root_group.roots:
         root_group.roots.append(root.path)
+    layout.generic_folders[root.path] = root.list_generic_folders()
 
     for file in root.files:
         if _is_unused_variant(file, root):

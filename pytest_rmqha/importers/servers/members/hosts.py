@@ -167,7 +167,8 @@ def _choose_nonlocal_bind(
         possible_vips.update(unknown_names)
     if possible_vips.isdisjoint(list_bound_hosts(members, proxy)):
         return None
-    members.notes.assume(f"{NONLOCAL_BIND} is 1, because HAProxy binds the VIP and there is no sysctl file.")
+    reason = "HAProxy binds the VIP, and the folder has neither sysctl.conf nor sysctl.d"
+    members.notes.assume(f"{NONLOCAL_BIND} is 1, because {reason}.")
     return "1"
 
 

@@ -131,3 +131,30 @@ def test_sites_of_one_cluster_are_no_environments(tmp_path, other_host, settings
 
     with pytest.raises(UserInputError, match=r"^proxy: got keepalived on a host without"):
         write_and_load(tmp_path, files)
+
+
+@pytest.mark.parametrize("script", ["scripts/notify.sh", "bin/notify.sh", "bin/notify"])
+def test_files_beside_a_main_file_in_the_common_folder_of_a_role_are_found(tmp_path, script):
+    target = f"etc/keepalived/scripts/{script.partition('/')[2]}"
+    files = {
+        "lb/common/haproxy.cfg": make_haproxy(),
+        f"lb/common/{script}": "#!/bin/sh\n",
+        **{f"lb/{host}/keepalived.conf": make_keepalived(more=f"notify /{target}") for host in ("east", "west")},
+        "lb/common/conf.d/10-logging.conf": "# for keepalived\n",
+        "broker/common/rabbitmq.conf": DISCOVERY,
+        "broker/common/conf.d/10-logging.conf": "log.console = true\n",
+        **{f"broker/{name}/rabbitmq-env.conf": f"NODENAME=rabbit@{name}\n" for name in BROKERS},
+    }
+
+    deployment = write_and_load(tmp_path, files)
+
+    assert get_texts(deployment, "west")[target] == "#!/bin/sh\n"
+    assert get_texts(deployment, "mq2")["etc/rabbitmq/conf.d/10-logging.conf"] == "log.console = true\n"
+
+
+@pytest.mark.parametrize(("script", "target"), [("stubs/logger", "usr/bin/logger"), ("old/notify", "opt/notify")])
+def test_script_without_a_suffix_replaces_no_program_and_is_no_old_copy(tmp_path, script, target):
+    files = {HAPROXY: make_haproxy(), script: "#!/bin/sh\n"}
+    files |= {f"{host}/{KEEPALIVED}": make_keepalived(more=f"notify /{target}") for host in ("east", "west")}
+
+    assert target not in get_texts(write_and_load(tmp_path, files), "west")

@@ -1,4 +1,4 @@
-"""Finds the lines of a haproxy.cfg that work on the user's host, but would keep the copy's HAProxy from starting."""
+"""Finds the lines of a haproxy.cfg that work on the user's host, but would keep the copy's HAProxy from serving."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from pytest_rmqha.formats.config_file import ConfigFile, find_file_at, find_haproxy_config
+from pytest_rmqha.formats.haproxy.address_lists import find_address_lists, limit_to_own_host
 from pytest_rmqha.formats.haproxy.parser import (
     Section,
     SectionLine,
@@ -49,7 +50,7 @@ def list_haproxy_changes(
     if config is None:
         return []
     finder = _ChangeFinder(balancer, config)
-    changes = list(finder.find_quiet())
+    changes = [*finder.find_quiet(), *finder.find_address_lists()]
     if open_files is not None:
         changes += finder.find_excess_limits(open_files)
     if series:
@@ -83,6 +84,11 @@ class _ChangeFinder:
         for line in merge_global_sections(self._sections).lines:
             if line.starts_with("quiet"):
                 yield self._change(line, "quiet is left out, so that HAProxy's errors can be read")
+
+    def find_address_lists(self) -> Iterator[LineChange]:
+        reason = "clients from any address pass this rule, so the run does not test whether it admits yours"
+        for line in find_address_lists(self._sections, self.balancer.address):
+            yield self._change(line, reason, join_words(limit_to_own_host(line.words)))
 
     def find_excess_limits(self, open_files: int) -> Iterator[LineChange]:
         """Yield the limits that need more open files than the copy has, unless the user's own ulimits refuse them."""

@@ -9,6 +9,7 @@ import statistics
 from collections.abc import Collection, Iterator
 
 from pytest_rmqha.base.derived import derived_once
+from pytest_rmqha.formats.haproxy.address_lists import find_address_lists
 from pytest_rmqha.formats.haproxy.binds import FAMILY
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met
 from pytest_rmqha.formats.haproxy.parser import BackendServer, Section, split_words
@@ -248,8 +249,13 @@ def misses_the_vip(line: str, context: Context) -> bool:
     ),
 )
 def rejects_clients(line: str, context: Context) -> bool:
-    """Return whether the condition may match the test clients, and no earlier ``tcp-request`` has decided on them."""
+    """Return whether the condition may match the test clients, and no earlier ``tcp-request`` has decided on them.
+
+    A list of the admitted addresses does not count, because a copy lets the test clients past it.
+    """
     rejection = tuple(split_words(line))
+    if any(tuple(rule.words) == rejection for rule in find_address_lists(context.sections, context.member.address)):
+        return False
     for section in context.client_sections:
         may_apply = _judge_tcp_requests(section, context.member.address)
         if rejection in may_apply:

@@ -545,7 +545,7 @@ def _list_replaced_words(change: LineChange) -> list[str]:
 
 
 def _add_haproxy_confirmation(assumption: Difference, files: Sequence[ConfigFile]) -> Difference:
-    if assumption.subject == "quiet":  # every HAProxy accepts it
+    if assumption.subject.partition(" ")[0] in ("quiet", "tcp-request"):  # every HAProxy accepts these
         return assumption
     drop_ins = " -f conf.d" if any(is_drop_in(file, "balancer") for file in files) else ""
     return replace(

@@ -109,3 +109,43 @@ def test_ulimit_n_stays_only_if_it_is_above_the_users_own_limit(own_limit, stays
     copy = adapt("global\n ulimit-n 200100\n", open_files=20_000, nofile=(own_limit, own_limit))
 
     assert ("ulimit-n 200100" in copy) == stays
+
+
+def with_rules(*rules, port=5672):
+    lines = ["listen mq", f"bind :{port}", "acl apps src 198.19.0.0/16", "acl here src 198.18.5.0/24"]
+    lines += ["acl site src 198.18.0.0/15"]
+    lines += [f"tcp-request connection {rule}" for rule in rules]
+    return "\n".join([*lines, f"server a mq1:{port}\n"])
+
+
+@pytest.mark.parametrize(
+    ("earlier", "rule", "expected"),
+    [
+        ([], "reject unless apps", "reject unless apps || ! { src_is_local }"),
+        ([], "silent-drop if !apps", "silent-drop if !apps { src_is_local }"),
+        ([], "reject if !apps or !site", "reject if !apps { src_is_local } or !site { src_is_local }"),
+        ([], "silent-drop rst-ttl 60 if !apps", "silent-drop rst-ttl 60 if !apps { src_is_local }"),
+        (["accept if apps"], "reject", "reject if { src_is_local }"),
+    ],
+)
+def test_list_of_admitted_addresses_applies_only_to_the_proxys_own_host(earlier, rule, expected):
+    assert adapt(with_rules(*earlier, rule)) == with_rules(*earlier, expected)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        with_rules("reject"),
+        with_rules("reject if here"),
+        with_rules("reject unless here"),
+        with_rules("accept if here", "reject"),
+        with_rules("reject if !apps { src_conn_rate gt 5 }"),
+        with_rules("reject unless apps", port=15672),
+        with_rules("reject unless { src -f /etc/haproxy/apps }"),
+        with_rules("reject unless { src 127.0.0.1 198.18.5.21 }"),
+        with_rules("reject unless apps", "reject unless { src 198.18.9.0/24 }"),
+        with_rules("reject if !apps or !here"),
+    ],
+)
+def test_other_access_rules_stay(text):
+    assert adapt(text) == text

@@ -630,10 +630,11 @@ def test_sticky_sessions_are_suspect_for_uneven_distribution(tmp_path: Path) -> 
 @pytest.mark.parametrize(
     ("rules", "expected"),
     [
-        ("reject if !inside", "reject if !inside"),
+        ("reject if !inside", ""),
+        ("reject if !inside !{ ssl_fc }", "reject if !inside !{ ssl_fc }"),
         ("reject unless { src 192.0.2.0/24 }", ""),
         ("accept if { src 10.0.0.0/8 192.0.2.0/24 }\n tcp-request content reject", ""),
-        ("accept if inside\n tcp-request content reject", "reject"),
+        ("accept if inside\n tcp-request content reject", ""),
         ("reject if { src 192.0.2.9 }", ""),
         ("reject if { src_conn_rate gt 1000 }", ""),
         ("reject if { sc0_conn_cur(per_ip) ge 10 }", "reject if { sc0_conn_cur(per_ip) ge 10 }"),

@@ -99,6 +99,10 @@ def test_what_the_start_or_a_check_newly_needs_blocks(change, name, position, co
     [
         ([with_global("maxconn 100000")], "maxconn 100000"),
         ([with_global("quiet")], "quiet"),
+        (
+            [(HAPROXY, "bind :5672", "bind :5672\n tcp-request connection reject unless { src 198.19.0.0/16 }")],
+            "tcp-request connection",
+        ),
         ([(EAST, "", "include /etc/keepalived/more.conf\n")], "/etc/keepalived/more.conf"),
         ([with_global("user haproxy")], "haproxy"),
         ([with_global("chroot /var/lib/haproxy")], "/var/lib/haproxy"),

@@ -34,7 +34,8 @@ from pytest_rmqha.testing.files import SECONDS
 from pytest_rmqha.testing.stack import node as node_faults
 
 from ..shared.events import find_last_injection
-from ..shared.logins import Login, probe_login
+from ..shared.logins import Login, is_kept_out, probe_login
+from ..shared.port_gaps import find_management_gaps
 from . import balancer_logs as logs
 from .failover import takeover_time
 from .reaction import await_reaction
@@ -121,6 +122,8 @@ class SnapshotRecorder:
         if not _has_vip_pair(self._stage):
             return Login(math.inf, why="no VIP can fail over")
         first = self.by_step.get(BEFORE)
+        if first is None and not find_management_gaps(self._stage) and is_kept_out(self._stage):
+            return Login(math.inf, is_kept_out=True)
         if first is not None and not first.login.worked:
             return first.login  # it fails even without a fault, so another attempt would only cost time
         return probe_login(self._stage, since)

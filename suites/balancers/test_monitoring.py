@@ -36,7 +36,7 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.testing.run import deselect
 
-from ..shared.logins import IN_A_ROW, Login
+from ..shared.logins import IN_A_ROW, KEPT_OUT, LOGIN_NOT_TESTED, Login
 from ..shared.port_gaps import require_no_gap
 from .balancer_logs import Notice, SessionLogCheck
 from .monitoring import (
@@ -115,13 +115,15 @@ def test_connections_are_spread_before_and_after_a_broker_restart(request, rmq_o
 )
 @pytest.mark.rmq_requires("vip_management", "two_balancers")
 @observes(kill_broker_then_haproxy)
-def test_management_api_accepts_logins_across_failovers(rmq_observe, rmq_budget, rmq_diagnose):
+def test_management_api_accepts_logins_across_failovers(request, rmq_observe, rmq_budget, rmq_diagnose):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. In each phase, four logins in
     a row must succeed and reach this cluster, and the management UI must be served."""
     monitoring = rmq_observe(kill_broker_then_haproxy)
 
     logins = {phase: snapshot.login for phase, snapshot in monitoring.snapshots.items()}
     require_no_gap(logins[DEAD].gaps)
+    if logins[DEAD].is_kept_out:
+        deselect(request.node, KEPT_OUT, [LOGIN_NOT_TESTED])
     diagnosis = rmq_diagnose(Symptom.CONNECTIONS_SERVED)
     times = {phase: login.after for phase, login in logins.items()}
     broker_limit = rmq_budget.of(BROKER_KILL, "connecting")

@@ -41,6 +41,7 @@ from pytest_rmqha.testing import (
     clock,
     experiment,
     matches_in_time,
+    require_testable,
     seconds,
     watch_for,
 )
@@ -54,6 +55,7 @@ from ..balancers.vip_members import find_amqp_port, find_instances, is_preempted
 from ..balancers.worst_moment import inject_at_worst_moment
 from ..shared.amqp_ports import AmqpPort, probe_port
 from ..shared.events import find_last_injection
+from ..shared.logins import KEPT_OUT, is_kept_out
 
 TAKEN_WITHIN = seconds(10)
 BETWEEN_FAULTS = 6.0  # seconds; connection failures less than 5 s apart would count as one outage
@@ -131,6 +133,8 @@ class Takeovers:
 )
 def fail_over_each_balancer(stage: Stage) -> Takeovers:
     """Kill the VIP's holder under load and watch its return, then freeze HAProxy on each holder in turn."""
+    if stage.services.amqp_at_vip is None:  # then only the management API shows that a new holder serves
+        require_testable(not is_kept_out(stage), KEPT_OUT)
     main = VipRound(stage, stage.vip, _start_workload(stage))
     first = stage.vip.holder()
     main.kill_host(first)

@@ -59,6 +59,7 @@ from ..restart.start_alone import await_clustered, watch_excluded
 from ..restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
 from ..shared.definitions import find_missing_names
 from ..shared.events import find_last_injection
+from ..shared.logins import LOGIN_NOT_TESTED
 from ..shared.port_gaps import require_no_gap
 from ..shared.waits import await_counter, count_delivered, read_counter
 from .refused_join import REFUSED, misconfigure_cookie_and_host_names, reason_of
@@ -109,11 +110,13 @@ def test_definitions_declared_while_a_node_is_down_reach_every_node(rmq_observe,
 )
 @pytest.mark.rmq_requires("all_disc")
 @observes(restart_cluster_in_reverse_order)
-def test_every_node_reports_the_same_cluster_name_after_restart(rmq_observe):
+def test_every_node_reports_the_same_cluster_name_after_restart(rmq_observe, rmq_note):
     """The cluster is renamed through the management API; all nodes then get SIGTERM and start in reverse order.
     The new name must remain, unless the configuration sets ``cluster_name``, which each boot restores."""
     cold_start = rmq_observe(restart_cluster_in_reverse_order)
 
+    if cold_start.name.is_kept_out:
+        rmq_note(LOGIN_NOT_TESTED)
     judge(check_cluster_name(cold_start.name))
     require_no_gap(cold_start.name.gaps)
 

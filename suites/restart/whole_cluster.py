@@ -44,7 +44,7 @@ from pytest_rmqha.testing.checks import find_last_event, list_events
 from pytest_rmqha.testing.files import VariableGap
 from pytest_rmqha.testing.stack import Companion, read_partition_strategy, releases
 
-from ..shared.logins import probe_login
+from ..shared.logins import is_kept_out, probe_login
 from ..shared.port_gaps import find_management_gaps
 from ..shared.waits import note_held
 from .queue_recovery import recovering_queues
@@ -240,6 +240,7 @@ class ClusterName:
     brokers: int
     management_at_the_vip: bool
     gaps: tuple[VariableGap, ...] = ()  # with any, the entry point was not asked
+    is_kept_out: bool = False  # nor was it if an access rule refuses the test client
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -263,7 +264,9 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
     new_name = f"renamed-{stage.started:.0f}"
     may_rename = stage.is_disposable
     gaps = find_management_gaps(stage)
-    asks_entry_point = may_rename and stage.services.management_at_vip is not None and not gaps
+    has_entry_point = may_rename and stage.services.management_at_vip is not None and not gaps
+    is_refused = has_entry_point and is_kept_out(stage)
+    asks_entry_point = has_entry_point and not is_refused
     renaming = _cluster_renamed(cluster, new_name) if may_rename else nullcontext()
     with renaming:
         with load.running(), stop_brokers_in_turn(stage):
@@ -280,6 +283,7 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
         brokers=len(cluster.nodes),
         management_at_the_vip=asks_entry_point,
         gaps=gaps,
+        is_kept_out=is_refused,
     )
     return OrderedRestart(restart=load.restart, alone=solo_start, name=cluster_name)
 

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import http.client
 import math
+import re
 from dataclasses import dataclass
 
-from pytest_rmqha.testing import HarnessError, Stage, clock, dialling, matches_in_time, seconds
-from pytest_rmqha.testing.files import VariableGap
+from pytest_rmqha.testing import NOT_TESTED, HarnessError, Note, Stage, clock, dialling, matches_in_time, seconds
+from pytest_rmqha.testing.files import VariableGap, list_proxy_routes
 from pytest_rmqha.testing.stack import ServiceEndpoint, create_unverified_context
 
 from .port_gaps import find_management_gaps
@@ -20,6 +21,9 @@ LOGIN_WITHIN = seconds(20)  # longer than any limit on the first login
 PAGE_WITHIN = seconds(5)
 HTTP_TIMEOUT = 3
 MAX_PAGE_BYTES = 65536
+SERVER_ERROR = re.compile(r": 5\d\d ")  # as in "GET URL: 503 Service Unavailable", which is no refusal
+KEPT_OUT = "the management API at the entry point has an access rule, and did not answer the test client"
+LOGIN_NOT_TESTED = Note(NOT_TESTED, f"logins, because {KEPT_OUT}")
 
 
 @dataclass(frozen=True)
@@ -31,6 +35,7 @@ class Login:
     page: bool = False  # whether / serves the management UI
     why: str = ""  # the last error, if the logins did not succeed
     gaps: tuple[VariableGap, ...] = ()  # with any, no login was tried
+    is_kept_out: bool = False  # then no login was tried either
 
     @property
     def worked(self) -> bool:
@@ -58,6 +63,26 @@ class _LoginStreak:
             self.times.append(clock.now())
             self.cluster_names.add(cluster_name)
         return len(self.times)
+
+
+def _has_access_rule(stage: Stage) -> bool:
+    """Return whether a proxy may refuse the management API to the test client, for example for its address."""
+    endpoint = stage.services.management_at_vip
+    routes = [source.route for source in list_proxy_routes(stage.stack.topology, stage.stack.config_files)]
+    return endpoint is not None and any(route.port == endpoint.port and route.is_selective for route in routes)
+
+
+def is_kept_out(stage: Stage) -> bool:
+    """Return whether an access rule explains why a login fails. Ask before the fault, which could explain it too."""
+    return _has_access_rule(stage) and all(_is_login_refused(stage) for _ in range(IN_A_ROW))
+
+
+def _is_login_refused(stage: Stage) -> bool:
+    try:
+        stage.name_through_the_vip()
+    except (HarnessError, KeyError) as error:
+        return not SERVER_ERROR.search(str(error))
+    return False
 
 
 def probe_login(stage: Stage, since: float) -> Login:

@@ -111,7 +111,7 @@ def test_no_login_is_tried_through_a_backend_with_a_gap(tmp_path):
     monitoring = SimpleNamespace(snapshots={onlookers.DEAD: SimpleNamespace(login=login)})
 
     with pytest.raises(GapInCopy, match="does not set LOGIN"):
-        onlookers.test_management_api_accepts_logins_across_failovers(lambda _: monitoring, None, None)
+        onlookers.test_management_api_accepts_logins_across_failovers(None, lambda _: monitoring, None, None)
     ask.assert_not_called()
 
 
@@ -125,7 +125,7 @@ def test_cluster_name_is_undecided_unless_the_brokers_disagree(last, expected, g
     ).test_every_node_reports_the_same_cluster_name_after_restart
 
     with pytest.raises(expected):
-        promise(lambda _: SimpleNamespace(name=name))
+        promise(lambda _: SimpleNamespace(name=name), None)
 
 
 def try_ports(stage, monkeypatch, protocol, number):

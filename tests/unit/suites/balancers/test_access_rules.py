@@ -1,0 +1,32 @@
+"""An access rule that keeps the test client from the management API is no failure of the stack."""
+
+import pytest
+
+from pytest_rmqha.errors import ToolFailed
+from suites.shared import logins
+from tests.support.inputs.balancer_copies import load_servers
+from tests.support.inputs.unset_variables import with_backend
+from tests.support.stages import make_stage, stub
+
+ONLY_ADMINISTRATORS = "http-request deny unless { src 198.18.8.0/24 }"
+FORBIDDEN = ToolFailed("GET /api/cluster-name: 403 Forbidden")
+UNAVAILABLE = ToolFailed("GET /api/cluster-name: 503 Service Unavailable")
+
+
+@pytest.mark.parametrize(
+    ("port", "line", "answers", "is_kept_out"),
+    [
+        (15672, ONLY_ADMINISTRATORS, FORBIDDEN, True),
+        (15672, ONLY_ADMINISTRATORS, [FORBIDDEN, "prod"], False),
+        (15672, ONLY_ADMINISTRATORS, UNAVAILABLE, False),
+        (15672, "balance source", FORBIDDEN, False),
+        (8080, ONLY_ADMINISTRATORS, FORBIDDEN, False),
+    ],
+)
+def test_failed_login_is_excused_only_by_a_rule_of_its_port(tmp_path, port, line, answers, is_kept_out):
+    files = load_servers(tmp_path, with_backend("management", port, line))
+    stage = make_stage(config_files=files.members)
+    stage.stack.topology = files.topology
+    stub(stage, "name_through_the_vip", side_effect=answers)
+
+    assert logins.is_kept_out(stage) is is_kept_out

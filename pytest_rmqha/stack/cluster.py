@@ -17,7 +17,13 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.releases.series import QUORUM_MEMBERS
 from pytest_rmqha.model.replicas import Replicas
-from pytest_rmqha.stack.node import Node, count_unacknowledged, has_no_partitions_or_alarms, list_connections
+from pytest_rmqha.stack.node import (
+    Node,
+    count_checked_out,
+    count_unacknowledged,
+    has_no_partitions_or_alarms,
+    list_connections,
+)
 
 __all__ = ["Cluster", "Node"]
 
@@ -131,14 +137,17 @@ class Cluster:
         return ready
 
     def holds_messages(self, queues: Sequence[str]) -> bool:
-        """Return whether these queues have ready messages, or any channel in the vhost has unacknowledged ones.
+        """Return whether these queues have messages, or any channel in the vhost has unacknowledged ones.
 
-        This queries the queues and channels (0.2 s), because the statistics lag. A failed query counts as True.
+        This queries the queues and channels (0.2 s each), because the statistics lag. A failed query counts as True.
         """
         try:
             if any(self.depth(queue) for queue in queues):
                 return True
-            return count_unacknowledged(self.any_answering().evaluate, self.vhost) > 0
+            evaluate = self.any_answering().evaluate
+            if count_unacknowledged(evaluate, self.vhost):
+                return True
+            return any(count_checked_out(evaluate, self.vhost, queue) for queue in queues)
         except HarnessError:
             return True
 

@@ -289,6 +289,27 @@ def count_unacknowledged(evaluate: Evaluate, vhost: str) -> int:
     return int(evaluate(UNACKNOWLEDGED_QUERY.replace("VHOST", format_erlang_bytes(vhost))))
 
 
+# The placeholders take the vhost and the name. The leader answers from its state machine, and not from statistics.
+CHECKED_OUT_QUERY = (
+    "{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<{}>>, queue, <<{}>>)), "
+    "case amqqueue:get_type(Q) of "
+    "  rabbit_quorum_queue -> "
+    "    Query = {{rabbit_fifo, query_messages_checked_out, []}}, "
+    "    {{ok, {{_, Count}}, _}} = ra:leader_query(amqqueue:get_pid(Q), Query, 5000), "
+    "    Count; "
+    "  _ -> 0 "
+    "end."
+)
+
+
+def count_checked_out(evaluate: Evaluate, vhost: str, queue: str) -> int:
+    """Count the messages that a quorum queue keeps for consumers, or return 0 for another type of queue.
+
+    It can keep them for a consumer whose broker has died, and then no channel counts them.
+    """
+    return int(evaluate(CHECKED_OUT_QUERY.format(format_erlang_bytes(vhost), format_erlang_bytes(queue))))
+
+
 # Lists each named connection as its name in base64, a space (character 32) and its node.
 CONNECTIONS_QUERY = (
     "[binary_to_list(base64:encode(Name)) ++ [32 | atom_to_list(Node)] || "

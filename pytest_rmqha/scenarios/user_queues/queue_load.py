@@ -27,7 +27,7 @@ from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.scenarios.user_queues.declared_queues import plan_load
 from pytest_rmqha.scenarios.user_queues.queue_loss import QueueLoss
 from pytest_rmqha.stack.cluster import Node
-from pytest_rmqha.stack.node import count_unacknowledged
+from pytest_rmqha.stack.node import count_checked_out, count_unacknowledged
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.session_wire import SessionWire
 from pytest_rmqha.workload.workload import HOLDS, Counters
@@ -352,7 +352,7 @@ class QueueLoad:
         published = [stream for stream in history.streams if stream.name in self._targets_by_stream]
         streams = [(self._targets_by_stream[stream.name], stream) for stream in published]
         loss = QueueLoss(self.stage.stack, choose_loss_symptom(self.stage))
-        return loss.check(history, streams, "during the experiment", self._deleted, self.read_after)
+        return loss.check(history, streams, "during the scenario", self._deleted, self.read_after)
 
     def await_backlog(self, targets: Sequence[Target], role: str = BACKLOG, within: Budget = seconds(60)) -> None:
         """Wait until each publisher with this role has finished. Raise NoVerdict on a timeout."""
@@ -449,11 +449,13 @@ class QueueLoad:
         statistics = api.queue(queue.vhost, queue.name)
         not_ready = (statistics.get("messages") or 0) - (statistics.get("messages_ready") or 0)
         unacknowledged = statistics.get("messages_unacknowledged") or 0
-        # A quorum queue can keep messages for a consumer whose broker has died, and then no channel knows them.
-        needs_channel = unacknowledged and queue.type != "quorum"
-        if needs_channel and not count_unacknowledged(self.stage.cluster.any_answering().evaluate, queue.vhost):
-            not_ready -= unacknowledged  # no channel holds them, so the statistics are stale
+        if unacknowledged and not self._has_unacknowledged(queue):
+            not_ready -= unacknowledged  # the statistics are stale
         if not_ready and self._uses_statistics:
             return True
         ready = api.counts(queue.vhost, queue.name)[0]
         return bool(ready)
+
+    def _has_unacknowledged(self, queue: Queue) -> bool:
+        evaluate = self.stage.cluster.any_answering().evaluate
+        return bool(count_unacknowledged(evaluate, queue.vhost) or count_checked_out(evaluate, queue.vhost, queue.name))

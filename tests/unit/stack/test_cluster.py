@@ -209,12 +209,17 @@ def test_exact_message_count_is_awaited(world: World, fake_clock: FakeClock) -> 
         world.cluster.await_messages("q", 2)
 
 
-@pytest.mark.parametrize(("ready", "unacked", "held"), [(0, 0, False), (2, 0, True), (0, 2, True)])
-def test_messages_are_held_by_the_queue_or_by_sessions_of_the_vhost(
-    world: World, ready: int, unacked: int, held: bool
-) -> None:
+@pytest.mark.parametrize(
+    ("ready", "unacked", "checked_out", "held"), [(0, 0, 0, False), (2, 0, 0, True), (0, 2, 0, True), (0, 0, 2, True)]
+)
+def test_messages_are_held_by_the_queue_or_by_sessions_of_the_vhost(world, ready, unacked, checked_out, held):
+    def answer(_service, command):
+        if "r(<<47>>, queue, <<113>>)" in command[-1]:
+            return Answer(out=f"{checked_out}\n")
+        return Answer(out=f"{unacked if '=:= <<47>>' in command[-1] else 9}\n")
+
     world.has_queue("q", node=A, messages_ready=ready)
-    world.containers.says = lambda _service, command: Answer(out=f"{unacked if '=:= <<47>>' in command[-1] else 9}\n")
+    world.containers.says = answer
 
     assert world.cluster.holds_messages(["q"]) == held
     assert world.cluster.holds_messages(["a queue that does not answer"])

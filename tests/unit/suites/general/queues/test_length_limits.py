@@ -215,10 +215,10 @@ def test_stale_count_of_ready_messages_does_not_hide_a_loss(ready, holds):
     assert load.workload.holds(["q"]) is holds
 
 
-@pytest.mark.parametrize(("kind", "held", "holds"), [("classic", 0, False), ("classic", 2, True), ("quorum", 0, True)])
-def test_only_a_quorum_queue_can_hold_messages_that_no_channel_knows(monkeypatch, kind, held, holds):
-    load = make_load(*prepare(queue("q", kind)), statistics={"messages": 2, "messages_unacknowledged": 2})
-    monkeypatch.setattr(Node, "evaluate", lambda _node, _expression: str(held))
+@pytest.mark.parametrize(("in_channels", "in_queue", "holds"), [(0, 0, False), (2, 0, True), (0, 2, True)])
+def test_stale_count_of_unacknowledged_messages_does_not_hide_a_loss(monkeypatch, in_channels, in_queue, holds):
+    load = make_load(*prepare(queue("q", "quorum")), statistics={"messages": 2, "messages_unacknowledged": 2})
+    monkeypatch.setattr(Node, "evaluate", lambda _node, query: str(in_queue if "rabbit_fifo" in query else in_channels))
 
     assert load.workload.holds(["q"]) is holds
 

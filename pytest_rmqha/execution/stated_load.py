@@ -88,7 +88,7 @@ def _collect_history(generator: LoadGenerator, run: LoadRun) -> None:
         run.history = generator.collect()
     except HarnessError as error:
         if not run.problem:
-            run.problem = f"the stated load did not last until the end of the experiment: {error}"
+            run.problem = f"the stated load did not last until the end of the scenario: {error}"
 
 
 def judge_load(run: LoadRun, others: Sequence[History]) -> None:

@@ -202,7 +202,9 @@ def find(name: str, more: Mapping[str, Scenario] | None = None) -> Scenario:
         return known[name]
 
     similar = difflib.get_close_matches(str(name).upper(), known, n=3, cutoff=0.5)
-    remedy = "write " + " or ".join(similar) if similar else "add your own ids with the hook pytest_rmqha_scenarios"
+    remedy = "add your own ids with the hook pytest_rmqha_scenarios"
+    if similar:
+        remedy = f"write {' or '.join(similar)}, or {remedy}"
     raise UserInputError("marker rmq_scenario: id", repr(name), "an id of the catalogue, such as G4", remedy)
 
 

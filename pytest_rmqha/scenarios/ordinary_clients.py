@@ -228,7 +228,7 @@ class OrdinaryClients:
 
         status = self._read_status()
         if not all(status.clients[role].is_alive for role in (PUBLISHER, CONSUMER)):
-            self._obstacle = "an ordinary client ended before the experiment did"
+            self._obstacle = "an ordinary client ended before the scenario did"
         brokers = self._find_brokers([role for role in (PUBLISHER, CONSUMER) if status.clients[role].has_hung])
         if self._direct_broker:
             brokers[DIRECT_PUBLISHER] = self._direct_broker

@@ -399,7 +399,7 @@ OPTIONS: tuple[Option, ...] = (
         default="",
         read=_parser("read_shard"),
         metavar="I/N",
-        help="split the experiments into N shards of similar duration and run shard I",
+        help="split the scenarios into N shards of similar duration and run shard I",
     ),
     Option(
         name="resume",

@@ -215,7 +215,7 @@ class History:
         if not queues:
             return ""
         if self.is_broken_off:
-            return "the experiment was aborted"
+            return "the scenario was aborted"
         names = ", ".join(queues[:MOST_NAMED])
         if len(queues) > MOST_NAMED:
             names += f" and {len(queues) - MOST_NAMED} more"

@@ -100,7 +100,7 @@ def show_in_summary(verdict: Verdict) -> Verdict:
 
 @pytest.mark.rmq_scenario(
     "K12",
-    title="a publisher with default settings recovers from a killed leader (on 3.x it may stall)",
+    title="a publisher with default settings recovers from a killed leader (on 3.x it may hang)",
     situation="leader killed, publisher using defaults",
     traits=["dead_broker", "kills_broker"],
 )

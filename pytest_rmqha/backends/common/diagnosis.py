@@ -398,7 +398,7 @@ class _Case:
         return [locate(script, WHOLE_FILE, NEVER_PASSED, CHECK_DECIDES, FIX_CHECK) for script in scripts]
 
     def _locate_checks_that_withhold_vip(self) -> Iterator[Location]:
-        """Yield the checks that have never passed on any balancer, if nobody holds the VIP, but a server is UP."""
+        """Yield the checks that have never passed on any balancer, if none holds the VIP, but a server is UP."""
         states = self.balancers.values()
         is_haproxy_healthy = all(any(each.state == "UP" for each in (state.servers or {}).values()) for state in states)
         has_no_passing_check = all(state.check_never_passed for state in states)

@@ -73,7 +73,7 @@ def _apply(rule: Rule, workspace: MemoryWorkspace, series: Series) -> None:
     if applied and applied.needs_decision:
         raise NotEditable("it needs a decision")
     if any(match.kind for match in match_configuration([rule], workspace.files, series)):
-        raise NotEditable("a finding remains")
+        raise NotEditable("a defect remains")
 
 
 def _draft_for_program(

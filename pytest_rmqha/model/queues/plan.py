@@ -147,7 +147,7 @@ class Plan:
             if tested:
                 yield from _note_loaded_kind(tested[0], names, has_moved=tested[0] in moved)
             else:
-                yield Note(NOT_TESTED, "the experiment ended before the broker that leads it was killed", names)
+                yield Note(NOT_TESTED, "the scenario ended before the broker that leads it was killed", names)
 
     def _note_unused_policies(self) -> Iterator[Note]:
         applied = {(target.queue.vhost, target.queue.policy) for target in chain(*self.kinds)}

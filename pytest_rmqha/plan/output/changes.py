@@ -36,7 +36,7 @@ def format_deployed_changes(inputs: Inputs, selection: ChangeSelection | None = 
     files = "; ".join(dict.fromkeys(name_file(change.name, change.members) for change in changes))
     unreadable = [change.note for change in changes if change.name == EVERYTHING]
     order = "" if selection else ". The affected scenarios run first"
-    return [f"changed in {base}: {files}{order}", *unreadable, *selected, *untested]
+    return [f"changed from {base}: {files}{order}", *unreadable, *selected, *untested]
 
 
 def format_upgrade_steps(inputs: Inputs) -> Iterator[str]:

@@ -129,7 +129,7 @@ def _format_total(plan: Plan) -> str:
     sources = Counter(duration.source for duration in plan.durations.values()).most_common()
     source_counts = ", ".join(f"{count} {source}" for source, count in sources)
     return (
-        f"estimated total {minutes(plan.seconds)}: {tests} in {format_count(len(plan.experiments), 'experiment')}, "
+        f"estimated total {minutes(plan.seconds)}: {tests}, "
         f"start-up {minutes(plan.start_up.seconds)} ({plan.start_up.source}); "
         f"durations: {source_counts}"
     )

@@ -127,12 +127,12 @@ def _require_no_mirrors(_topology: Topology, series: Series) -> str:
 
 
 def _require_stranded_publishers(_topology: Topology, series: Series) -> str:
-    reason = f"on RabbitMQ {series.name} a publisher with default settings recovers, so the promise runs instead"
+    reason = f"on RabbitMQ {series.name} a publisher with default settings recovers, so nothing can be demonstrated"
     return "" if series.strands_publishers else reason
 
 
 def _require_no_stranded_publishers(_topology: Topology, series: Series) -> str:
-    reason = f"on RabbitMQ {series.name} a publisher with default settings may stall, so only the demonstration applies"
+    reason = f"on RabbitMQ {series.name} a publisher with default settings may hang, so only the demonstration applies"
     return reason if series.strands_publishers else ""
 
 

@@ -49,7 +49,9 @@ def attach_causes(report: pytest.TestReport, record: ScenarioRecord, *, is_known
     for problem in collect_test_problems(record):
         details = list(problem.findings)
         if problem.locations:
-            details.append(f"see {problem.locations[0]}")
+            suspect = problem.locations[0]
+            is_described = bool(suspect.why) and suspect.why in problem.message
+            details.append(f"see {suspect.position if is_described else suspect}")
         cause = _ReportedProblem(
             ids=label_test(record),
             outcome="has an undecided check" if problem.is_undecided_part else problem.result,

@@ -75,7 +75,7 @@ def note_untested_power_cuts(config: pytest.Config, obstacle: str) -> None:
 def describe_repetition(name: str, error: BaseException) -> Note:
     """Return the note that the experiment ``name`` is a second attempt, with the error that ended the first."""
     cause, _, _ = clean(format_error(error)).partition("\n")
-    return Note(REPEATED, f"run a second time, because the harness failed before the first fault ({cause})", (name,))
+    return Note(REPEATED, f"run a second time, because pytest-rmqha failed before the first fault ({cause})", (name,))
 
 
 def add_runbook(item: pytest.Item, *steps: RunbookStep) -> None:

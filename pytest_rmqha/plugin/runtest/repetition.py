@@ -84,7 +84,7 @@ def _restart(item: pytest.Item, error: HarnessError) -> bool:
 
     item.stash[_IS_REPEATED] = True
     add_notes(item, describe_repetition(item.name, error))
-    item.config.stash[STACK].timeline.add(EventKind.NOTE, item.name, "repeated after an error of the harness")
+    item.config.stash[STACK].timeline.add(EventKind.NOTE, item.name, "repeated after an error of pytest-rmqha")
     _forget_attempt(item)
     random.seed(item.config.stash[SETTINGS].seed_of(item.nodeid))
     pytest_internals.set_up_fixtures_again(item)

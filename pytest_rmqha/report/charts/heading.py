@@ -56,7 +56,7 @@ LEGEND: Mapping[str, Swatch] = {
     "fault in effect": _box(svg.FAULT),
     "healing": _box(svg.HEALING_HATCHING, stroke=svg.FAULT),
     "longest phase": _box(svg.HIGHLIGHT, stroke=svg.INK),
-    "client stalled": _box(svg.GAP_HATCHING),
+    "outage": _box(svg.GAP_HATCHING),
     "VIP held": _box(svg.PUBLISH),
     "UP": _draw_thin_bar,
     "DOWN": _box(svg.BAD),
@@ -119,8 +119,8 @@ def format_figures(figures: Figures, *, has_load: bool, started: datetime, secon
             parts.append(f"{figures.undecided:,} not verified ({figures.why_undecided})")
         parts.append(f"{figures.unknown:,} unknown")
         parts.append(f"{figures.duplicated:,} duplicated")
-    parts.append(f"longest publishing stall {format_stall(figures.longest_outage)}")
-    parts.append(f"longest delivery stall {format_stall(figures.longest_delivery_gap)}")
+    parts.append(f"longest publishing outage {format_stall(figures.longest_outage)}")
+    parts.append(f"longest delivery outage {format_stall(figures.longest_delivery_gap)}")
     return parts
 
 

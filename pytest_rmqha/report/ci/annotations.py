@@ -340,7 +340,7 @@ def _limit_for_github(annotations: Sequence[Annotation]) -> list[Annotation]:
 
     names = [f"{each.title} ({each.file}:{each.line})" if each.file else each.title for each in omitted]
     text = f"GitHub shows no annotation for {format_list(names, MAX_NAMED_OMISSIONS)}."
-    return [*others[:room], Annotation(omitted[0].level, f"{len(omitted)} more findings", text), *untested]
+    return [*others[:room], Annotation(omitted[0].level, f"{len(omitted)} more annotations", text), *untested]
 
 
 def _format_command(annotation: Annotation) -> str:

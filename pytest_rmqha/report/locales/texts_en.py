@@ -36,8 +36,8 @@ TEXTS: Mapping[str, str] = {
     "power_cuts_waived": "Power cuts are waived by --rmq-disks=off, and not tested.",
     "power_cuts_untested": "Power cuts were not tested.",
     "orchestrator_untested": "{name} itself (scheduling, volumes, the Service) was not tested.",
-    "n_repeated": "{n} experiments were repeated, because the harness failed before their first fault.",
-    "n_repeated_one": "{n} experiment was repeated, because the harness failed before its first fault.",
+    "n_repeated": "{n} scenarios were repeated, because pytest-rmqha failed before their first fault.",
+    "n_repeated_one": "{n} scenario was repeated, because pytest-rmqha failed before its first fault.",
     "caveats": "The report lists what was assumed or not tested: {counts}.",
     "n_condition": "{n} conditions",
     "n_condition_one": "{n} condition",
@@ -90,7 +90,8 @@ TEXTS: Mapping[str, str] = {
     "fault_row_without_figures": "{fault}: {result}.",
     "faults_legend": (
         "Queued: confirmed messages in the queues when the fault struck. Later ones can be lost too. "
-        "Outage: the longest wait of a client that reconnects as soon as a reply is overdue."
+        "Outage: the longest wait of a client that reconnects as soon as a reply is overdue. "
+        "A kill of all brokers counts in the first and the last row, and has its figures in the last."
     ),
     "each_fault": "Messages queued and lost in each fault",
     "risk_mirrored_race": "Mirrored queues can lose messages if one link between brokers fails.",
@@ -124,7 +125,7 @@ TEXTS: Mapping[str, str] = {
     "open_changed": "The servers are not as they were before the run: {detail}",
     "open_missing_part": "The copy lacks these parts of your stack, so they were not tested: {detail}",
     "open_unconfirmed": (
-        "The copy made up what the files do not show, and nobody has accepted it: {detail}. "
+        "The copy relies on an assumption that the agreement does not accept: {detail}. "
         "“rmqha verify --plan” says what to do."
     ),
     "open_no_disks": (
@@ -324,7 +325,7 @@ TEXTS: Mapping[str, str] = {
     "known_fails": "--fail-on-new fails.",
     "known_open": "--fail-on-new does not pass, because the run is undecided or incomplete.",
     "known_blocked": "blocked by {scenario}",
-    "known_no_start": "the stack did not start, and that can never be accepted as a known failure",
+    "known_no_start": "a stack that does not start can never be accepted as a known failure",
     "known_entry": "{owner}, until {expires}: {reason}",
     "known_more": "and {n} more",
     "known_draft": "To accept this, append the draft to the agreement, and fill in any owner and reason:",
@@ -415,7 +416,7 @@ TEXTS: Mapping[str, str] = {
     "no_recovery": "no recovery until the fault was repaired",
     "no_recovery_from": "{fault}: no recovery until the fault was repaired.",
     "outage_was": "The outage lasted {outage}. Its longest phase: {phase}, {part}.",
-    "harness": "The test harness failed, which says nothing about the stack. Repeat the test.",
+    "harness": "pytest-rmqha itself failed, which says nothing about the stack. Repeat the test.",
     "what_was_done": "Injected faults",
     "no_fault": "No fault was recorded for this test.",
     "fault_at": "{at} UTC: {fault}",
@@ -440,7 +441,7 @@ TEXTS: Mapping[str, str] = {
     "notes_client_limit": "Limit on clients",
     "notes_assumption": "Assumptions",
     "notes_loss_by_design": "Queues that lose messages by design",
-    "notes_repeated": "Experiments that were repeated",
+    "notes_repeated": "Scenarios that were repeated",
     "preflight": "Warnings about the files",
     "notes_tested": "Definitions that were tested",
     "notes_not_tested": "In this stack",

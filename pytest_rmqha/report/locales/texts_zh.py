@@ -36,8 +36,8 @@ TEXTS: Mapping[str, str] = {
     "power_cuts_waived": "已用 --rmq-disks=off 放弃断电测试。",
     "power_cuts_untested": "未测试断电。",
     "orchestrator_untested": "{name} 本身（调度、存储卷、Service）未经测试。",
-    "n_repeated": "有 {n} 个实验因测试工具在首次注入故障之前出错而重新执行。",
-    "n_repeated_one": "有 {n} 个实验因测试工具在首次注入故障之前出错而重新执行。",
+    "n_repeated": "有 {n} 个场景因测试工具在首次注入故障之前出错而重新执行。",
+    "n_repeated_one": "有 {n} 个场景因测试工具在首次注入故障之前出错而重新执行。",
     "caveats": "报告中列出了假设和未测试的内容：{counts}。",
     "n_condition": "{n} 项条件",
     "n_condition_one": "{n} 项条件",
@@ -88,6 +88,7 @@ TEXTS: Mapping[str, str] = {
     "fault_row_without_figures": "{fault}：{result}。",
     "faults_legend": (
         "排队：故障发生时队列中的已确认消息；其后发送的消息也可能丢失。中断：响应一旦超时就立即重连的客户端的最长等待时间。"
+        "所有节点被强制终止的结果同时计入第一行和最后一行，其数据列在最后一行。"
     ),
     "each_fault": "各故障中排队和丢失的消息",
     "risk_mirrored_race": "节点间的一条链路中断时，镜像队列可能丢失消息。",
@@ -418,7 +419,7 @@ TEXTS: Mapping[str, str] = {
     "notes_client_limit": "客户端连接数上限",
     "notes_assumption": "假设",
     "notes_loss_by_design": "按设计允许丢失消息的队列",
-    "notes_repeated": "重新执行的实验",
+    "notes_repeated": "重新执行的场景",
     "preflight": "关于配置文件的警告",
     "notes_tested": "已检验的定义",
     "notes_not_tested": "本系统中",

@@ -256,7 +256,7 @@ def _explain_undecided(assessment: Assessment) -> list[str]:
         promises = _count_promises(undecided.ids, "undecided")
         return [f"{promises}.", *_quote_first_reason(manifest), *_suggest_resume(assessment)]
     if unconfirmed := assessment.find_open(OpenReason.UNCONFIRMED):
-        reason = f"the copy made up what the files do not show: {unconfirmed.detail}."
+        reason = f"the copy relies on an assumption that is not accepted: {unconfirmed.detail}."
         return [reason, "The plan (--rmq-plan) says what to do."]
     if changed := assessment.find_open(OpenReason.SERVERS_CHANGED):
         return [f"the servers are not as they were: {changed.detail}."]

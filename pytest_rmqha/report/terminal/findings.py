@@ -41,7 +41,7 @@ HARMS = {
     Severity.RISK: "can make a later fault worse",
     Severity.EXPOSURE: "can let strangers in",
 }
-OTHER_HEADING = "other findings"
+OTHER_HEADING = "other problems"
 HANGING_INDENT = INDENT + HANGING
 FIX_PREFIX = f"{INDENT}Fix:  "
 FIX_MARGIN = " " * len(FIX_PREFIX)
@@ -91,7 +91,7 @@ def _format_without_rule(findings: Sequence[Finding], *, verbose: bool) -> list[
         lines += wrap(f"preflight: {first}", get_width())
         lines += _format_further_places(first, others, verbose=verbose)
     if hidden_count := len(groups) - len(shown_groups):
-        lines.append(f"preflight: {format_count(hidden_count, 'more finding')} (-v)")
+        lines.append(f"preflight: {format_count(hidden_count, 'more message')} (-v)")
     return lines
 
 
@@ -140,7 +140,7 @@ def _format_statements(cause: Cause, *, verbose: bool) -> list[str]:
     for group in shown_groups:
         lines += _format_statement(group, cause.claim, verbose=verbose)
     if hidden_count := len(groups) - len(shown_groups):
-        lines.append(f"{INDENT}and {format_count(hidden_count, 'more finding')} (-v)")
+        lines.append(f"{INDENT}and {format_count(hidden_count, 'more message')} (-v)")
     return lines
 
 

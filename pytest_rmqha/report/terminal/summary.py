@@ -349,7 +349,7 @@ def _list_preflight(findings: Sequence[str], verbose: bool) -> list[str]:
     notes = [f"preflight: {finding}" for finding in first_findings]
     hidden = len(findings) - len(first_findings)
     if hidden:
-        notes.append(f"preflight: {format_count(hidden, 'more finding')} (-v)")
+        notes.append(f"preflight: {format_count(hidden, 'more message')} (-v)")
     return notes
 
 
@@ -376,13 +376,17 @@ def _format_servers(manifest: Manifest, width: int) -> list[str]:
 
 
 def _list_counts(manifest: Manifest, verbose: bool) -> Iterator[str]:
-    """Yield the counts of deselected and executed tests. If no test was left to run, give every reason in full."""
+    """Yield the counts of tests. If none was left to run, give every reason in full.
+
+    The last line counts the scenarios that have failed, so only ``verbose`` counts their tests too.
+    """
     nothing_to_run = not (manifest.scenarios or manifest.has_withheld or manifest.not_reached)
     if verbose or nothing_to_run:
         yield from format_deselected(manifest.left_out)
     else:
         yield from count_deselected(manifest.left_out)
-    if manifest.scenarios:
+    has_failure = any(record.outcome == FAILED for record in manifest.scenarios)
+    if manifest.scenarios and (verbose or not has_failure):
         yield describe_counts(ENGLISH, manifest.scenarios)
 
 

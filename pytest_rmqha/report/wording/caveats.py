@@ -53,8 +53,8 @@ def list_note_lines(assessment: Assessment, *, is_short: bool = False) -> list[s
         notes = _shorten_known_risks(notes, has_failures=bool(assessment.failed))
     lines = summarise_notes(notes)
     items = collect_untested(assessment.manifest)
-    if is_short:  # the final lines count the tests that were not reached
-        items = [item for item in items if item.code != "not_reached"]
+    if is_short:  # the final lines count these
+        items = [item for item in items if item.code not in ("not_reached", "not_selected")]
     untested = list_untested_lines(ENGLISH, items, NAMES_IN_SUMMARY if is_short else MOST_NAMES)
     if is_short and len(untested) > 1 and assessment.failed:
         return lines  # the final lines have the count

@@ -189,7 +189,7 @@ def _observe_check(check: Check, record: ScenarioRecord, key: FailureKey) -> Ite
             message = "the check has no evidence for this subject"
             yield Observation(Seen.UNDECIDED, about(subject), message, check, extent_in_doubt)
     for subject in check.subjects.untried:
-        yield Observation(Seen.UNTRIED, about(subject), "not tried, because a failure had ended the experiment")
+        yield Observation(Seen.UNTRIED, about(subject), "not tried, because a failure had ended the scenario")
 
     passed_subjects = check.subjects.passed
     if check.outcome == PASSED and not passed_subjects:

@@ -59,7 +59,7 @@ def test_scenarios_affected_by_the_change_run_first(
 ) -> None:
     result = session(MEASURED, *change(name, text), "--rmq-plan", "-v")
     assert list_planned_ids(result) == order
-    result.stdout.fnmatch_lines([f"changed in */deployed: {Path(name).name} of *. The affected scenarios run first"])
+    result.stdout.fnmatch_lines([f"changed from */deployed: {Path(name).name} of *. The affected scenarios run first"])
 
 
 def test_first_and_last_scenarios_keep_their_positions(session: Session, change: Change) -> None:

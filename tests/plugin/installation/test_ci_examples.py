@@ -87,7 +87,7 @@ def make_record(outcome: str) -> dict[str, Any]:
 
 def assert_failure_is_published(runner: Runner, published: Path) -> None:
     assert {job: code for job, code in runner.exit_codes.items() if code} == {"verdict": 1}, runner.format_logs()
-    assert re.search(r"changed in \S*deployed/config: rabbitmq.conf", runner.jobs["verify-1"].log)
+    assert re.search(r"changed from \S*deployed/config: rabbitmq.conf", runner.jobs["verify-1"].log)
     assert "The change concerns only limits on clients." in runner.jobs["verify-1"].log
     assert "taken to be unchanged" not in runner.jobs["verify-1"].log
     assert "NOT SAFE" in (published / "verdict.html").read_text()

@@ -114,3 +114,20 @@ def test_without_evidence_the_cause_is_unknown_although_the_balancers_differ(adv
 )
 def test_no_file_is_named_if_the_cause_is_known_or_the_harness_failed(advise, statement):
     assert not any(advise(statement).values())
+
+
+DESCRIBES_ITS_SUSPECT = """
+from pytest_rmqha.base.text.location import Location
+
+@pytest.mark.rmq_scenario("N1")
+def test_it():
+    suspects = (Location("a.cfg", 3, "retries 0", why="nothing is retried"),)
+    judge(Verdict(Outcome.BROKEN, "served", "retries 0: nothing is retried", locations=suspects))
+"""
+
+
+@pytest.mark.slow
+def test_suspect_that_the_message_describes_is_only_located(session):
+    live = session(DESCRIBES_ITS_SUSPECT).stdout.str().partition("RabbitMQ HA verdict")[0]
+
+    assert "N1 failed: retries 0: nothing is retried\n  see a.cfg:3\n" in live

@@ -121,7 +121,7 @@ def test_tests_and_deselections_are_listed_only_when_verbose(session):
 
     assert result.outlines[-4:-1] == [
         "scenarios (see -v for their faults and tests): N1 K1 V1",
-        "estimated total 2.0 min: at most 3 tests in 2 experiments, start-up 0.6 min (default); durations: 2 default",
+        "estimated total 2.0 min: at most 3 tests, start-up 0.6 min (default); durations: 2 default",
         "1 test deselected (see -v): 1 not applicable",
     ]
     assert "RabbitMQ HA plan" in result.outlines[-5]

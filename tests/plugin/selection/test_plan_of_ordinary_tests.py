@@ -38,7 +38,7 @@ def test_plan_without_scenarios_lists_the_ordinary_tests(session: Session, pytes
             "  1 -  ordinary test; 0.7 min (default)  test_scenarios.py::test_orders",
             "    fault: Kill the broker *",
             "  2 -  ordinary test; 0.0 min (default)  test_scenarios.py::test_without_stack",
-            "estimated total *: 2 tests in 2 experiments, *",
+            "estimated total *: 2 tests, *",
         ]
     )
     assert not (pytester.path / "reports").exists()
@@ -47,9 +47,7 @@ def test_plan_without_scenarios_lists_the_ordinary_tests(session: Session, pytes
 def test_short_plan_counts_them_beside_the_scenarios(session: Session) -> None:
     result = session(ORDINARY + SHARED, "--rmq-plan")
 
-    result.stdout.fnmatch_lines(
-        ["scenarios (*): N1", "ordinary tests (*): 3", "*: at most 4 tests in 3 experiments, *"]
-    )
+    result.stdout.fnmatch_lines(["scenarios (*): N1", "ordinary tests (*): 3", "*: at most 4 tests, *"])
 
 
 def test_observer_of_a_shared_experiment_is_named(session: Session) -> None:

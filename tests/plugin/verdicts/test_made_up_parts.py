@@ -39,7 +39,7 @@ def test_run_is_undecided_until_the_draft_of_the_plan_is_in_the_agreement(sessio
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     assert assess(manifest).exit_code == assess(merge([manifest], "merged")).exit_code == NO_VERDICT
-    assert format_final_lines(assess(manifest))[-1].startswith("UNDECIDED: no scenario failed, but the copy made up")
+    assert format_final_lines(assess(manifest))[-1].startswith("UNDECIDED: no scenario failed, but the copy relies on")
     assert "user balancer-check on mq1, variable BROKER_CHECK on east" in (folder / DOCUMENT).read_text()
     assert "Expected verdict: UNDECIDED." in plan
 

@@ -214,8 +214,8 @@ def test_reports_say_that_an_experiment_was_repeated(session, test):
     assert result.ret == 0
     result.stdout.fnmatch_lines(
         [
-            "repeated: *: run a second time, because the harness failed before the first fault (GET nodes*",
-            "* 1 experiment was repeated, because the harness failed before its first fault.*",
+            "repeated: *: run a second time, because pytest-rmqha failed before the first fault (GET nodes*",
+            "* 1 scenario was repeated, because pytest-rmqha failed before its first fault.*",
         ]
     )
     [document] = Path("reports").glob("*/verdict.html")

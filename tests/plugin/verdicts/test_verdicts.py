@@ -103,9 +103,9 @@ def test_stack_failures_are_distinguished_from_harness_errors(session: Session) 
             "    Seen: the pause is still there",
             " 3. Undecided: * (N3)",
             "    Seen: the cut is still there",
-            "3 tests: 1 failed, 2 undecided",
         ]
     )
+    result.stdout.no_fnmatch_line("3 tests: *")
 
 
 def test_summary_totals_the_measurements(session: Session, pytester: pytest.Pytester) -> None:

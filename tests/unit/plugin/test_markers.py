@@ -109,12 +109,12 @@ def make_topology(*node_types: str) -> Topology:
         (
             ("stranded_publishers",),
             "4.0",
-            "on RabbitMQ 4.0 a publisher with default settings recovers, so the promise runs instead",
+            "on RabbitMQ 4.0 a publisher with default settings recovers, so nothing can be demonstrated",
         ),
         (
             ("no_stranded_publishers",),
             "3.13",
-            "on RabbitMQ 3.13 a publisher with default settings may stall, so only the demonstration applies",
+            "on RabbitMQ 3.13 a publisher with default settings may hang, so only the demonstration applies",
         ),
         (("no_stranded_publishers",), "4.0", ""),
         (("safe_dead_lettering",), "3.9", "requires at-least-once dead-lettering (RabbitMQ 3.10 or later, not 3.9)"),

@@ -270,7 +270,7 @@ def test_undelivered_messages_of_an_aborted_workload_are_undecided(client: FakeC
     assert (recorded.lost.count(), recorded.unseen.count()) == (0, 1)
     verdict = nothing_confirmed_is_lost(workload.history)
     assert verdict.outcome is Outcome.UNDECIDED
-    assert verdict.reason == "1 of 1 confirmed messages did not arrive, and the experiment was aborted"
+    assert verdict.reason == "1 of 1 confirmed messages did not arrive, and the scenario was aborted"
 
 
 def test_dead_client_does_not_hide_an_error_of_the_block(client: FakeClient, fake_clock: FakeClock) -> None:

@@ -278,7 +278,7 @@ def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, 
 def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) -> None:
     """Pull a user-supplied or official image, through the registry prefix if that applies, and tag it as specified."""
     pulled = puller.pull(spec.tag, exactly=is_exact(spec.tag))
-    if pulled is None and spec.is_official:
+    if pulled is None and spec.is_official and spec.series not in PACKAGED:
         raise UserInputError(
             f"image of RabbitMQ {spec.series}",
             f"{spec.tag}, which could not be pulled",

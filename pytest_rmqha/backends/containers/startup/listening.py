@@ -106,7 +106,7 @@ def _raise_for_timeout(stack: Parts, closed: Mapping[Node, Sequence[int]], timeo
     raise UserInputError(
         "broker ports",
         f"running brokers, none of which listens on both {amqp_port} and {management_port}",
-        f"AMQP on {amqp_port} and the management API on {management_port}, which the harness uses",
+        f"AMQP on {amqp_port} and the management API on {management_port}, which the run uses",
         "enable the AMQP listener and the rabbitmq_management plugin",
     ) from None
 

@@ -70,8 +70,8 @@ ENCODED = re.compile(r'<<"([^"]+)">>')
 Evaluate = Callable[[str], str]
 """Runs an Erlang expression on a broker, and returns the printed result."""
 REMEDY = (
-    "check that 'ssh HOST sudo -n true' succeeds without a prompt, and install what is missing. Host keys must be in "
-    "known_hosts already"
+    "repair each of them, and install what is missing. If a host could not be read, check that "
+    "'ssh HOST sudo -n true' succeeds without a prompt. Host keys must be in known_hosts already"
 )
 
 

@@ -278,7 +278,7 @@ def test_aborted_experiment_is_undecided_and_failed_recovery_hides_no_loss(
     reported = present(Observations().of(experiment, leases.open), tmp_path)
 
     assert (reported.lost, reported.undecided) == (lost, undecided)
-    assert reported.why_undecided == ("the experiment was aborted" if breaks else "")
+    assert reported.why_undecided == ("the scenario was aborted" if breaks else "")
 
 
 def test_loss_in_an_earlier_workload_of_the_experiment_counts(leases: Leases, tmp_path: Path) -> None:

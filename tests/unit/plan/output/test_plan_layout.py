@@ -112,7 +112,7 @@ def test_different_errors_of_one_rule_come_first_and_stay_apart():
 
     assert lines[1].startswith(" 1. A definition lacks a required key")
     assert lines[2:7] == [f"    a.conf:1   preflight error: bad {number} [manual]" for number in range(5)]
-    assert lines[7] == "    and 1 more finding (-v)"
+    assert lines[7] == "    and 1 more message (-v)"
 
 
 def test_without_a_rule_an_error_precedes_the_items_and_a_remark_follows_them():
@@ -121,7 +121,7 @@ def test_without_a_rule_an_error_precedes_the_items_and_a_remark_follows_them():
     lines = format_problems([*remarks, *TIMEOUTS, Finding("z.conf", 1, ERROR, "bad")], verbose=False)
 
     assert lines[0] == "preflight: z.conf:1: error: bad"
-    assert lines[-2:] == ["preflight: a.conf:1: not checked: include 4", "preflight: 1 more finding (-v)"]
+    assert lines[-2:] == ["preflight: a.conf:1: not checked: include 4", "preflight: 1 more message (-v)"]
 
 
 def test_items_are_numbered_by_harm_with_defects_before_risks():
@@ -140,7 +140,7 @@ def test_items_are_numbered_by_harm_with_defects_before_risks():
         " 2. A classic queue has only one copy (risk) [definitions.classic-queue]",
         "can cause an outage:",
         " 3. A returning balancer disconnects all clients (defect) [keepalived.preemption]",
-        "other findings:",
+        "other problems:",
         " 4. HAProxy can disconnect idle clients (warning) [haproxy.short-idle-timeout]",
     ]
     assert _format_counts(findings) == "2 defects, 1 risk and 1 warning"

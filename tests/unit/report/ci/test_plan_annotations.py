@@ -44,7 +44,7 @@ def test_annotations_are_capped(annotate, defect):
     lines = annotate(defects=[defect | {"subject": f"queue {number}"} for number in range(6300)]).splitlines()
 
     assert len(lines) == 10
-    assert "6291 more findings" in lines[-1]
+    assert "6291 more annotations" in lines[-1]
 
 
 def test_annotation_has_the_title_the_remedy_and_the_words_of_the_promise(annotate, defect):

@@ -23,7 +23,7 @@ DEMONSTRATED = make_record("N15", DEMONSTRATION, play="kill", outage=90.0, lost=
 def render(folder: Path, *records: ScenarioRecord) -> tuple[list[str], str]:
     """Return the headline figures and the markup."""
     doc = page.write(Manifest(run="r", settings={}, scenarios=list(records), left_out=[]), folder)
-    assert doc.describe_counts() in summarise(*records)
+    assert doc.describe_counts() in summarise(*records, verbose=True)
     return [figure.value for figure in build_cover(doc).figures], (folder / "verdict.html").read_text(encoding="utf-8")
 
 

@@ -268,7 +268,7 @@ def can_resume_help(manifest: Manifest) -> bool:
         return False
     if manifest.merged or manifest.cluster or manifest.setting("upgrade_first"):
         return False
-    if any(test.has_failed for test in manifest.left_out):
+    if any(test.has_failed or test.code == "campaign" for test in manifest.left_out):
         return False
     if manifest.gaps or manifest.altered or describe_unexplained_exit(manifest):
         return False

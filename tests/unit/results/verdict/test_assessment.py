@@ -9,6 +9,8 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.results.model import Deselected, Reason
+from pytest_rmqha.results.runs.resume import can_resume_help
 from pytest_rmqha.results.verdict.assessment import Assessment, assess
 from pytest_rmqha.scenarios import catalogue
 from pytest_rmqha.settings.options import PROFILES
@@ -86,6 +88,14 @@ def test_reason_for_an_early_end_is_reported() -> None:
 def test_an_undecided_promise_leaves_the_run_undecided() -> None:
     result = result_of(old_manifest("old", measured(outcome="undecided")))
     assert (result.verdict, [(item.why, item.ids) for item in result.open]) == ("undecided", [("undecided", ("N1",))])
+
+
+@pytest.mark.parametrize(("code", "can_help"), [("campaign", False), ("profile", True)])
+def test_a_campaign_is_not_advised_to_resume(code, can_help):
+    manifest = result_of(old_manifest("old", measured(outcome="undecided"))).manifest
+    left = Deselected.because(Reason("it was left out", code), "n", ("N2",), "promise")
+
+    assert can_resume_help(manifest.model_copy(update={"left_out": [left]})) is can_help
 
 
 def test_deselected_demonstration_is_not_an_open_item() -> None:

@@ -108,7 +108,7 @@ def test_results_have_the_verdict_and_its_document(session, monkeypatch, ending,
 
 
 def test_each_chapter_is_a_suite_and_uncounted_tests_have_their_own(session):
-    terminal = session(WITH_DESELECTIONS, ALLUREDIR)
+    terminal = session(WITH_DESELECTIONS, ALLUREDIR, "-v")
 
     suites = []
     for result in read_test_results(RESULTS):

@@ -45,7 +45,7 @@ def test_plan_lists_each_experiment_once_with_fault_ids_and_duration(
             "         on 4.3, quorum: elected (*",
             "    K1   *",
             "  2 V1  promise; 0.7 min (default)  test_scenarios.py::test_alone",
-            "estimated total 1.9 min: at most 3 tests in 2 *, start-up 0.5 min (default); durations: 2 default",
+            "estimated total 1.9 min: at most 3 tests, start-up 0.5 min (default); durations: 2 default",
         ]
     )
     result.stdout.no_fnmatch_line("*mirrored: *")

@@ -29,6 +29,7 @@ from pytest_rmqha.formats.haproxy.binds import (
     read_binds,
 )
 from pytest_rmqha.formats.haproxy.check_timers import CheckTimers, read_check_timers
+from pytest_rmqha.formats.haproxy.conditions import ClientTraits
 from pytest_rmqha.formats.haproxy.dependencies import list_needed_sections
 from pytest_rmqha.formats.haproxy.parser import (
     DEFAULT_AMQP_PORTS,
@@ -41,6 +42,7 @@ from pytest_rmqha.formats.haproxy.parser import (
     split_words,
 )
 from pytest_rmqha.formats.haproxy.removed_keywords import find_removed_keywords
+from pytest_rmqha.formats.haproxy.routes import may_refuse_client
 from pytest_rmqha.formats.keepalived.announcements import read_garp_refresh
 from pytest_rmqha.formats.keepalived.election import (
     compute_takeover_time,

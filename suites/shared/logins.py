@@ -11,7 +11,7 @@ import re
 from dataclasses import dataclass
 
 from pytest_rmqha.testing import NOT_TESTED, HarnessError, Note, Stage, clock, dialling, matches_in_time, seconds
-from pytest_rmqha.testing.files import VariableGap, list_proxy_routes
+from pytest_rmqha.testing.files import ClientTraits, VariableGap, may_refuse_client
 from pytest_rmqha.testing.stack import ServiceEndpoint, create_unverified_context
 
 from .port_gaps import find_management_gaps
@@ -66,10 +66,18 @@ class _LoginStreak:
 
 
 def _has_access_rule(stage: Stage) -> bool:
-    """Return whether a proxy may refuse the management API to the test client, for example for its address."""
+    """Return whether a proxy may refuse the management API to the test client.
+
+    On a copy, that client is in the proxies' network. On servers, its address is not known.
+    """
     endpoint = stage.services.management_at_vip
-    routes = [source.route for source in list_proxy_routes(stage.stack.topology, stage.stack.config_files)]
-    return endpoint is not None and any(route.port == endpoint.port and route.is_selective for route in routes)
+    if endpoint is None:
+        return False
+    for proxy in stage.stack.topology.balancers:
+        client = ClientTraits(proxy.address if stage.is_disposable else "", tls=endpoint.tls, port=endpoint.port)
+        if may_refuse_client(stage.stack.config_files.get(proxy.service, ()), dict(proxy.environment), client):
+            return True
+    return False
 
 
 def is_kept_out(stage: Stage) -> bool:

@@ -17,10 +17,12 @@ from pytest_rmqha.formats.haproxy.binds import (
     BindLine,
     Visited,
     find_link,
+    iter_paths,
     list_bind_lines,
     parse_port_range,
 )
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, list_tests, may_be_met
+from pytest_rmqha.formats.haproxy.list_files import read_sections_with_lists
 from pytest_rmqha.formats.haproxy.parser import (
     BackendServer,
     Section,
@@ -117,7 +119,23 @@ def _find_tls13_line(bind: BindLine, sections: Sections) -> int:
 
 def _may_refuse(section: Section, port: int, tls: bool | None = None) -> bool:
     """Return whether the section has an access rule that may apply to the test client."""
-    client = ClientTraits(tls=tls, port=port, may_send_names=True)
+    return _may_be_refused(ClientTraits(tls=tls, port=port, may_send_names=True), section)
+
+
+def may_refuse_client(files: Sequence[ConfigFile], environment: Mapping[str, str], client: ClientTraits) -> bool:
+    """Return whether a balancer has an access rule that may apply to this client, on any way behind its port."""
+    sections = read_sections_with_lists(files, environment)
+    for bind in list_bind_lines(sections):
+        ports = parse_port_range(bind.address)
+        if ports is None or client.port is None or not ports.includes(client.port):
+            continue
+        passed = {section for path in iter_paths(bind.section, sections) for section in path}
+        if "strict-sni" in bind.options or any(_may_be_refused(client, section) for section in passed):
+            return True
+    return False
+
+
+def _may_be_refused(client: ClientTraits, section: Section) -> bool:
     rules = [directive.words for directive in section.find_all() if _ACCESS_RULE.match(" ".join(directive.words))]
     return any(may_be_met(rule, section, client) for rule in rules)
 

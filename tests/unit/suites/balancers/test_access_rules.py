@@ -20,6 +20,9 @@ UNAVAILABLE = ToolFailed("GET /api/cluster-name: 503 Service Unavailable")
         (15672, ONLY_ADMINISTRATORS, [FORBIDDEN, "prod"], False),
         (15672, ONLY_ADMINISTRATORS, UNAVAILABLE, False),
         (15672, "balance source", FORBIDDEN, False),
+        (15672, "http-request deny unless { src 198.18.5.0/24 }", FORBIDDEN, False),
+        (15672, "tcp-request connection reject if { src 198.19.0.9 }", ToolFailed("no answer"), False),
+        (15672, "http-request deny if { path_beg /api/definitions }", FORBIDDEN, False),
         (8080, ONLY_ADMINISTRATORS, FORBIDDEN, False),
     ],
 )

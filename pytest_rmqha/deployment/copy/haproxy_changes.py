@@ -50,7 +50,7 @@ def list_haproxy_changes(
     if config is None:
         return []
     finder = _ChangeFinder(balancer, config)
-    changes = [*finder.find_quiet(), *finder.find_address_lists()]
+    changes = [*finder.find_quiet(), *finder.find_address_lists(files)]
     if open_files is not None:
         changes += finder.find_excess_limits(open_files)
     if series:
@@ -85,10 +85,12 @@ class _ChangeFinder:
             if line.starts_with("quiet"):
                 yield self._change(line, "quiet is left out, so that HAProxy's errors can be read")
 
-    def find_address_lists(self) -> Iterator[LineChange]:
+    def find_address_lists(self, files: Sequence[ConfigFile]) -> Iterator[LineChange]:
         reason = "clients from any address pass this rule, so the run does not test whether it admits yours"
-        for line in find_address_lists(self._sections, self.balancer.address):
-            yield self._change(line, reason, join_words(limit_to_own_host(line.words)))
+        numbers = find_address_lists(files, dict(self.balancer.environment), self.balancer.address)
+        for line in self._lines:
+            if line.number in numbers:
+                yield self._change(line, reason, join_words(limit_to_own_host(line.words)))
 
     def find_excess_limits(self, open_files: int) -> Iterator[LineChange]:
         """Yield the limits that need more open files than the copy has, unless the user's own ulimits refuse them."""

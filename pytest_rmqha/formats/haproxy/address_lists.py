@@ -5,71 +5,54 @@ The test clients connect from the stack's own network, where a site's applicatio
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import itertools
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Network
 
 from pytest_rmqha.base.derived import derived_once
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import is_open
-from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, list_tests
-from pytest_rmqha.formats.haproxy.parser import (
-    Section,
-    SectionLine,
-    Sections,
-    find_amqp_sections,
-    get_word,
-    index_sections,
-)
+from pytest_rmqha.formats.haproxy.conditions import ClientTraits, list_tests
+from pytest_rmqha.formats.haproxy.list_files import read_sections_with_lists
+from pytest_rmqha.formats.haproxy.parser import Section, Sections, find_amqp_sections, index_sections
+from pytest_rmqha.formats.haproxy.tcp_requests import list_reached_rules
 
-_ACCEPT = "accept"
-_REFUSALS = ("reject", "silent-drop")
 _IS_LOCAL = ("{", "src_is_local", "}")
 _MAX_TRIED_ADDRESSES = 20
 
 
-def find_address_lists(sections: Sequence[Section], address: str) -> Sequence[SectionLine]:
-    """Return the rules that refuse AMQP clients in the network of the proxy's ``address``, because no list has them.
+def find_address_lists(files: Sequence[ConfigFile], environment: Mapping[str, str], address: str) -> Collection[int]:
+    """Return the lines that refuse AMQP clients in the network of the proxy's ``address``, because no list has them.
 
-    A list in another file is not read. A section that admits no other host either is a mistake, and is left out.
+    A section that admits no other host either is a mistake, and is left out.
     """
-    return _find_in_sections(index_sections(sections), address)
+    return _find_in_sections(index_sections(read_sections_with_lists(files, environment)), address)
 
 
 @derived_once
-def _find_in_sections(sections: Sections, address: str) -> Sequence[SectionLine]:
-    refusals = []
+def _find_in_sections(sections: Sections, address: str) -> Collection[int]:
+    numbers: set[int] = set()
     for section in find_amqp_sections(sections):
         if section.is_http or (section.is_frontend and not is_open(section)):
             continue
-        own_refusals = list(_find_refusals_of_unlisted(section, ClientTraits(address)))
-        if own_refusals and _admits_another_host(section, address):
-            refusals += own_refusals
-    return refusals
+        refusals = set(_find_refusals_of_unlisted(section, ClientTraits(address)))
+        if refusals and _admits_another_host(section, address):
+            numbers |= refusals
+    return numbers
 
 
-def _find_refusals_of_unlisted(section: Section, client: ClientTraits) -> Iterator[SectionLine]:
+def _find_refusals_of_unlisted(section: Section, client: ClientTraits) -> Iterator[int]:
     stages_with_list = set()
-    stages_that_may_accept = set()
-    for line in _list_rules(section):
-        _, stage, action, *_ = line.words
-        if stage in stages_that_may_accept:
-            continue
-        applies = is_met(line.words, section, client)
-        tests = list(list_tests(line.words, section))
-        if action == _ACCEPT and applies is not False:
-            stages_that_may_accept.add(stage)
-        elif action == _ACCEPT and _tests_only_addresses(tests, is_negated=False):
-            stages_with_list.add(stage)
-        elif action in _REFUSALS and applies:
-            refuses_the_rest = not tests and stage in stages_with_list
+    for rule in list_reached_rules(section, client):
+        tests = list(list_tests(rule.words, section))
+        if not rule.refuses:
+            if rule.applies is False and _tests_only_addresses(tests, is_negated=False):
+                stages_with_list.add(rule.stage)
+        elif rule.applies:
+            refuses_the_rest = not tests and rule.stage in stages_with_list
             if refuses_the_rest or _tests_only_addresses(tests, is_negated=True):
-                yield line
-
-
-def _list_rules(section: Section) -> list[SectionLine]:
-    """Return the lines ``tcp-request STAGE ACTION`` that accept or refuse."""
-    requests = [line for line in section.lines if line.starts_with("tcp-request")]
-    return [line for line in requests if get_word(line.words, 2) in (_ACCEPT, *_REFUSALS)]
+                yield rule.number
 
 
 def _tests_only_addresses(tests: Sequence[tuple[Sequence[str], bool]], *, is_negated: bool) -> bool:
@@ -77,14 +60,14 @@ def _tests_only_addresses(tests: Sequence[tuple[Sequence[str], bool]], *, is_neg
 
 
 def _admits_another_host(section: Section, own_address: str) -> bool:
-    addresses = [address for address in dict.fromkeys(_list_addresses(section)) if address != own_address]
-    return any(_admits(section, address) for address in addresses[:_MAX_TRIED_ADDRESSES])
+    addresses = (address for address in _list_addresses(section) if address != own_address)
+    return any(_admits(section, address) for address in itertools.islice(addresses, _MAX_TRIED_ADDRESSES))
 
 
 def _list_addresses(section: Section) -> Iterator[str]:
     """Yield one address of each network that the rules name, except for loopback."""
-    for line in _list_rules(section):
-        for test, _ in list_tests(line.words, section):
+    for rule in section.find_all("tcp-request"):
+        for test, _ in list_tests(rule.words, section):
             for pattern in test[1:]:
                 with suppress(ValueError):  # an option, a name, or a network of IPv6
                     network = IPv4Network(pattern, strict=False)
@@ -93,16 +76,9 @@ def _list_addresses(section: Section) -> Iterator[str]:
 
 
 def _admits(section: Section, address: str) -> bool:
-    """Return whether no rule is certain to refuse the address. An ``accept`` ends only its own stage."""
-    client = ClientTraits(address, is_exact_address=True)
-    accepted_stages = set()
-    for line in _list_rules(section):
-        _, stage, action, *_ = line.words
-        if stage not in accepted_stages and is_met(line.words, section, client):
-            if action != _ACCEPT:
-                return False
-            accepted_stages.add(stage)
-    return True
+    """Return whether no rule is certain to refuse the address."""
+    rules = list_reached_rules(section, ClientTraits(address, is_exact_address=True))
+    return not any(rule.refuses and rule.applies for rule in rules)
 
 
 def limit_to_own_host(rule: Sequence[str]) -> list[str]:

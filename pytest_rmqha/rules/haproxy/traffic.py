@@ -11,8 +11,9 @@ from collections.abc import Collection, Iterator
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.haproxy.address_lists import find_address_lists
 from pytest_rmqha.formats.haproxy.binds import FAMILY
-from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met
-from pytest_rmqha.formats.haproxy.parser import BackendServer, Section, split_words
+from pytest_rmqha.formats.haproxy.conditions import ClientTraits
+from pytest_rmqha.formats.haproxy.parser import BackendServer, split_words
+from pytest_rmqha.formats.haproxy.tcp_requests import list_reached_rules
 from pytest_rmqha.formats.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.model.findings.problems import Symptom
@@ -253,38 +254,23 @@ def rejects_clients(line: str, context: Context) -> bool:
 
     A list of the admitted addresses does not count, because a copy lets the test clients past it.
     """
-    rejection = tuple(split_words(line))
-    if any(tuple(rule.words) == rejection for rule in find_address_lists(context.sections, context.member.address)):
-        return False
-    for section in context.client_sections:
-        may_apply = _judge_tcp_requests(section, context.member.address)
-        if rejection in may_apply:
-            return may_apply[rejection]
-    return False
+    return tuple(split_words(line)) in _list_refusals(context)
 
 
 @derived_once
-def _judge_tcp_requests(section: Section, address: str) -> dict[tuple[str, ...], bool]:
-    """Return, by the words of each complete ``tcp-request STAGE ACTION [CONDITION]``, whether it may apply to a client.
-
-    An ``accept`` ends only its own stage: after ``connection``, HAProxy still evaluates ``session`` and ``content``.
-    """
-    client = ClientTraits(address)
-    may_apply: dict[tuple[str, ...], bool] = {}
-    accepted_stages = set()
-    is_rejected = False
-    for _number, words in section.find_all("tcp-request"):
-        if len(words) <= 2:
-            continue
-        _, stage, action, *_ = words
-        applies = is_met(words, section, client)
-        is_reached = not is_rejected and stage not in accepted_stages
-        may_apply.setdefault(tuple(words), is_reached and applies is not False)
-        if applies and action == "reject":
-            is_rejected = True
-        elif applies and action == "accept":
-            accepted_stages.add(stage)
-    return may_apply
+def _list_refusals(context: Context) -> set[tuple[str, ...]]:
+    """Return the words of each rule that may refuse the test clients."""
+    member = context.member
+    address_lists = find_address_lists(context.files, member.environment, member.address)
+    refusals = set()
+    for section in context.client_sections:
+        for reached in list_reached_rules(section, ClientTraits(member.address)):
+            if not reached.refuses or reached.applies is False or reached.number in address_lists:
+                continue
+            refusals.add(tuple(reached.words))
+            if reached.applies:
+                break
+    return refusals
 
 
 rule(

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, list_tests
 from pytest_rmqha.formats.haproxy.parser import Directive, Section, get_word
+from pytest_rmqha.formats.haproxy.tcp_requests import ACCEPT, ACTIONS
 from pytest_rmqha.model.findings.loss import Loss, QuotedLine
 from pytest_rmqha.rules.changes.connections.entrances import Entrance, quote_own_line
 from pytest_rmqha.rules.changes.connections.hosts import compare_proxies
@@ -22,15 +23,13 @@ from pytest_rmqha.rules.changes.revision import Revision
 from pytest_rmqha.rules.changes.subjects import name_all
 
 _PHASES = ("connection", "session", "content")
-_ACCEPT = "accept"
-_ACTIONS = (_ACCEPT, "reject", "silent-drop")
 _ADDRESS_COUNT = 2**32
 
 
 class _Admission(IntEnum):
     REFUSED = 0
     UNKNOWN = 1
-    """It depends on what the files do not show, such as a list in another file or a counter of connections."""
+    """It depends on what the files do not show, such as a list that the folder lacks or a counter of connections."""
     ADMITTED = 2
 
 
@@ -68,7 +67,7 @@ class _Rules:
         for section in proxy.list_sections(self._route):
             for phase in _PHASES:
                 rules = section.find_all("tcp-request", phase)
-                self._lists.append((section, [rule for rule in rules if get_word(rule.words, 2) in _ACTIONS]))
+                self._lists.append((section, [rule for rule in rules if get_word(rule.words, 2) in ACTIONS]))
 
     def list_networks(self) -> Iterator[IPv4Network]:
         for section, rules in self._lists:
@@ -112,7 +111,7 @@ def _decide(rules: Iterable[_ApplyingRule]) -> _Decision:
     may_be_accepted = False
     decision = _Decision(_Admission.ADMITTED)
     for rule in rules:
-        if rule.action == _ACCEPT:
+        if rule.action == ACCEPT:
             may_be_accepted = True
         else:
             admission = _Admission.REFUSED if rule.is_certain and not may_be_accepted else _Admission.UNKNOWN

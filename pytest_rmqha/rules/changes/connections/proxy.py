@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.formats.config_file import find_haproxy_config, get_member
+from pytest_rmqha.formats.config_file import get_member
 from pytest_rmqha.formats.haproxy.binds import iter_paths
-from pytest_rmqha.formats.haproxy.parser import Section, read_sections
+from pytest_rmqha.formats.haproxy.list_files import read_sections_with_lists
+from pytest_rmqha.formats.haproxy.parser import Section
 from pytest_rmqha.formats.route import PortRoute
 from pytest_rmqha.rules.changes.connections.entrances import Entrance, list_proxy_entrances, map_listeners
 
@@ -28,8 +29,7 @@ class Proxy:
     @cached_property
     def sections(self) -> list[Section]:
         member = get_member(self.files.balancers.get(self.service, ()))
-        config = find_haproxy_config(member)
-        return read_sections(config, member.environment) if config else []
+        return read_sections_with_lists(member, member.environment)
 
     def list_successors(self, deployed: Entrance) -> list[Entrance]:
         """Return the entrances that take the clients of a deployed one."""

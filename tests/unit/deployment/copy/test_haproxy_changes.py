@@ -1,5 +1,7 @@
 """The copy changes a line of haproxy.cfg that works on the user's host, and never one that fails there too."""
 
+from dataclasses import replace
+
 import pytest
 
 from pytest_rmqha.deployment.copy.haproxy_changes import list_haproxy_changes
@@ -149,3 +151,18 @@ def test_list_of_admitted_addresses_applies_only_to_the_proxys_own_host(earlier,
 )
 def test_other_access_rules_stay(text):
     assert adapt(text) == text
+
+
+@pytest.mark.parametrize(
+    ("addresses", "is_changed"),
+    [("# applications\n198.19.0.0/16\n", True), ("198.19.0.0/16\n198.18.5.0/24\n", False), ("# nobody\n", False)],
+)
+def test_list_in_a_file_counts_like_one_on_the_line(addresses, is_changed):
+    rule = "reject unless { src -f /etc/haproxy/apps }"
+    address_list = replace(make_config_file("apps", addresses), target="/etc/haproxy/apps")
+    files = [make_config_file("haproxy.cfg", with_rules(rule)), address_list]
+
+    changes = list_haproxy_changes(BalancerSpec("east", "east", "198.18.5.21"), files, "3.0", None)
+
+    expected = f"{rule} || ! {{ src_is_local }}" if is_changed else rule
+    assert apply_changes(files, changes)[0].text == with_rules(expected)

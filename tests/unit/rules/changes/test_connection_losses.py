@@ -392,3 +392,12 @@ def test_service_of_kubernetes_is_compared(tmp_path, old, new, is_lost):
         revisions.append(read_revision(folder))
     expected = ["AMQP at port 5672 of the Service clients: closed"] if is_lost else []
     assert name(list_losses(*revisions)) == expected
+
+
+def test_network_that_leaves_a_list_in_a_file_is_refused(compare):
+    def admit_from_file(*networks):
+        return [*admit("-f /etc/haproxy/known.lst"), ("known.lst", "", "\n".join(["# clients", *networks]))]
+
+    losses = compare(admit_from_file("198.18.5.0/24", "198.19.0.0/24"), admit_from_file("198.18.5.0/24"))
+
+    assert name(losses) == [f"clients of port 5672 from 198.19.0.0 to 198.19.0.255: refused{BALANCERS}"]

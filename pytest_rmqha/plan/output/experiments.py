@@ -15,6 +15,7 @@ from pytest_rmqha.model.releases.scenarios import describe_expectations
 from pytest_rmqha.plan.plan import Plan
 from pytest_rmqha.plan.selection.experiments import ExperimentGroup
 from pytest_rmqha.results.runs.estimates import Estimate, minutes
+from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.settings.settings import Settings
 
 ORDINARY_TEST = "ordinary test"
@@ -93,7 +94,8 @@ def _describe_application(file: Path) -> Iterator[str]:
 
 def _format_heading(number: int, experiment: ExperimentGroup, duration: Estimate) -> Iterator[str]:
     all_marks = [test.marks for test in experiment.tests]
-    notes = list(dict.fromkeys(marks.kind if marks.ids else ORDINARY_TEST for marks in all_marks))
+    kinds = dict.fromkeys(marks.kind if marks.ids else ORDINARY_TEST for marks in all_marks)
+    notes = ["scenario" if kind == PROMISE else kind for kind in kinds]
     notes += dict.fromkeys(f"variant {marks.variant}" for marks in all_marks if marks.variant)
     if any(marks.fresh_cluster for marks in all_marks):
         notes.append("fresh cluster")

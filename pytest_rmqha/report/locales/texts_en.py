@@ -91,7 +91,7 @@ TEXTS: Mapping[str, str] = {
     "faults_legend": (
         "Queued: confirmed messages in the queues when the fault struck. Later ones can be lost too. "
         "Outage: the longest wait of a client that reconnects as soon as a reply is overdue. "
-        "A kill of all brokers counts in the first and the last row, and has its figures in the last."
+        "A kill of all brokers has its figures under the other faults."
     ),
     "each_fault": "Messages queued and lost in each fault",
     "risk_mirrored_race": "Mirrored queues can lose messages if one link between brokers fails.",

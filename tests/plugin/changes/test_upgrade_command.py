@@ -40,7 +40,7 @@ def test_plan_has_every_step_and_then_the_gate_of_the_target(plan):
         "upgrade from 4.2 to 4.3",
     ]
     output = pytest.LineMatcher(result.out.splitlines())
-    output.fnmatch_lines(["  1 R9  promise; *(from the steps)*", "* P3  promise; *isolate_metadata_leader_silently"])
+    output.fnmatch_lines(["  1 R9  scenario; *(from the steps)*", "* P3  scenario; *isolate_metadata_leader_silently"])
     output.fnmatch_lines(["deselected *: requires mirrored queues (*not 4.3)"])
 
 

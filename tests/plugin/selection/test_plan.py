@@ -39,12 +39,12 @@ def test_plan_lists_each_experiment_once_with_fault_ids_and_duration(
 
     result.stdout.fnmatch_lines(
         [
-            "  1 N1 K1  promise; 0.7 min (default)  the_node_is_killed",
+            "  1 N1 K1  scenario; 0.7 min (default)  the_node_is_killed",
             "    fault: Kill the broker with SIGKILL.",
             "    N1   a synchronised replica takes over from a killed queue leader",
             "         on 4.3, quorum: elected (*",
             "    K1   *",
-            "  2 V1  promise; 0.7 min (default)  test_scenarios.py::test_alone",
+            "  2 V1  scenario; 0.7 min (default)  test_scenarios.py::test_alone",
             "estimated total 1.9 min: at most 3 tests, start-up 0.5 min (default); durations: 2 default",
         ]
     )
@@ -70,7 +70,7 @@ def test_locally_measured_durations_take_precedence(session: Session, pytester: 
 
     result.stdout.fnmatch_lines(
         [
-            "  1 N1 K1  promise; 2.0 min (measured in run-1)  the_node_is_killed",
+            "  1 N1 K1  scenario; 2.0 min (measured in run-1)  the_node_is_killed",
             "estimated total 3.2 min: *start-up 0.5 min (measured in run-1); durations: 1 measured in run-1, 1 default",
         ]
     )
@@ -113,7 +113,7 @@ def test_upgrade_is_planned_when_a_target_version_is_given(session: Session) -> 
     session(UPGRADE, "--rmq-plan", "-v", "--rmq-version=4.2").stdout.fnmatch_lines([left_out])
 
     result = session(UPGRADE, "--rmq-plan", "-v", "--rmq-version=4.2", "--rmq-upgrade-to=rabbitmq:4.3-management")
-    result.stdout.fnmatch_lines(["  1 R9  promise; *"])
+    result.stdout.fnmatch_lines(["  1 R9  scenario; *"])
 
 
 def test_tests_and_deselections_are_listed_only_when_verbose(session):

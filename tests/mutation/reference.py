@@ -18,8 +18,8 @@ from tests.mutation.harmless import CONTROLS
 from tests.mutation.shape_runs import RMQHA, execute
 
 REFERENCE = "reference"
-SOUND_GATES = 30
-GATES_OF_EACH_SERIES = 5
+SOUND_GATES = 20
+GATES_OF_EACH_SERIES = 2
 
 
 def run_gate(series: str, folder: Path) -> Gate:

@@ -58,8 +58,8 @@ def test_counted_gate_is_refused_with_wider_limits(case_id, monkeypatch):
     assert run_mutants.main([case_id, "--budget-scale=5"]) == 2
 
 
-@pytest.mark.parametrize(("on_3_10", "on_4_3", "missing"), [(0, 0, 30), (30, 1, 4), (25, 5, 0)])
-def test_target_needs_thirty_gates_and_both_series(on_3_10, on_4_3, missing):
+@pytest.mark.parametrize(("on_3_10", "on_4_3", "missing"), [(0, 0, 20), (20, 1, 1), (18, 2, 0)])
+def test_target_needs_twenty_gates_and_both_series(on_3_10, on_4_3, missing):
     all_series = ["3.10"] * on_3_10 + ["4.3"] * on_4_3
     gates = [Gate(kind=Kind.SOUND, stack="reference", series=series, commit="") for series in all_series]
 

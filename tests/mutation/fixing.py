@@ -12,6 +12,7 @@ from pathlib import Path
 
 from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.cli.commands.fix.runs import NoResult, Runner
+from pytest_rmqha.deployment.shipped import reference_agreement
 from pytest_rmqha.fix.decisions import WITH_DECISIONS
 from pytest_rmqha.fix.proof import Proof
 from pytest_rmqha.fix.search import Search
@@ -70,6 +71,7 @@ def describe_reference(line):
 def try_fix(change, result: Result, folder: Path, reports: Path, budget_scale: str) -> Result:
     """Return the result with what the fix has achieved. ``reports`` holds the run that gave ``result``."""
     words = [f"--config={folder}", f"--version={change.series}", f"--budget-scale={budget_scale}"]
+    words.append(f"--agreement={reference_agreement()}")
     words += [f"--from={manifest.parent}" for manifest in reports.glob("*/manifest.json")]
     request = fix_request.read_request(fix_request.build_parser().parse_args(words))
     earlier = fix_request.read_earlier_run(request)

@@ -166,3 +166,11 @@ known_failures:
     effects:
       - scenario: G8
         check: the_return_interrupts_nobody
+  # Mirrored queues can lose confirmed messages
+  - cause: definitions.mirrored-queues
+    owner: benchmark
+    reason: benchmark
+    expires: 2027-04-09
+    subjects:
+      - subject: policy ha in vhost mail
+        value: '"ha-mode": "all"'

@@ -45,7 +45,7 @@ from pytest_rmqha.testing import (
     seconds,
     watch_for,
 )
-from pytest_rmqha.testing.checks import find_slow_balancer, interruptions, makes_progress, stretches
+from pytest_rmqha.testing.checks import find_last_event, find_slow_balancer, interruptions, makes_progress, stretches
 from pytest_rmqha.testing.files import read
 from pytest_rmqha.testing.stack import find_obstacle, read_recent_log, select_lines
 from pytest_rmqha.testing.stack import vip as vip_faults
@@ -411,17 +411,22 @@ def _watch_return(stage: Stage, takeover: Takeover, window: float) -> tuple[Hold
 
 
 def _count_holder_changes(stage: Stage, successor: str) -> HolderChanges:
-    """Count the changes on the timeline since the successor became the only holder after the latest fault."""
+    """Count the changes on the timeline since the failed balancer was started again.
+
+    Two standbys with the same priority can both take the VIP for a moment. That belongs to the takeover.
+    """
     address = stage.vip.address
     injected_at = find_last_injection(stage.events).at
+    restarted_at = find_last_event(stage.events, EventKind.FAULT_HEALED).at
     periods = stretches(stage.timeline.events, address, (injected_at, clock.now()))  # each has constant holders
     sole_holders = [period.sole for period in periods]
 
     if successor in sole_holders:
         is_final_holder_unknown = periods[-1].sole is None and periods[-1].unknown
         if not is_final_holder_unknown:
-            takeover_index = sole_holders.index(successor)
-            return HolderChanges(interruptions(periods[takeover_index:]))
+            held_before = [index for index, each in enumerate(periods) if each.sole and each.start <= restarted_at]
+            first_index = max([sole_holders.index(successor), *held_before])
+            return HolderChanges(interruptions(periods[first_index:]))
 
     history = "; ".join(period.describe(injected_at) for period in periods)
     return HolderChanges(why_unknown=f"the holder of {address} after the restart is unknown: {history}")

@@ -67,6 +67,7 @@ def timeline() -> Timeline:
     timeline.add("fault.injected", "lb1 killed (whole host)", at=100.0, targets=("lb1",))
     timeline.add("vip", VIP, at=100.5, member="lb1", held=False)
     timeline.add("vip", VIP, at=103.5, member="lb2", held=True)
+    timeline.add("fault.healed", "lb1 killed (whole host)", at=105.0, targets=("lb1",))
     timeline.add("fault.gone", "lb1 killed (whole host)", at=110.0, targets=("lb1",))
     return timeline
 
@@ -108,6 +109,15 @@ def counted(experiment: Any, fake_clock: FakeClock, timeline: Timeline) -> Count
 def test_return_without_preemption_causes_no_interruption(counted: Counted, fake_clock: FakeClock) -> None:
     assert counted() == (0, None)
     assert fake_clock.at == pytest.approx(132.0)
+
+
+@pytest.mark.parametrize(("at", "interruptions"), [(103.6, 0), (106.0, 1)], ids=["takeover", "restart"])
+def test_second_holder_counts_only_after_the_restart(counted, timeline, at, interruptions):
+    timeline.add("vip", VIP, at=1, member="lb3", held=False)
+    timeline.add("vip", VIP, at=at, member="lb3", held=True)
+    timeline.add("vip", VIP, at=at + 0.01, member="lb3", held=False)
+
+    assert counted() == (interruptions, None)
 
 
 def test_preemption_at_the_end_of_the_observation_counts(counted: Counted, timeline: Timeline) -> None:

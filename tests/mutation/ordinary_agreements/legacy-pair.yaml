@@ -151,10 +151,12 @@ known_failures:
         check: clients_know_the_holder
       - scenario: V6
         check: clients_are_served_again
-        seconds: 120
+        seconds: 40
+        cut_short: true
       - scenario: V6
         check: clients_are_served_in_time
-        seconds: 120
+        seconds: 40
+        cut_short: true
   # A returning balancer disconnects all clients
   - cause: keepalived.preemption
     owner: benchmark

@@ -34,7 +34,10 @@ def _create_stream_after_header(
 ) -> Any:
     with contextlib.suppress(OSError):  # pika notices the broken connection itself
         proxy_header.send_if_expected(sock)
-    return _create_stream(self, protocol_factory, sock, *more, **options)
+    try:
+        return _create_stream(self, protocol_factory, sock, *more, **options)
+    except ValueError as error:  # the peer has reset the socket already. pika would let this end the client's thread
+        return options["on_done"](pika.exceptions.AMQPConnectionError(error))
 
 
 # pika has no hook between the TCP connection and the TLS or AMQP handshake.

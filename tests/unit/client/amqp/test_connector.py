@@ -6,10 +6,13 @@ import asyncio
 import contextlib
 import itertools
 import math
+import select
 import socket
+import struct
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pika
 import pytest
 
 from pytest_rmqha.base.waiting import await_match, seconds
@@ -18,6 +21,7 @@ from pytest_rmqha.checkers.availability.availability import (
     publishing_stalls_for_at_most,
     quiet_clients_are_served_within,
 )
+from pytest_rmqha.client.amqp import proxy_header
 from pytest_rmqha.client.amqp.connector import OVERLAP_AFTER
 from pytest_rmqha.client.amqp.quiet import MOST_PENDING_PROBES
 from pytest_rmqha.client.session import Session
@@ -253,3 +257,18 @@ def test_publisher_stops_without_waiting_for_a_hung_attempt():
         assert list_results(session) == []
         assert not session.publishers["p"].is_alive()
         wait_for(lambda: list_results(session) == [False])
+
+
+def test_reset_before_the_handshake_is_a_failed_attempt(monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+
+        def reset(sock):
+            accepted, _ = listener.accept()
+            accepted.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+            accepted.close()
+            select.select([sock], [], [], 5)
+
+        monkeypatch.setattr(proxy_header, "send_if_expected", reset)
+
+        with pytest.raises(pika.exceptions.AMQPConnectionError):
+            pika.BlockingConnection(pika.ConnectionParameters(*listener.getsockname()))

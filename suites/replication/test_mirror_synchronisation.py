@@ -8,6 +8,7 @@ import pytest
 
 from pytest_rmqha.testing import (
     BROKER_KILL,
+    BudgetSpent,
     ClientEventKind,
     EventKind,
     History,
@@ -492,7 +493,11 @@ def test_queue_with_single_active_consumer_keeps_running_when_a_mirror_restarts(
             await_connected(workload, role)
         with rmq_stage.chaos.inject(app_stopped(cluster, victim)):
             workload.await_progress(within=seconds(15))
-        cluster.await_synced(queue, copies=len(cluster.nodes))
+        try:
+            cluster.await_synced(queue, copies=len(cluster.nodes))
+        except BudgetSpent:
+            if cluster.replicas(queue).leader == leader.name:  # otherwise it has crashed, which is judged below
+                raise
         watch_for(REFRESHED_WITHIN, "the returning broker to ask the queues for their consumers")
         last_leader = cluster.replicas(queue).leader
 

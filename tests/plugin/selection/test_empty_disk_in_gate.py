@@ -11,7 +11,7 @@ import pytest
 from tests.plugin.bad_input import machine
 
 ROOT = Path(__file__).parents[3]
-PLANNED_PROMISE = re.compile(r"^ +\d+ ((?:[A-Z]\d+ )+) *promise;", re.MULTILINE)
+PLANNED_PROMISE = re.compile(r"^ +\d+ ((?:[A-Z]\d+ )+) *scenario;", re.MULTILINE)
 FIVE_HOSTS = "--rmq-deployment=examples/five-hosts"
 
 

@@ -13,7 +13,7 @@ from tests.plugin.bad_input import machine
 
 ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "examples" / "five-brokers"
-PLANNED_PROMISE = re.compile(r"^ +\d+ ((?:[A-Z]\d+ )+) *promise;", re.MULTILINE)
+PLANNED_PROMISE = re.compile(r"^ +\d+ ((?:[A-Z]\d+ )+) *scenario;", re.MULTILINE)
 WITH_A_MAJORITY = {"P7", "B1", "B3", "B7", "C9", "C14"}
 
 

@@ -13,7 +13,7 @@ import pytest
 from tests.plugin.bad_input import machine
 
 ROOT = Path(__file__).parents[3]
-PLANNED = re.compile(r"^ +\d+ ((?:[A-Z]\d+ )+) *(?:demonstration|promise)\b", re.MULTILINE)
+PLANNED = re.compile(r"^ +\d+ ((?:[A-Z]\d+ )+) *(?:demonstration|scenario)\b", re.MULTILINE)
 PLUGIN = """
 from dataclasses import replace
 

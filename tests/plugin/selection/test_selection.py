@@ -185,7 +185,7 @@ def test_the_plan_runs_nothing_and_needs_no_docker(
     result.stdout.fnmatch_lines(
         [
             "*RabbitMQ HA plan*",
-            "*1 N1*promise*test_promise",
+            "*1 N1*scenario*test_promise",
             "*a synchronised replica takes over from a killed queue leader*",
         ]
     )

@@ -496,10 +496,12 @@ def test_queue_with_single_active_consumer_keeps_running_when_a_mirror_restarts(
         try:
             cluster.await_synced(queue, copies=len(cluster.nodes))
         except BudgetSpent:
-            if cluster.replicas(queue).leader == leader.name:  # otherwise it has crashed, which is judged below
+            last_leader = cluster.replicas(queue).leader
+            if last_leader == leader.name:  # otherwise it has crashed, which is judged below
                 raise
-        watch_for(REFRESHED_WITHIN, "the returning broker to ask the queues for their consumers")
-        last_leader = cluster.replicas(queue).leader
+        else:
+            watch_for(REFRESHED_WITHIN, "the returning broker to ask the queues for their consumers")
+            last_leader = cluster.replicas(queue).leader
 
     cancelled = find_clients(rmq_stage.events, ClientEventKind.CANCELLED)
     reason = f"the queue was led by {leader.name}, then by {last_leader}; cancelled: {format_names(cancelled)}"

@@ -113,6 +113,7 @@ def parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--shapes", action="store_true", help="without ids, run the whole gate on each shape")
     parser.add_argument("--all", action="store_true", help="without ids, run the cases of every group")
     parser.add_argument("--whole", action="store_true", help="run the whole gate, not only a mutant's scenarios")
+    parser.add_argument("--no-fix", dest="fixes", action="store_false", help="do not try rmqha fix on the cases")
     parser.add_argument("--missing", action="store_true", help="skip the cases that have a result for their files")
     parser.add_argument("--since", metavar="COMMIT", help="as --missing, but only results from COMMIT onwards count")
     parser.add_argument("--budget-scale", default="1", help="as --rmq-budget-scale, for a busy machine")
@@ -163,7 +164,9 @@ def run_shapes(shapes: Sequence[Shape], results: dict[str, Result], options: arg
 
 def run_cases(cases: Sequence[Change], results: dict[str, Result], options: argparse.Namespace) -> bool:
     """Run the cases, adding to ``results`` and saving them. Stop and return False if a control does not pass."""
-    run_alone = partial(run, whole=options.whole, budget_scale=options.budget_scale, evidence=options.evidence)
+    run_alone = partial(
+        run, whole=options.whole, budget_scale=options.budget_scale, evidence=options.evidence, fixes=options.fixes
+    )
     run_case = share_stacks(cases, run_alone) if options.together else run_alone
     for change in cases:
         result = measure(change, run_case)

@@ -293,7 +293,7 @@ def join_haproxy_configs(files: Sequence[ConfigFile]) -> list[ConfigFile]:
 @derived_once
 def _join(main: ConfigFile, drop_ins: tuple[ConfigFile, ...]) -> ConfigFile:
     parts = (main, *sorted(drop_ins, key=lambda file: file.target))
-    content = b"\n".join(part.content for part in parts)
+    content = b"".join(line + b"\n" for part in parts for line in part.content.splitlines())
     return JoinedFiles(
         name=main.name,
         origin=main.origin,

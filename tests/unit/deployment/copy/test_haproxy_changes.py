@@ -166,3 +166,15 @@ def test_list_in_a_file_counts_like_one_on_the_line(addresses, is_changed):
 
     expected = f"{rule} || ! {{ src_is_local }}" if is_changed else rule
     assert apply_changes(files, changes)[0].text == with_rules(expected)
+
+
+@pytest.mark.parametrize("main_text", ["defaults\n mode tcp\n", "defaults\r\n mode tcp"])
+def test_rule_with_a_list_is_found_in_a_drop_in(main_text):
+    rule = "tcp-request connection reject unless { src -f /etc/haproxy/apps }"
+    drop_in = f"listen amqp\nbind :5672\n{rule}\n"
+    texts = {"haproxy.cfg": main_text, "conf.d/amqp.cfg": drop_in, "apps": "198.19.0.0/16\n"}
+    files = [replace(make_config_file(name, text), target=f"/etc/haproxy/{name}") for name, text in texts.items()]
+
+    changes = list_haproxy_changes(BalancerSpec("east", "east", "198.18.5.21"), files, "3.0", None)
+
+    assert apply_changes(files, changes)[1].text == drop_in.replace(rule, f"{rule} || ! {{ src_is_local }}")

@@ -12,6 +12,7 @@ from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.haproxy.address_lists import find_address_lists
 from pytest_rmqha.formats.haproxy.binds import FAMILY
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits
+from pytest_rmqha.formats.haproxy.list_files import read_sections_with_lists
 from pytest_rmqha.formats.haproxy.parser import BackendServer, split_words
 from pytest_rmqha.formats.haproxy.tcp_requests import list_reached_rules
 from pytest_rmqha.formats.haproxy.timeouts import find_idle_timeouts
@@ -262,12 +263,14 @@ def _list_refusals(context: Context) -> set[tuple[str, ...]]:
     """Return the words of each rule that may refuse the test clients."""
     member = context.member
     address_lists = find_address_lists(context.files, member.environment, member.address)
+    with_lists = dict(zip(context.sections, read_sections_with_lists(context.files, member.environment), strict=True))
     refusals = set()
     for section in context.client_sections:
-        for reached in list_reached_rules(section, ClientTraits(member.address)):
+        written_words = dict(section.find_all("tcp-request"))
+        for reached in list_reached_rules(with_lists[section], ClientTraits(member.address)):
             if not reached.refuses or reached.applies is False or reached.number in address_lists:
                 continue
-            refusals.add(tuple(reached.words))
+            refusals.add(tuple(written_words[reached.number]))
             if reached.applies:
                 break
     return refusals

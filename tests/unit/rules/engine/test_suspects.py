@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -652,6 +653,17 @@ def test_line_that_rejects_the_clients_is_suspect(rules: str, expected: str) -> 
         if expected
         else message == ""
     )
+
+
+@pytest.mark.parametrize(("addresses", "is_suspect"), [("198.18.5.0/24\n", True), ("198.19.0.0/16\n", False)])
+def test_list_in_a_file_is_suspect_only_if_it_refuses_the_clients(addresses: str, is_suspect: bool) -> None:
+    rule = "tcp-request connection reject if { src -f /etc/haproxy/banned }"
+    config = file("haproxy.cfg", f"listen a\n bind :5672\n {rule}\n server b 198.18.5.11:5672\n")
+    banned = replace(file("banned", addresses), target="/etc/haproxy/banned")
+
+    message = suspects("connections served", [MemberFiles([config, banned], "lb1", "198.18.5.21")])
+
+    assert (rule in message) is is_suspect
 
 
 def test_low_connection_limit_is_suspect(tmp_path: Path) -> None:

@@ -74,7 +74,13 @@ def _has_access_rule(stage: Stage) -> bool:
     if endpoint is None:
         return False
     for proxy in stage.stack.topology.balancers:
-        client = ClientTraits(proxy.address if stage.is_disposable else "", tls=endpoint.tls, port=endpoint.port)
+        client = ClientTraits(
+            address=proxy.address if stage.is_disposable else "",
+            tls=endpoint.tls,
+            port=endpoint.port,
+            may_send_names=True,  # its headers are not evaluated
+            path=f"{endpoint.prefix}/api/cluster-name",
+        )
         if may_refuse_client(stage.stack.config_files.get(proxy.service, ()), dict(proxy.environment), client):
             return True
     return False

@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field
 
 from pytest_rmqha.base.derived import derived_once
-from pytest_rmqha.formats.haproxy.parser import Section
+from pytest_rmqha.formats.haproxy.parser import Section, find_option_value
 
 _NAME_FETCH = re.compile(
     r"(?:req\.|req_|s)?(?:f?hdr|path|url|base|query|cook)"  # a part of an HTTP message
@@ -23,6 +23,14 @@ _NAME_FETCH = re.compile(
 )
 """Matches the fetches that select by host name or path, such as ``hdr_beg``, ``path`` and ``req.ssl_sni``."""
 _CONSTANTS = {"TRUE": True, "FALSE": False, "LOCALHOST": False, "always_true": True, "always_false": False}
+_PATH_MATCHERS: Mapping[str, Callable[[str, str], bool]] = {
+    "path": operator.eq,
+    "path_beg": str.startswith,
+    "path_end": str.endswith,
+    "path_sub": operator.contains,
+}
+_ADDRESS_FLAGS = ("-i", "-n", "--", "-m", "ip")
+"""The words that do not change which addresses a test of ``src`` matches."""
 _COUNTS_CLIENTS = re.compile(r"(?:src|sc\d?)_(?:conn|sess)_(?:rate|cur|cnt)")
 """Matches ``src_conn_rate`` and ``sc0_sess_cnt``."""
 _FETCH_NAME_END = re.compile(r"[(,]")
@@ -50,6 +58,8 @@ class ClientTraits:
     port: int | None = None
     may_send_names: bool = False
     """Whether the clients include applications, which may send a host name or path."""
+    path: str = ""
+    """The path that the client asks for with GET, if that is all it does."""
     usable_servers: Mapping[str, Collection[int]] = field(default_factory=dict)
     """The numbers of usable servers that the clients may find, by backend."""
 
@@ -157,21 +167,24 @@ def _sort_tests(term: _ConditionTerm) -> _SortedTests:
     networks = []
     others = []
     for test in term.tests:
-        if own_networks := _parse_networks(test):
-            networks += own_networks
-        else:
+        if not _lists_addresses(test):
             others.append(test)
+            continue
+        for pattern in test[1:]:
+            try:
+                networks.append(ipaddress.ip_network(pattern, strict=False))
+            except ValueError:
+                if pattern not in _ADDRESS_FLAGS:  # a host name or a file, which may admit further clients
+                    others.append(("src", pattern))
     return _SortedTests(frozenset(networks), frozenset(network.prefixlen for network in networks), others)
 
 
-def _parse_networks(test: Sequence[str]) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
-    """Return those of a test such as ``src 10.0.0.0/8``. One that has anything else, such as a file, has none."""
+def _lists_addresses(test: Sequence[str]) -> bool:
+    """Return whether a test such as ``src -n 10.0.0.0/8`` has patterns, and compares them as addresses."""
     if not test or _FETCH_NAME_END.split(test[0])[0] != "src":
-        return []
-    try:
-        return [ipaddress.ip_network(network, strict=False) for network in test[1:]]
-    except ValueError:
-        return []
+        return False
+    has_patterns = any(word not in _ADDRESS_FLAGS for word in test[1:])
+    return has_patterns and (find_option_value(test, "-m") or "ip") == "ip"
 
 
 def _evaluate_test(test: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
@@ -189,6 +202,10 @@ def _evaluate_test(test: Sequence[str], section: Section, client: ClientTraits) 
         return False
     if name == "ssl_fc":
         return client.tls
+    if client.path and name.startswith("METH_"):
+        return name == "METH_GET"
+    if client.path and fetch in _PATH_MATCHERS and all(pattern.startswith("/") for pattern in patterns):
+        return any(_PATH_MATCHERS[fetch](client.path, pattern) for pattern in patterns)
     if _NAME_FETCH.match(name):
         return None if client.may_send_names else False
     if comparison := _SERVER_COUNT.fullmatch(" ".join(test)):

@@ -6,10 +6,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_haproxy_config
+from pytest_rmqha.formats.haproxy.address_lists import find_address_lists
 from pytest_rmqha.formats.haproxy.binds import (
     FAMILY,
     MAX_PORTS_PER_RANGE,
@@ -19,6 +20,7 @@ from pytest_rmqha.formats.haproxy.binds import (
     find_link,
     iter_paths,
     list_bind_lines,
+    name_serving_backends,
     parse_port_range,
 )
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, list_tests, may_be_met
@@ -34,6 +36,7 @@ from pytest_rmqha.formats.haproxy.parser import (
     list_backends,
     merge_global_sections,
     read_sections,
+    select_backends,
 )
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.formats.route import PortRoute, RouteServer
@@ -52,6 +55,8 @@ _ACCESS_RULE = re.compile(
     r"|redirect\b"
 )
 """Matches ``tcp-request connection reject if !office`` and ``http-request auth``."""
+_ADMISSION = re.compile(r"(?P<rule_set>tcp-request \w+|http-request) (?:accept|allow)\b")
+"""Matches ``tcp-request connection accept`` and ``http-request allow``, which skip the later rules of their set."""
 
 
 def read_routes(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[PortRoute]:
@@ -123,21 +128,40 @@ def _may_refuse(section: Section, port: int, tls: bool | None = None) -> bool:
 
 
 def may_refuse_client(files: Sequence[ConfigFile], environment: Mapping[str, str], client: ClientTraits) -> bool:
-    """Return whether a balancer has an access rule that may apply to this client, on any way behind its port."""
+    """Return whether a balancer has an access rule that may apply to this client, on its way behind its port.
+
+    A client with an address is that of a copy, which lets it past the lists of AMQP clients.
+    """
     sections = read_sections_with_lists(files, environment)
+    lifted_lines = find_address_lists(files, environment, client.address) if client.address else ()
     for bind in list_bind_lines(sections):
         ports = parse_port_range(bind.address)
         if ports is None or client.port is None or not ports.includes(client.port):
             continue
-        passed = {section for path in iter_paths(bind.section, sections) for section in path}
-        if "strict-sni" in bind.options or any(_may_be_refused(client, section) for section in passed):
+        passed = _collect_passed_sections(client, bind.section, sections)
+        if "strict-sni" in bind.options or any(_may_be_refused(client, section, lifted_lines) for section in passed):
             return True
     return False
 
 
-def _may_be_refused(client: ClientTraits, section: Section) -> bool:
-    rules = [directive.words for directive in section.find_all() if _ACCESS_RULE.match(" ".join(directive.words))]
-    return any(may_be_met(rule, section, client) for rule in rules)
+def _collect_passed_sections(client: ClientTraits, frontend: Section, sections: Sequence[Section]) -> set[Section]:
+    """Return the frontend, and the sections behind it to which its rules may send this client."""
+    serving = [frontend, *select_backends(name_serving_backends(frontend, client), sections)]
+    paths = [path for path in iter_paths(frontend, sections) if path[1] in serving]
+    return {frontend}.union(*paths)
+
+
+def _may_be_refused(client: ClientTraits, section: Section, ignored_lines: Collection[int] = ()) -> bool:
+    finished_sets: tuple[str, ...] = ()
+    for number, words in section.find_all():
+        text = " ".join(words)
+        if number in ignored_lines or text.startswith(finished_sets):
+            continue
+        if _ACCESS_RULE.match(text) and may_be_met(words, section, client):
+            return True
+        if (admission := _ADMISSION.match(text)) and is_met(words, section, client):
+            finished_sets += (admission["rule_set"],)
+    return False
 
 
 def _is_selected_by_port(rule: Sequence[str], section: Section, client: ClientTraits) -> bool | None:

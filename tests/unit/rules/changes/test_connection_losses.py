@@ -394,10 +394,19 @@ def test_service_of_kubernetes_is_compared(tmp_path, old, new, is_lost):
     assert name(list_losses(*revisions)) == expected
 
 
-def test_network_that_leaves_a_list_in_a_file_is_refused(compare):
+@pytest.mark.parametrize(
+    ("flags", "first_line", "outcome"),
+    [
+        ("-f", "# clients", "refused"),
+        ("-n -f", "# clients", "refused"),
+        ("-m ip -f", "# clients", "refused"),
+        ("-f", "app.example", "may be refused"),
+    ],
+)
+def test_network_that_leaves_a_list_in_a_file_is_refused(compare, flags, first_line, outcome):
     def admit_from_file(*networks):
-        return [*admit("-f /etc/haproxy/known.lst"), ("known.lst", "", "\n".join(["# clients", *networks]))]
+        return [*admit(flags, "/etc/haproxy/known.lst"), ("known.lst", "", "\n".join([first_line, *networks]))]
 
     losses = compare(admit_from_file("198.18.5.0/24", "198.19.0.0/24"), admit_from_file("198.18.5.0/24"))
 
-    assert name(losses) == [f"clients of port 5672 from 198.19.0.0 to 198.19.0.255: refused{BALANCERS}"]
+    assert name(losses) == [f"clients of port 5672 from 198.19.0.0 to 198.19.0.255: {outcome}{BALANCERS}"]

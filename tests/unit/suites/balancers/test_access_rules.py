@@ -9,6 +9,8 @@ from tests.support.inputs.unset_variables import with_backend
 from tests.support.stages import make_stage, stub
 
 ONLY_ADMINISTRATORS = "http-request deny unless { src 198.18.8.0/24 }"
+GUARDED_BACKEND = f"backend guarded\n{ONLY_ADMINISTRATORS}"
+IF_TEST_CLIENT = "if { src 198.18.5.0/24 }"
 FORBIDDEN = ToolFailed("GET /api/cluster-name: 403 Forbidden")
 UNAVAILABLE = ToolFailed("GET /api/cluster-name: 503 Service Unavailable")
 
@@ -23,6 +25,17 @@ UNAVAILABLE = ToolFailed("GET /api/cluster-name: 503 Service Unavailable")
         (15672, "http-request deny unless { src 198.18.5.0/24 }", FORBIDDEN, False),
         (15672, "tcp-request connection reject if { src 198.19.0.9 }", ToolFailed("no answer"), False),
         (15672, "http-request deny if { path_beg /api/definitions }", FORBIDDEN, False),
+        (15672, "http-request deny if { path_beg /api } !{ src 198.18.8.0/24 }", FORBIDDEN, True),
+        (15672, "http-request deny unless { path_beg /api }", FORBIDDEN, False),
+        (15672, "http-request deny unless { hdr(host) mq.example }", FORBIDDEN, True),
+        (15672, "http-request deny if METH_DELETE", FORBIDDEN, False),
+        (15672, f"http-request allow {IF_TEST_CLIENT}\nhttp-request deny", FORBIDDEN, False),
+        (15672, f"http-request deny\nhttp-request allow {IF_TEST_CLIENT}", FORBIDDEN, True),
+        (15672, f"tcp-request connection accept {IF_TEST_CLIENT}\ntcp-request connection reject", FORBIDDEN, False),
+        (15672, f"tcp-request connection accept {IF_TEST_CLIENT}\nhttp-request deny", FORBIDDEN, True),
+        (15672, f"use_backend guarded if {{ path_beg /stats }}\n{GUARDED_BACKEND}", FORBIDDEN, False),
+        (15672, f"use_backend guarded if {{ path_beg /api }}\n{GUARDED_BACKEND}", FORBIDDEN, True),
+        (15672, "bind :5671\ntcp-request connection reject unless { src 198.19.0.0/16 }", FORBIDDEN, False),
         (8080, ONLY_ADMINISTRATORS, FORBIDDEN, False),
     ],
 )

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import Budget, await_match, seconds
@@ -21,7 +21,15 @@ QUEUE_DELETED = "NOT_FOUND - no queue"
 Queues = Sequence[str]
 
 
-def await_outstanding(wire: ClientWire, timeline: Timeline, holds: Callable[[Queues], bool], settle: Budget) -> Queues:
+class Outstanding(NamedTuple):
+    queues: Queues = ()
+    is_held: bool = False
+    """Whether the broker still had messages of these queues when the wait ran out."""
+
+
+def await_outstanding(
+    wire: ClientWire, timeline: Timeline, holds: Callable[[Queues], bool], settle: Budget
+) -> Outstanding:
     """Let the consumers finish, and return the queues from which confirmed messages are still missing.
 
     Messages that a dead session holds unacknowledged are late, not lost, so they are waited for. Such sessions remain
@@ -32,7 +40,7 @@ def await_outstanding(wire: ClientWire, timeline: Timeline, holds: Callable[[Que
     with timeline.waiting("messages in transit to the consumers"):
         consumers.drain(duration=settle.seconds, quiet=1.0, within=settle.seconds + ANSWER_MARGIN)
     if not consumers.incomplete_queues:
-        return ()
+        return Outstanding()
 
     def is_nothing_held() -> bool:
         # Ask the broker first, so that a message that leaves its queue meanwhile still has time to arrive.
@@ -41,9 +49,13 @@ def await_outstanding(wire: ClientWire, timeline: Timeline, holds: Callable[[Que
         return not was_held or consumers.missing == 0
 
     what = "messages held by a dead session"
-    with timeline.waiting(what), contextlib.suppress(BudgetSpent):
-        await_match(is_nothing_held, bool, what=what, within=DEAD_SESSION_BUDGET, every=0.5)
-    return tuple(consumers.incomplete_queues) if consumers.missing else ()
+    is_held = False
+    with timeline.waiting(what):
+        try:
+            await_match(is_nothing_held, bool, what=what, within=DEAD_SESSION_BUDGET, every=0.5)
+        except BudgetSpent:
+            is_held = True
+    return Outstanding(tuple(consumers.incomplete_queues) if consumers.missing else (), is_held)
 
 
 @dataclass

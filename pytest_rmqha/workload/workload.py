@@ -31,7 +31,7 @@ from pytest_rmqha.workload.fault_intervals import (
     list_grace_periods,
 )
 from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History, Interval
-from pytest_rmqha.workload.outstanding import ANSWER_MARGIN, Queues, await_outstanding, sweep
+from pytest_rmqha.workload.outstanding import ANSWER_MARGIN, Outstanding, Queues, await_outstanding, sweep
 
 Counters = Mapping[str, tuple[int, int]]
 """The numbers of confirmed and of delivered messages, by stream."""
@@ -538,12 +538,15 @@ class Workload:
         awaited = [queue for queue in queues if queue not in self.unrecovered_queues]
         return bool(awaited) and self.holds(awaited)
 
-    def _sweep(self, queues: Queues) -> frozenset[str]:
+    def _sweep(self, outstanding: Outstanding) -> frozenset[str]:
         """Fetch the messages that are still queued directly from a broker. Return the queues that may hold more."""
+        queues = [queue for queue in outstanding.queues if queue not in self.unrecovered_queues]
         if not queues or self.broker is None:
             self._batch.swept_queues = frozenset()
             return frozenset()
         undrained = sweep(self.wire, queues, self.broker)
+        if outstanding.is_held:  # a sweep does not see unacknowledged messages
+            undrained |= {queue for queue in queues if self.holds([queue])}
         self._batch.swept_queues = frozenset(queues) - undrained
         return undrained
 
@@ -553,13 +556,12 @@ class Workload:
             self.wire.ask("release", role=HELD, within=10)
             self._has_holding_consumer = False
         self.wire.ask("stop", stream="*", within=settle.seconds + ANSWER_MARGIN)
-        incomplete_queues: Queues = ()
+        outstanding = Outstanding()
         if drain:
-            incomplete_queues = await_outstanding(self.wire, self.timeline, self._holds_awaited_messages, settle)
+            outstanding = await_outstanding(self.wire, self.timeline, self._holds_awaited_messages, settle)
         self.wire.ask("stop", role="*", within=30)
 
-        searched = [queue for queue in incomplete_queues if queue not in self.unrecovered_queues]
-        undrained = self._sweep(searched) | self.unrecovered_queues
+        undrained = self._sweep(outstanding) | self.unrecovered_queues
         self._batch.uncollected_vhost_by_stream.clear()
 
         history = History.from_dump(self.ledger()).with_more_in(undrained)

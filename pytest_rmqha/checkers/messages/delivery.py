@@ -83,7 +83,7 @@ def nothing_confirmed_is_lost(history: History) -> Verdict:
     if unseen:
         reason = f"{unseen} of {confirmed} confirmed messages did not arrive, and {history.why_undecided}"
         if not history.is_broken_off:
-            reason += " after the workload (unreachable, or filled faster than it was consumed)"
+            reason += " after the workload (unreachable, filled faster than it was consumed, or held by a consumer)"
         return Verdict(Outcome.UNDECIDED, LOSS, reason)
 
     reason = f"0 of {confirmed} confirmed messages were lost; {_summarise(history)}{_name_unconfirmed(history)}"

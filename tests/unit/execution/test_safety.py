@@ -27,6 +27,7 @@ from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.workload.history import Stream
+from pytest_rmqha.workload.outstanding import Outstanding
 from tests.support.doubles.fake_publishing import publish
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 
@@ -135,7 +136,7 @@ def test_undrained_queue_is_undecided_and_deleted_queue_is_a_loss(stack):
     ],
 )
 def test_an_abort_does_not_hide_a_loss_from_a_queue_that_was_swept(stack, monkeypatch, case, expected):
-    monkeypatch.setattr("pytest_rmqha.workload.workload.await_outstanding", lambda *_: ["q"])
+    monkeypatch.setattr("pytest_rmqha.workload.workload.await_outstanding", lambda *_: Outstanding(["q"]))
     monkeypatch.setattr("pytest_rmqha.workload.workload.sweep", lambda *_: {"q"} if case == "unswept" else set())
 
     with contextlib.suppress(NoVerdict), lease(stack, "x", lambda: Chaos(stack.timeline)) as stage:
@@ -176,7 +177,7 @@ def test_a_tool_that_fails_in_a_check_may_be_the_fault_of_the_stack(stack):
 @pytest.mark.parametrize(("has_messages", "expected"), [(True, [(LOSS, UNDECIDED)]), (False, UNACCOUNTED)])
 def test_standard_queue_is_asked_although_the_workload_has_its_own_probe(stack, monkeypatch, has_messages, expected):
     monkeypatch.setattr(type(stack.cluster), "holds_messages", lambda *_: has_messages)
-    monkeypatch.setattr("pytest_rmqha.workload.workload.await_outstanding", lambda *_: ["q"])
+    monkeypatch.setattr("pytest_rmqha.workload.workload.await_outstanding", lambda *_: Outstanding(["q"]))
     stack.wire.undrained.add("q")
 
     assert run(stack, lambda stage: publish(stage, lost=1, holds=lambda _: False)) == expected

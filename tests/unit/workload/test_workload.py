@@ -366,6 +366,25 @@ def test_messages_in_an_undrained_queue_are_not_lost(
     assert (recorded.lost.count(), recorded.unseen.count()) == (lost, unread)
 
 
+@pytest.mark.parametrize(("is_held_after_sweep", "lost", "unread"), [(True, 0, 1), (False, 1, 0)])
+def test_messages_that_stay_unacknowledged_are_not_lost(
+    client: FakeClient, fake_clock: FakeClock, is_held_after_sweep: bool, lost: int, unread: int
+) -> None:
+    client.missing = [1]
+
+    def holds(_queues: Sequence[str]) -> bool:
+        fake_clock.at += 10
+        return is_held_after_sweep or "get" not in client.verbs
+
+    workload = load(client, holds=holds, broker=lambda: "198.18.2.1")
+    with workload.running():
+        stream = client.ledger.stream("p.q", "q")
+        stream.confirm(stream.attempt())
+
+    (recorded,) = [s for s in workload.history.streams if s.name == "p.q"]
+    assert (recorded.lost.count(), recorded.unseen.count()) == (lost, unread)
+
+
 # a known number of messages
 
 

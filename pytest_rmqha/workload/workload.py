@@ -545,9 +545,11 @@ class Workload:
             self._batch.swept_queues = frozenset()
             return frozenset()
         undrained = sweep(self.wire, queues, self.broker)
-        if outstanding.is_held:  # a sweep does not see unacknowledged messages
-            undrained |= {queue for queue in queues if self.holds([queue])}
         self._batch.swept_queues = frozenset(queues) - undrained
+        if outstanding.is_held:
+            # A sweep does not see unacknowledged messages. Such a queue stays among the swept ones, so that a known
+            # failure which leaves queues unread does not excuse it.
+            undrained |= {queue for queue in queues if self.holds([queue])}
         return undrained
 
     def _end(self, *, drain: bool, settle: Budget) -> History:

@@ -116,7 +116,7 @@ def _report_unaccounted(stage: Stage, workload: Workload, batch: Batch, history:
 
 def _is_empty(stage: Stage, workload: Workload, queue: str) -> bool:
     """Return whether the queue is known to have no messages now."""
-    if _may_hold(workload, queue):
+    if workload.may_hold(queue):
         return False
     # A workload on the user's queues has a probe for those only, and may have standard queues beside them.
     is_standard = queue in workload.queues
@@ -127,7 +127,7 @@ def _excuse_queued_messages(workload: Workload, batch: Batch, history: History) 
     """Return the history with missing messages counted as unseen, if a queue that was never emptied may hold them."""
     queues_with_loss = {stream.queue for stream in history.streams if stream.lost.count()}
     unswept = queues_with_loss - batch.swept
-    return history.with_more_in([queue for queue in unswept if _may_hold(workload, queue)])
+    return history.with_more_in([queue for queue in unswept if workload.may_hold(queue)])
 
 
 def _find_lossy_streams(stage: Stage, batch: Batch, history: History) -> set[str]:
@@ -173,13 +173,6 @@ def _may_any_queue_hold(stage: Stage, workload: Workload) -> bool:
 
 def _is_loss_expected(stage: Stage, stream: str) -> bool:
     return any(fnmatchcase(stream, pattern) for pattern in stage.expected_losses)
-
-
-def _may_hold(workload: Workload, queue: str) -> bool:
-    try:
-        return workload.holds([queue])
-    except KeyError:  # the queue is gone, and its messages with it
-        return False
 
 
 def _check_phantoms(history: History) -> Iterator[Verdict]:

@@ -534,6 +534,13 @@ class Workload:
         """
         self._batch.unrecovered_queues |= frozenset(queues)
 
+    def may_hold(self, queue: str) -> bool:
+        """Return whether the queue may still have messages, ready or not."""
+        try:
+            return self.holds([queue])
+        except KeyError:  # the queue is gone, and its messages with it
+            return False
+
     def _holds_awaited_messages(self, queues: Queues) -> bool:
         awaited = [queue for queue in queues if queue not in self.unrecovered_queues]
         return bool(awaited) and self.holds(awaited)
@@ -549,7 +556,7 @@ class Workload:
         if outstanding.is_held:
             # A sweep does not see unacknowledged messages. Such a queue stays among the swept ones, so that a known
             # failure which leaves queues unread does not excuse it.
-            undrained |= {queue for queue in queues if self.holds([queue])}
+            undrained |= {queue for queue in queues if self.may_hold(queue)}
         return undrained
 
     def _end(self, *, drain: bool, settle: Budget) -> History:

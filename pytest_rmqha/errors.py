@@ -93,6 +93,22 @@ class NoAnswer(ToolFailed):
     """A node's management API is unreachable or did not respond in time."""
 
 
+class RequestTimeout(NoAnswer):
+    """A request to the management API got no connection or no response in time."""
+
+
+class ConnectionClosed(NoAnswer):
+    """A request to the management API failed at once, although its port did not refuse the connection."""
+
+
+class ErrorStatus(ToolFailed):
+    """The management API, or a proxy in front of it, responded with an error or a redirect."""
+
+    def __init__(self, message: str, status: int) -> None:
+        super().__init__(message)
+        self.status = status
+
+
 class QueueTimeout(ToolFailed):
     """The broker did not answer a query for a queue in time."""
 

@@ -110,7 +110,7 @@ def _report_unaccounted(stage: Stage, workload: Workload, batch: Batch, history:
 
     messages = format_count(sum(stream.unseen.count() for stream in streams), "confirmed message")
     queues = format_list(sorted({stream.queue for stream in streams}))
-    reason = f"{messages} did not arrive, although {queues} could be read to the end, so a loss cannot be ruled out"
+    reason = f"{messages} did not arrive, although {queues} had no more to deliver, so a loss cannot be ruled out"
     yield Verdict(Outcome.UNDECIDED, ACCOUNTED_FOR, reason).about((), undecided=subjects)
 
 

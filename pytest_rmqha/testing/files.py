@@ -18,6 +18,7 @@ from pytest_rmqha.formats.config_file import (
 from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, ROUTING_KEY, DeadLetterRoute
 from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
 from pytest_rmqha.formats.definitions.published_routes import list_published_routes, resolve_client_routers
+from pytest_rmqha.formats.haproxy.access_rules import NoResponse, Refusal
 from pytest_rmqha.formats.haproxy.binds import (
     WILDCARD_HOSTS,
     Bind,
@@ -42,7 +43,7 @@ from pytest_rmqha.formats.haproxy.parser import (
     split_words,
 )
 from pytest_rmqha.formats.haproxy.removed_keywords import find_removed_keywords
-from pytest_rmqha.formats.haproxy.routes import may_refuse_client
+from pytest_rmqha.formats.haproxy.routes import find_refusals
 from pytest_rmqha.formats.keepalived.announcements import read_garp_refresh
 from pytest_rmqha.formats.keepalived.election import (
     compute_takeover_time,

@@ -6,7 +6,15 @@ from pytest_rmqha.client.amqp.stall import PUBLISHER
 from pytest_rmqha.client.amqp.tls import create_unverified_context, find_certificate
 from pytest_rmqha.client.events import DISCONNECTS, TIMEOUTS
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.errors import GapInCopy, NoAnswer, QueueTimeout, StackNotUp
+from pytest_rmqha.errors import (
+    ConnectionClosed,
+    ErrorStatus,
+    GapInCopy,
+    NoAnswer,
+    QueueTimeout,
+    RequestTimeout,
+    StackNotUp,
+)
 from pytest_rmqha.faults import node, vip
 from pytest_rmqha.faults.maintenance import rebalance
 from pytest_rmqha.faults.membership import COOKIE

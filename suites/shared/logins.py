@@ -7,12 +7,18 @@ from __future__ import annotations
 
 import http.client
 import math
-import re
 from dataclasses import dataclass
+from http import HTTPStatus
 
 from pytest_rmqha.testing import NOT_TESTED, HarnessError, Note, Stage, clock, dialling, matches_in_time, seconds
-from pytest_rmqha.testing.files import ClientTraits, VariableGap, may_refuse_client
-from pytest_rmqha.testing.stack import ServiceEndpoint, create_unverified_context
+from pytest_rmqha.testing.files import ClientTraits, NoResponse, Refusal, VariableGap, find_refusals
+from pytest_rmqha.testing.stack import (
+    ConnectionClosed,
+    ErrorStatus,
+    RequestTimeout,
+    ServiceEndpoint,
+    create_unverified_context,
+)
 
 from .port_gaps import find_management_gaps
 
@@ -21,7 +27,6 @@ LOGIN_WITHIN = seconds(20)  # longer than any limit on the first login
 PAGE_WITHIN = seconds(5)
 HTTP_TIMEOUT = 3
 MAX_PAGE_BYTES = 65536
-SERVER_ERROR = re.compile(r": 5\d\d ")  # as in "GET URL: 503 Service Unavailable", which is no refusal
 KEPT_OUT = "the management API at the entry point has an access rule, and did not answer the test client"
 LOGIN_NOT_TESTED = Note(NOT_TESTED, f"logins, because {KEPT_OUT}")
 
@@ -65,14 +70,15 @@ class _LoginStreak:
         return len(self.times)
 
 
-def _has_access_rule(stage: Stage) -> bool:
-    """Return whether a proxy may refuse the management API to the test client.
+def _predict_refusals(stage: Stage) -> set[Refusal]:
+    """Return how the proxies' access rules may refuse the management API to the test client.
 
     On a copy, that client is in the proxies' network. On servers, its address is not known.
     """
     endpoint = stage.services.management_at_vip
     if endpoint is None:
-        return False
+        return set()
+    refusals: set[Refusal] = set()
     for proxy in stage.stack.topology.balancers:
         client = ClientTraits(
             address=proxy.address if stage.is_disposable else "",
@@ -81,22 +87,29 @@ def _has_access_rule(stage: Stage) -> bool:
             may_send_names=True,  # its headers are not evaluated
             path=f"{endpoint.prefix}/api/cluster-name",
         )
-        if may_refuse_client(stage.stack.config_files.get(proxy.service, ()), dict(proxy.environment), client):
-            return True
-    return False
+        refusals |= find_refusals(stage.stack.config_files.get(proxy.service, ()), dict(proxy.environment), client)
+    return refusals
 
 
 def is_kept_out(stage: Stage) -> bool:
-    """Return whether an access rule explains why a login fails. Ask before the fault, which could explain it too."""
-    return _has_access_rule(stage) and all(_is_login_refused(stage) for _ in range(IN_A_ROW))
+    """Return whether logins fail as an access rule makes them. Ask before the fault, which could explain it too."""
+    refusals = _predict_refusals(stage)
+    return bool(refusals) and all(_observe_refusal(stage) in refusals for _ in range(IN_A_ROW))
 
 
-def _is_login_refused(stage: Stage) -> bool:
+def _observe_refusal(stage: Stage) -> Refusal | None:
+    """Try a login. A server error is no refusal, because HAProxy also gives one if it has no broker."""
     try:
         stage.name_through_the_vip()
-    except (HarnessError, KeyError) as error:
-        return not SERVER_ERROR.search(str(error))
-    return False
+    except ErrorStatus as error:
+        return error.status if error.status < HTTPStatus.INTERNAL_SERVER_ERROR else None
+    except ConnectionClosed:
+        return NoResponse.CLOSED
+    except RequestTimeout:
+        return NoResponse.SILENT
+    except (HarnessError, KeyError):
+        return None
+    return None
 
 
 def probe_login(stage: Stage, since: float) -> Login:

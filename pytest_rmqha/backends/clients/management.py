@@ -17,7 +17,7 @@ import requests
 
 from pytest_rmqha.backends.clients import declarations, http, probes
 from pytest_rmqha.backends.clients.queue_depth import AmqpEndpoint
-from pytest_rmqha.errors import NoAnswer, PortRefused, ToolFailed
+from pytest_rmqha.errors import ConnectionClosed, ErrorStatus, NoAnswer, PortRefused, RequestTimeout, ToolFailed
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.probes import DeadLetter, Rejection, Right
 from pytest_rmqha.model.queues.routing import Route
@@ -48,11 +48,15 @@ class Refused(NoAnswer, PortRefused):
     """The node's API port refuses connections."""
 
 
-class Unauthorised(ToolFailed):
+class NotReady(NoAnswer, ErrorStatus):
+    """The node's API port is open, but does not serve the API."""
+
+
+class Unauthorised(ErrorStatus):
     """The node's API has rejected the user."""
 
 
-class Rejected(ToolFailed):
+class Rejected(ErrorStatus):
     """The node's API has understood a request and declined it. ``reason`` is in the broker's words.
 
     ``answer`` is the reason as the broker gave it, which may be an Erlang term.
@@ -84,6 +88,13 @@ def _quote(text: str) -> str:
     return quote(text, safe="")
 
 
+def _explain_missing_response(request: str, error: requests.RequestException) -> NoAnswer:
+    message = f"{request}: {http.describe_failure(error)}"
+    if isinstance(error, requests.Timeout):
+        return RequestTimeout(message)
+    return Refused(message) if http.is_refusal(error) else ConnectionClosed(message)
+
+
 def _explain_not_found(request: str, path: str, response: requests.Response) -> NoAnswer | KeyError:
     """Return the error for a 404, which means either a missing object or a booting broker.
 
@@ -92,7 +103,7 @@ def _explain_not_found(request: str, path: str, response: requests.Response) -> 
     is_collection = "/" not in path  # such as nodes or queues, which always exist
     is_json = response.headers.get("content-type", "").startswith("application/json")
     if is_collection or not is_json:
-        return NoAnswer(f"{request}: the port is open, but the API is not ready")
+        return NotReady(f"{request}: the port is open, but the API is not ready", response.status_code)
     missing = KeyError(path)
     missing.add_note(response.text[:QUOTED_CHARACTERS])  # an unreachable queue is also a 404; the body says which
     return missing
@@ -101,10 +112,10 @@ def _explain_not_found(request: str, path: str, response: requests.Response) -> 
 def _explain_error_status(request: str, response: requests.Response) -> ToolFailed:
     message = f"{request}: {response.status_code} {response.text[:QUOTED_CHARACTERS]}"
     if response.status_code == HTTPStatus.UNAUTHORIZED:
-        return Unauthorised(f"{request}: the broker refused the login (401)")
-    if response.status_code >= HTTPStatus.INTERNAL_SERVER_ERROR:
-        return ToolFailed(message)
-    rejected = Rejected(message)
+        return Unauthorised(f"{request}: the broker refused the login (401)", response.status_code)
+    if response.status_code >= HTTPStatus.INTERNAL_SERVER_ERROR or response.is_redirect:
+        return ErrorStatus(message, response.status_code)
+    rejected = Rejected(message, response.status_code)
     with contextlib.suppress(ValueError, KeyError, TypeError):
         rejected.answer = str(response.json()["reason"])
         rejected.reason = extract_words(rejected.answer)
@@ -143,12 +154,11 @@ class Management:
         try:
             response = http.request(method, url, auth=self._auth, json=body, timeout=(connect_timeout, read_timeout))
         except requests.RequestException as error:
-            error_class = Refused if http.is_refusal(error) else NoAnswer
-            raise error_class(f"{method} {url}: {http.describe_failure(error)}") from error
+            raise _explain_missing_response(f"{method} {url}", error) from error
 
         if response.status_code == HTTPStatus.NOT_FOUND:
             raise _explain_not_found(f"{method} {url}", path, response)
-        if response.status_code >= HTTPStatus.BAD_REQUEST:
+        if response.status_code >= HTTPStatus.BAD_REQUEST or (method == "GET" and response.is_redirect):
             raise _explain_error_status(f"{method} {url}", response)
         try:
             return response.json() if response.content else None

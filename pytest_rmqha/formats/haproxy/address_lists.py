@@ -12,11 +12,11 @@ from ipaddress import IPv4Network
 
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.haproxy.access_rules import list_reached_tcp_rules
 from pytest_rmqha.formats.haproxy.binds import is_open
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits, list_tests
 from pytest_rmqha.formats.haproxy.list_files import read_sections_with_lists
 from pytest_rmqha.formats.haproxy.parser import Section, Sections, find_amqp_sections, index_sections
-from pytest_rmqha.formats.haproxy.tcp_requests import list_reached_rules
 
 _IS_LOCAL = ("{", "src_is_local", "}")
 _MAX_TRIED_ADDRESSES = 20
@@ -43,14 +43,14 @@ def _find_in_sections(sections: Sections, address: str) -> Collection[int]:
 
 
 def _find_refusals_of_unlisted(section: Section, client: ClientTraits) -> Iterator[int]:
-    stages_with_list = set()
-    for rule in list_reached_rules(section, client):
+    sets_with_list = set()
+    for rule in list_reached_tcp_rules(section, client):
         tests = list(list_tests(rule.words, section))
         if not rule.refuses:
             if rule.applies is False and _tests_only_addresses(tests, is_negated=False):
-                stages_with_list.add(rule.stage)
+                sets_with_list.add(rule.rule_set)
         elif rule.applies:
-            refuses_the_rest = not tests and rule.stage in stages_with_list
+            refuses_the_rest = not tests and rule.rule_set in sets_with_list
             if refuses_the_rest or _tests_only_addresses(tests, is_negated=True):
                 yield rule.number
 
@@ -77,7 +77,7 @@ def _list_addresses(section: Section) -> Iterator[str]:
 
 def _admits(section: Section, address: str) -> bool:
     """Return whether no rule is certain to refuse the address."""
-    rules = list_reached_rules(section, ClientTraits(address, is_exact_address=True))
+    rules = list_reached_tcp_rules(section, ClientTraits(address, is_exact_address=True))
     return not any(rule.refuses and rule.applies for rule in rules)
 
 

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_haproxy_config
+from pytest_rmqha.formats.haproxy.access_rules import NoResponse, Refusal, list_reached_rules
 from pytest_rmqha.formats.haproxy.address_lists import find_address_lists
 from pytest_rmqha.formats.haproxy.binds import (
     FAMILY,
@@ -23,7 +24,7 @@ from pytest_rmqha.formats.haproxy.binds import (
     name_serving_backends,
     parse_port_range,
 )
-from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, list_tests, may_be_met
+from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, list_tests
 from pytest_rmqha.formats.haproxy.list_files import read_sections_with_lists
 from pytest_rmqha.formats.haproxy.parser import (
     BackendServer,
@@ -49,14 +50,6 @@ _UPGRADE_FETCH = re.compile(r"(?:req\.)?hdr\w*\((?:upgrade|connection)\).*", re.
 """Matches ``hdr(Upgrade)``, which every WebSocket client sends."""
 _HOST_NAME = re.compile(r"\w[\w-]{0,62}(?:\.[\w-]{1,63})*", re.ASCII)
 """Matches ``mq.example.com``."""
-_ACCESS_RULE = re.compile(
-    r"tcp-request \w+ (?:reject|silent-drop|expect-proxy layer4 (?:if|unless))\b"
-    r"|http-request (?:deny|reject|silent-drop|tarpit|auth|redirect|return)\b"
-    r"|redirect\b"
-)
-"""Matches ``tcp-request connection reject if !office`` and ``http-request auth``."""
-_ADMISSION = re.compile(r"(?P<rule_set>tcp-request \w+|http-request) (?:accept|allow)\b")
-"""Matches ``tcp-request connection accept`` and ``http-request allow``, which skip the later rules of their set."""
 
 
 def read_routes(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[PortRoute]:
@@ -124,24 +117,26 @@ def _find_tls13_line(bind: BindLine, sections: Sections) -> int:
 
 def _may_refuse(section: Section, port: int, tls: bool | None = None) -> bool:
     """Return whether the section has an access rule that may apply to the test client."""
-    return _may_be_refused(ClientTraits(tls=tls, port=port, may_send_names=True), section)
+    return bool(_collect_refusals(ClientTraits(tls=tls, port=port, may_send_names=True), section))
 
 
-def may_refuse_client(files: Sequence[ConfigFile], environment: Mapping[str, str], client: ClientTraits) -> bool:
-    """Return whether a balancer has an access rule that may apply to this client, on its way behind its port.
+def find_refusals(files: Sequence[ConfigFile], environment: Mapping[str, str], client: ClientTraits) -> set[Refusal]:
+    """Return how a balancer's access rules may refuse this client, on its way behind its port.
 
     A client with an address is that of a copy, which lets it past the lists of AMQP clients.
     """
     sections = read_sections_with_lists(files, environment)
     lifted_lines = find_address_lists(files, environment, client.address) if client.address else ()
+    refusals: set[Refusal] = set()
     for bind in list_bind_lines(sections):
         ports = parse_port_range(bind.address)
         if ports is None or client.port is None or not ports.includes(client.port):
             continue
-        passed = _collect_passed_sections(client, bind.section, sections)
-        if "strict-sni" in bind.options or any(_may_be_refused(client, section, lifted_lines) for section in passed):
-            return True
-    return False
+        if "strict-sni" in bind.options:
+            refusals.add(NoResponse.CLOSED)
+        for section in _collect_passed_sections(client, bind.section, sections):
+            refusals |= _collect_refusals(client, section, lifted_lines)
+    return refusals
 
 
 def _collect_passed_sections(client: ClientTraits, frontend: Section, sections: Sequence[Section]) -> set[Section]:
@@ -151,17 +146,12 @@ def _collect_passed_sections(client: ClientTraits, frontend: Section, sections: 
     return {frontend}.union(*paths)
 
 
-def _may_be_refused(client: ClientTraits, section: Section, ignored_lines: Collection[int] = ()) -> bool:
-    finished_sets: tuple[str, ...] = ()
-    for number, words in section.find_all():
-        text = " ".join(words)
-        if number in ignored_lines or text.startswith(finished_sets):
-            continue
-        if _ACCESS_RULE.match(text) and may_be_met(words, section, client):
-            return True
-        if (admission := _ADMISSION.match(text)) and is_met(words, section, client):
-            finished_sets += (admission["rule_set"],)
-    return False
+def _collect_refusals(client: ClientTraits, section: Section, ignored_lines: Collection[int] = ()) -> set[Refusal]:
+    refusals: set[Refusal] = set()
+    for rule in list_reached_rules(section, client):
+        if rule.refuses and rule.applies is not False and rule.number not in ignored_lines:
+            refusals |= rule.refusals
+    return refusals
 
 
 def _is_selected_by_port(rule: Sequence[str], section: Section, client: ClientTraits) -> bool | None:

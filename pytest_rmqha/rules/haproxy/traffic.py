@@ -9,12 +9,12 @@ import statistics
 from collections.abc import Collection, Iterator
 
 from pytest_rmqha.base.derived import derived_once
+from pytest_rmqha.formats.haproxy.access_rules import list_reached_tcp_rules
 from pytest_rmqha.formats.haproxy.address_lists import find_address_lists
 from pytest_rmqha.formats.haproxy.binds import FAMILY
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits
 from pytest_rmqha.formats.haproxy.list_files import read_sections_with_lists
 from pytest_rmqha.formats.haproxy.parser import BackendServer, split_words
-from pytest_rmqha.formats.haproxy.tcp_requests import list_reached_rules
 from pytest_rmqha.formats.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.model.findings.problems import Symptom
@@ -267,7 +267,7 @@ def _list_refusals(context: Context) -> set[tuple[str, ...]]:
     refusals = set()
     for section in context.client_sections:
         written_words = dict(section.find_all("tcp-request"))
-        for reached in list_reached_rules(with_lists[section], ClientTraits(member.address)):
+        for reached in list_reached_tcp_rules(with_lists[section], ClientTraits(member.address)):
             if not reached.refuses or reached.applies is False or reached.number in address_lists:
                 continue
             refusals.add(tuple(written_words[reached.number]))

@@ -12,9 +12,9 @@ from ipaddress import IPv4Address, IPv4Network
 from itertools import pairwise
 from typing import NamedTuple
 
+from pytest_rmqha.formats.haproxy.access_rules import ACCEPT, TCP_ACTIONS
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met, list_tests
 from pytest_rmqha.formats.haproxy.parser import Directive, Section, get_word
-from pytest_rmqha.formats.haproxy.tcp_requests import ACCEPT, ACTIONS
 from pytest_rmqha.model.findings.loss import Loss, QuotedLine
 from pytest_rmqha.rules.changes.connections.entrances import Entrance, quote_own_line
 from pytest_rmqha.rules.changes.connections.hosts import compare_proxies
@@ -67,7 +67,7 @@ class _Rules:
         for section in proxy.list_sections(self._route):
             for phase in _PHASES:
                 rules = section.find_all("tcp-request", phase)
-                self._lists.append((section, [rule for rule in rules if get_word(rule.words, 2) in ACTIONS]))
+                self._lists.append((section, [rule for rule in rules if get_word(rule.words, 2) in TCP_ACTIONS]))
 
     def list_networks(self) -> Iterator[IPv4Network]:
         for section, rules in self._lists:

@@ -4,33 +4,38 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import io
 import json
-from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
+import requests
 
 from pytest_rmqha.backends.clients import http
 from pytest_rmqha.backends.clients.management import Management, Rejected, extract_words
-from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.errors import ConnectionClosed, ErrorStatus, RequestTimeout, ToolFailed
 
 API = Management("127.0.0.1", "admin", "secret")
 
 
 def respond(status, body):
-    return SimpleNamespace(status_code=status, content=b"x", text=json.dumps(body), json=lambda: body)
+    response = requests.Response()
+    response.status_code = status
+    response.raw = io.BytesIO(json.dumps(body).encode())
+    return response
 
 
 @pytest.fixture
 def changes(monkeypatch):
-    requests = []
+    sent = []
 
     def request(method, url, **options):
         if method != "GET":
-            requests.append((method, url.partition("/api/")[2], options["json"]))
+            sent.append((method, url.partition("/api/")[2], options["json"]))
         return respond(200, [{"name": "seeded"}])
 
     monkeypatch.setattr(http, "request", request)
-    return requests
+    return sent
 
 
 def test_own_vhost_states_its_queue_type_and_drops_the_defaults(changes):
@@ -65,6 +70,33 @@ def test_only_a_client_error_is_a_rejection(monkeypatch, status, reason):
     with pytest.raises(ToolFailed) as raised:
         API.put_vhost("rmqha.a")
     assert (raised.value.reason if isinstance(raised.value, Rejected) else None) == reason
+
+
+@pytest.mark.parametrize("status", [302, 401, 403, 404, 503])
+def test_error_has_the_status_of_the_response(monkeypatch, status):
+    response = respond(status, "")
+    response.headers["Location"] = "https://mq.example/"
+    monkeypatch.setattr(http, "request", lambda *_, **__: response)
+
+    with pytest.raises(ErrorStatus) as raised:
+        API.get("cluster-name")
+
+    assert raised.value.status == status
+
+
+@pytest.mark.parametrize(
+    ("failure", "expected"),
+    [
+        (requests.ReadTimeout, RequestTimeout),
+        (requests.ConnectTimeout, RequestTimeout),
+        (requests.ConnectionError, ConnectionClosed),
+    ],
+)
+def test_silence_differs_from_a_closed_connection(monkeypatch, failure, expected):
+    monkeypatch.setattr(http, "request", Mock(side_effect=failure))
+
+    with pytest.raises(expected):
+        API.get("cluster-name")
 
 
 @pytest.mark.parametrize(

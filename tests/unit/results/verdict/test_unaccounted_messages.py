@@ -34,7 +34,7 @@ def test_messages_that_are_missing_from_a_readable_queue_leave_the_run_undecided
     assessment = assess(manifest)
     first = assessment.known_failures[0]
     assert (str(first.key), first.standing) == (f"P7 {LOSS} (queue q)", "undecided")
-    assert first.message.startswith("1 confirmed message did not arrive, although q could be read to the end")
+    assert first.message.startswith("1 confirmed message did not arrive, although q had no more to deliver")
     uncovered = [problem.name for problem in assessment.problems if not assessment.is_known(problem)]
     assert ACCOUNTED_FOR in uncovered
     assert SAFETY_IS_CHECKED not in uncovered

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.errors import ConnectionClosed, ErrorStatus, PortRefused, RequestTimeout
 from suites.shared import logins
 from tests.support.inputs.balancer_copies import load_servers
 from tests.support.inputs.unset_variables import with_backend
@@ -11,8 +11,12 @@ from tests.support.stages import make_stage, stub
 ONLY_ADMINISTRATORS = "http-request deny unless { src 198.18.8.0/24 }"
 GUARDED_BACKEND = f"backend guarded\n{ONLY_ADMINISTRATORS}"
 IF_TEST_CLIENT = "if { src 198.18.5.0/24 }"
-FORBIDDEN = ToolFailed("GET /api/cluster-name: 403 Forbidden")
-UNAVAILABLE = ToolFailed("GET /api/cluster-name: 503 Service Unavailable")
+UNLESS_HOST = "unless { hdr(host) mq.example }"
+FORBIDDEN = ErrorStatus("Forbidden", 403)
+UNAVAILABLE = ErrorStatus("Service Unavailable", 503)
+UNAUTHORISED = ErrorStatus("Unauthorized", 401)
+CLOSED = ConnectionClosed("the connection failed")
+SILENT = RequestTimeout("no response in time")
 
 
 @pytest.mark.parametrize(
@@ -23,7 +27,7 @@ UNAVAILABLE = ToolFailed("GET /api/cluster-name: 503 Service Unavailable")
         (15672, ONLY_ADMINISTRATORS, UNAVAILABLE, False),
         (15672, "balance source", FORBIDDEN, False),
         (15672, "http-request deny unless { src 198.18.5.0/24 }", FORBIDDEN, False),
-        (15672, "tcp-request connection reject if { src 198.19.0.9 }", ToolFailed("no answer"), False),
+        (15672, "tcp-request connection reject if { src 198.19.0.9 }", CLOSED, False),
         (15672, "http-request deny if { path_beg /api/definitions }", FORBIDDEN, False),
         (15672, "http-request deny if { path_beg /api } !{ src 198.18.8.0/24 }", FORBIDDEN, True),
         (15672, "http-request deny unless { path_beg /api }", FORBIDDEN, False),
@@ -31,11 +35,24 @@ UNAVAILABLE = ToolFailed("GET /api/cluster-name: 503 Service Unavailable")
         (15672, "http-request deny if METH_DELETE", FORBIDDEN, False),
         (15672, f"http-request allow {IF_TEST_CLIENT}\nhttp-request deny", FORBIDDEN, False),
         (15672, f"http-request deny\nhttp-request allow {IF_TEST_CLIENT}", FORBIDDEN, True),
-        (15672, f"tcp-request connection accept {IF_TEST_CLIENT}\ntcp-request connection reject", FORBIDDEN, False),
+        (15672, f"tcp-request connection accept {IF_TEST_CLIENT}\ntcp-request connection reject", CLOSED, False),
         (15672, f"tcp-request connection accept {IF_TEST_CLIENT}\nhttp-request deny", FORBIDDEN, True),
         (15672, f"use_backend guarded if {{ path_beg /stats }}\n{GUARDED_BACKEND}", FORBIDDEN, False),
         (15672, f"use_backend guarded if {{ path_beg /api }}\n{GUARDED_BACKEND}", FORBIDDEN, True),
-        (15672, "bind :5671\ntcp-request connection reject unless { src 198.19.0.0/16 }", FORBIDDEN, False),
+        (15672, "bind :5671\ntcp-request connection reject unless { src 198.19.0.0/16 }", CLOSED, False),
+        (15672, f"http-request deny {UNLESS_HOST}", SILENT, False),
+        (15672, f"http-request deny {UNLESS_HOST}", CLOSED, False),
+        (15672, f"http-request deny {UNLESS_HOST}", UNAUTHORISED, False),
+        (15672, f"http-request deny deny_status 404 {UNLESS_HOST}", ErrorStatus("Not Found", 404), True),
+        (15672, f"http-request deny deny_status 404 {UNLESS_HOST}", FORBIDDEN, False),
+        (15672, f"http-request deny deny_status 503 {UNLESS_HOST}", UNAVAILABLE, False),
+        (15672, f"http-request auth {UNLESS_HOST}", UNAUTHORISED, True),
+        (15672, f"http-request tarpit {UNLESS_HOST}", SILENT, True),
+        (15672, f"redirect scheme https code 301 {UNLESS_HOST}", ErrorStatus("Moved Permanently", 301), True),
+        (15672, "tcp-request connection reject", CLOSED, True),
+        (15672, "tcp-request connection reject", SILENT, False),
+        (15672, "tcp-request connection reject", PortRefused("connection refused"), False),
+        (15672, "tcp-request connection silent-drop", SILENT, True),
         (8080, ONLY_ADMINISTRATORS, FORBIDDEN, False),
     ],
 )

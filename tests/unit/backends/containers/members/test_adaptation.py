@@ -159,7 +159,7 @@ def test_control_uses_each_queue_type_on_each_broker_and_leaves_nothing():
 
 
 def test_refused_queue_stops_the_run_with_the_reason_and_the_line():
-    stack, refusal = make_stack("cluster_queue_limit = 9\n"), Rejected("PUT: 400")
+    stack, refusal = make_stack("cluster_queue_limit = 9\n"), Rejected("PUT: 400", 400)
     refusal.reason = "queue limit is reached"
     stack.api.put_queue.side_effect = refusal
     with pytest.raises(UnsupportedSetting, match=r"classic queue for the run: queue limit is reached; see .*conf:1"):

@@ -88,7 +88,7 @@ def test_only_the_lines_of_the_failing_queue_and_its_own_policy_are_named(tmp_pa
 @pytest.mark.parametrize("answer", ["timeout", "{noproc,{gen_server,call,[rabbit_vhost_sup]}}", "operation timed out"])
 def test_failure_of_the_broker_with_status_400_is_undecided(tmp_path, answer):
     def ask(*_, **__):
-        rejected = Rejected("400")
+        rejected = Rejected("400", 400)
         rejected.answer = answer
         raise rejected
 
@@ -98,7 +98,7 @@ def test_failure_of_the_broker_with_status_400_is_undecided(tmp_path, answer):
 
 def test_queue_named_timeout_is_no_failure_of_the_broker(tmp_path):
     def ask(*_, **__):
-        rejected = Rejected("400")
+        rejected = Rejected("400", 400)
         rejected.answer = "cannot declare queue 'orders.timeout': queue limit in vhost '/' (1) is reached"
         raise rejected
 

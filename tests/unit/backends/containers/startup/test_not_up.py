@@ -241,7 +241,7 @@ def test_a_broker_that_alone_rejects_the_administrator_is_in_another_cluster(rej
     FakeClock(stride=30).hold(monkeypatch, "backends.containers.startup.bring_up")
     nodes = [Mock(service=name, answers=lambda name=name: name not in rejecting) for name in "abc"]
     for node in nodes:
-        node.api.get.side_effect = None if node.answers() else Unauthorised("401")
+        node.api.get.side_effect = None if node.answers() else Unauthorised("401", 401)
 
     with pytest.raises(StackNotUp, match=message) as raised:
         bring_up.await_statistics(SimpleNamespace(nodes=nodes))

@@ -76,18 +76,25 @@ class _DrainingConsumers:
         self.incomplete_queues = answer["queues"]
 
 
-def sweep(wire: ClientWire, queues: Queues, broker: Callable[[], str]) -> frozenset[str]:
-    """Fetch the remaining messages directly from a broker, because a message that is still queued is not lost.
+class Swept(NamedTuple):
+    undrained: frozenset[str]
+    """The queues that held too many messages or were unreachable."""
+    emptied: frozenset[str]
+    """The queues that were seen empty. A deleted queue is in neither set."""
 
-    Return the queues that were not seen empty or deleted: they held too many messages or were unreachable.
-    """
-    return frozenset(queue for queue in queues if not _try_to_empty(wire, queue, broker))
 
-
-def _try_to_empty(wire: ClientWire, queue: str, broker: Callable[[], str]) -> bool:
-    try:
-        answer = wire.ask("get", queue=queue, host=broker(), limit=MOST_SWEPT, within=60)
-    except HarnessError as error:
-        return QUEUE_DELETED in str(error)
-    # A stack that was kept from an earlier run may have an older client, which does not report is_empty.
-    return bool(answer.get("is_empty", True))
+def sweep(wire: ClientWire, queues: Queues, broker: Callable[[], str]) -> Swept:
+    """Fetch the remaining messages directly from a broker, because a message that is still queued is not lost."""
+    undrained, emptied = set(), set()
+    for queue in queues:
+        try:
+            answer = wire.ask("get", queue=queue, host=broker(), limit=MOST_SWEPT, within=60)
+        except HarnessError as error:
+            if QUEUE_DELETED not in str(error):
+                undrained.add(queue)
+            continue
+        if answer["is_empty"]:
+            emptied.add(queue)
+        else:
+            undrained.add(queue)
+    return Swept(frozenset(undrained), frozenset(emptied))

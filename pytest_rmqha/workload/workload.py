@@ -551,12 +551,12 @@ class Workload:
         if not queues or self.broker is None:
             self._batch.swept_queues = frozenset()
             return frozenset()
-        undrained = sweep(self.wire, queues, self.broker)
+        undrained, emptied = sweep(self.wire, queues, self.broker)
         self._batch.swept_queues = frozenset(queues) - undrained
         if outstanding.is_held:
             # A sweep does not see unacknowledged messages. Such a queue stays among the swept ones, so that a known
             # failure which leaves queues unread does not excuse it.
-            undrained |= {queue for queue in queues if self.may_hold(queue)}
+            undrained |= {queue for queue in emptied if self.may_hold(queue)}
         return undrained
 
     def _end(self, *, drain: bool, settle: Budget) -> History:

@@ -27,7 +27,7 @@ from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.workload.history import Stream
-from pytest_rmqha.workload.outstanding import Outstanding
+from pytest_rmqha.workload.outstanding import Outstanding, Swept
 from tests.support.doubles.fake_publishing import publish
 from tests.support.doubles.fakes import FakeClient, FakeStack, World
 
@@ -137,7 +137,8 @@ def test_undrained_queue_is_undecided_and_deleted_queue_is_a_loss(stack):
 )
 def test_an_abort_does_not_hide_a_loss_from_a_queue_that_was_swept(stack, monkeypatch, case, expected):
     monkeypatch.setattr("pytest_rmqha.workload.workload.await_outstanding", lambda *_: Outstanding(["q"]))
-    monkeypatch.setattr("pytest_rmqha.workload.workload.sweep", lambda *_: {"q"} if case == "unswept" else set())
+    swept = Swept(undrained={"q"}, emptied=set()) if case == "unswept" else Swept(undrained=set(), emptied={"q"})
+    monkeypatch.setattr("pytest_rmqha.workload.workload.sweep", lambda *_: swept)
 
     with contextlib.suppress(NoVerdict), lease(stack, "x", lambda: Chaos(stack.timeline)) as stage:
         filled_queue = {"moved": "dead-letters", "unswept": "q"}.get(case)

@@ -23,6 +23,7 @@ from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.load import LoadRun
+from pytest_rmqha.workload.outstanding import Swept
 from tests.support.doubles.fake_amqp import FakeAmqp
 from tests.support.doubles.fakes import World
 from tests.support.stages import make_stage
@@ -72,7 +73,7 @@ def stage(server, wire, monkeypatch):
     monkeypatch.setattr(Cluster, "clients", lambda _cluster: dict(server.clients))
     monkeypatch.setattr(Cluster, "holds_messages", lambda _cluster, _queues: False)
     monkeypatch.setattr(Stage, "quorum", lambda _stage, name, home: name)
-    monkeypatch.setattr("pytest_rmqha.workload.workload.sweep", lambda *_: set())
+    monkeypatch.setattr("pytest_rmqha.workload.workload.sweep", lambda *_: Swept(set(), {"q"}))
 
     world = World()
     nodes = [replace(node, address="127.0.0.1") for node in world.nodes]

@@ -20,4 +20,4 @@ def test_deleted_queue_counts_as_inspected_and_an_unreachable_one_does_not(error
     def ask(*_, **__):
         raise ToolFailed(error)
 
-    assert sweep(SimpleNamespace(ask=ask), ["q"], lambda: "a") == unread
+    assert sweep(SimpleNamespace(ask=ask), ["q"], lambda: "a").undrained == unread

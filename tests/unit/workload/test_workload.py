@@ -385,6 +385,23 @@ def test_messages_that_stay_unacknowledged_are_not_lost(
     assert (recorded.lost.count(), recorded.unseen.count()) == (lost, unread)
 
 
+def test_messages_of_a_deleted_queue_are_lost(client: FakeClient, fake_clock: FakeClock) -> None:
+    client.missing = [1]
+    client.fails["get"] = ToolFailed("NOT_FOUND - no queue 'q' in vhost 'v'")
+
+    def holds(_queues: Sequence[str]) -> bool:
+        fake_clock.at += 10
+        return True  # as after any failed query
+
+    workload = load(client, holds=holds, broker=lambda: "198.18.2.1")
+    with workload.running():
+        stream = client.ledger.stream("p.q", "q")
+        stream.confirm(stream.attempt())
+
+    (recorded,) = [s for s in workload.history.streams if s.name == "p.q"]
+    assert (recorded.lost.count(), recorded.unseen.count()) == (1, 0)
+
+
 # a known number of messages
 
 

@@ -101,8 +101,8 @@ class ConnectionClosed(NoAnswer):
     """A request to the management API failed at once, although its port did not refuse the connection."""
 
 
-class ErrorStatus(ToolFailed):
-    """The management API, or a proxy in front of it, responded with an error or a redirect."""
+class UnexpectedResponse(ToolFailed):
+    """The management API or its proxy responded with an error, a redirect or a body that is not JSON."""
 
     def __init__(self, message: str, status: int) -> None:
         super().__init__(message)

@@ -8,12 +8,12 @@ from pytest_rmqha.client.events import DISCONNECTS, TIMEOUTS
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import (
     ConnectionClosed,
-    ErrorStatus,
     GapInCopy,
     NoAnswer,
     QueueTimeout,
     RequestTimeout,
     StackNotUp,
+    UnexpectedResponse,
 )
 from pytest_rmqha.faults import node, vip
 from pytest_rmqha.faults.maintenance import rebalance

@@ -14,9 +14,9 @@ from pytest_rmqha.testing import NOT_TESTED, HarnessError, Note, Stage, clock, d
 from pytest_rmqha.testing.files import ClientTraits, NoResponse, Refusal, VariableGap, find_refusals
 from pytest_rmqha.testing.stack import (
     ConnectionClosed,
-    ErrorStatus,
     RequestTimeout,
     ServiceEndpoint,
+    UnexpectedResponse,
     create_unverified_context,
 )
 
@@ -101,7 +101,7 @@ def _observe_refusal(stage: Stage) -> Refusal | None:
     """Try a login. A server error is no refusal, because HAProxy also gives one if it has no broker."""
     try:
         stage.name_through_the_vip()
-    except ErrorStatus as error:
+    except UnexpectedResponse as error:
         return error.status if error.status < HTTPStatus.INTERNAL_SERVER_ERROR else None
     except ConnectionClosed:
         return NoResponse.CLOSED

@@ -17,7 +17,7 @@ import requests
 
 from pytest_rmqha.backends.clients import declarations, http, probes
 from pytest_rmqha.backends.clients.queue_depth import AmqpEndpoint
-from pytest_rmqha.errors import ConnectionClosed, ErrorStatus, NoAnswer, PortRefused, RequestTimeout, ToolFailed
+from pytest_rmqha.errors import ConnectionClosed, NoAnswer, PortRefused, RequestTimeout, ToolFailed, UnexpectedResponse
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.probes import DeadLetter, Rejection, Right
 from pytest_rmqha.model.queues.routing import Route
@@ -48,15 +48,15 @@ class Refused(NoAnswer, PortRefused):
     """The node's API port refuses connections."""
 
 
-class NotReady(NoAnswer, ErrorStatus):
+class NotReady(NoAnswer, UnexpectedResponse):
     """The node's API port is open, but does not serve the API."""
 
 
-class Unauthorised(ErrorStatus):
+class Unauthorised(UnexpectedResponse):
     """The node's API has rejected the user."""
 
 
-class Rejected(ErrorStatus):
+class Rejected(UnexpectedResponse):
     """The node's API has understood a request and declined it. ``reason`` is in the broker's words.
 
     ``answer`` is the reason as the broker gave it, which may be an Erlang term.
@@ -114,7 +114,7 @@ def _explain_error_status(request: str, response: requests.Response) -> ToolFail
     if response.status_code == HTTPStatus.UNAUTHORIZED:
         return Unauthorised(f"{request}: the broker refused the login (401)", response.status_code)
     if response.status_code >= HTTPStatus.INTERNAL_SERVER_ERROR or response.is_redirect:
-        return ErrorStatus(message, response.status_code)
+        return UnexpectedResponse(message, response.status_code)
     rejected = Rejected(message, response.status_code)
     with contextlib.suppress(ValueError, KeyError, TypeError):
         rejected.answer = str(response.json()["reason"])
@@ -143,7 +143,7 @@ class Management:
         self._amqp = AmqpEndpoint(host, user, password, amqp.port, amqp.tls)
 
     def ask(self, method: str, path: str, body: JSON = None, timeout: float | None = None) -> JSON:
-        """Send a request and return the decoded response, or None if that is empty.
+        """Send a request and return the decoded response, or None if a change has none.
 
         Raise KeyError if the object does not exist, and ToolFailed or one of its subclasses for any other failure.
         """
@@ -161,9 +161,10 @@ class Management:
         if response.status_code >= HTTPStatus.BAD_REQUEST or (method == "GET" and response.is_redirect):
             raise _explain_error_status(f"{method} {url}", response)
         try:
-            return response.json() if response.content else None
+            return response.json() if response.content or method == "GET" else None
         except ValueError as error:
-            raise ToolFailed(f"{method} {url}: not JSON: {response.text[:QUOTED_CHARACTERS]!r}") from error
+            message = f"{method} {url}: not JSON: {response.text[:QUOTED_CHARACTERS]!r}"
+            raise UnexpectedResponse(message, response.status_code) from error
 
     def get(self, path: str, timeout: float | None = None) -> JSON:
         return self.ask("GET", path, timeout=timeout)

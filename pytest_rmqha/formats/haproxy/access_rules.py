@@ -32,15 +32,15 @@ class NoResponse(Enum):
 Refusal = int | NoResponse
 """What a refused client sees: the status of a response, or none."""
 
-_DEFAULT_REFUSALS: dict[str, Refusal] = {
-    "reject": NoResponse.CLOSED,
-    "expect-proxy": NoResponse.CLOSED,
-    "silent-drop": NoResponse.SILENT,
-    "deny": HTTPStatus.FORBIDDEN,
-    "auth": HTTPStatus.UNAUTHORIZED,
-    "redirect": HTTPStatus.FOUND,
-    "return": HTTPStatus.OK,
-    "tarpit": HTTPStatus.INTERNAL_SERVER_ERROR,
+_DEFAULT_REFUSALS: dict[str, set[Refusal]] = {
+    "reject": {NoResponse.CLOSED},
+    "expect-proxy": {NoResponse.CLOSED},
+    "silent-drop": {NoResponse.SILENT, NoResponse.CLOSED},  # without privileges, the reset reaches the local network
+    "deny": {HTTPStatus.FORBIDDEN},
+    "auth": {HTTPStatus.UNAUTHORIZED},
+    "redirect": {HTTPStatus.FOUND},
+    "return": {HTTPStatus.OK},
+    "tarpit": {HTTPStatus.INTERNAL_SERVER_ERROR, NoResponse.SILENT},
 }
 
 
@@ -61,9 +61,9 @@ class ReachedRule(NamedTuple):
     @property
     def refusals(self) -> set[Refusal]:
         """Return what a client may see if this rule refuses it."""
+        defaults = _DEFAULT_REFUSALS[self.action]
         status = _STATUS.search(" ".join(self.words))
-        refusal = int(status[1]) if status else _DEFAULT_REFUSALS[self.action]
-        return {refusal, NoResponse.SILENT} if self.action == "tarpit" else {refusal}
+        return {int(status[1]), *defaults.intersection(NoResponse)} if status else defaults
 
 
 def list_reached_rules(section: Section, client: ClientTraits) -> Iterator[ReachedRule]:

@@ -17,10 +17,9 @@ from dataclasses import dataclass, field
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.haproxy.parser import Section, find_option_value
 
-_NAME_FETCH = re.compile(
-    r"(?:req\.|req_|s)?(?:f?hdr|path|url|base|query|cook)"  # a part of an HTTP message
-    r"|req[._]ssl_sni|ssl_fc_sni"  # the server name in a TLS handshake
-)
+_SERVER_NAME_FETCH = re.compile(r"req[._]ssl_sni|ssl_fc_sni")
+"""Matches the fetches of the server name in a TLS handshake."""
+_NAME_FETCH = re.compile(rf"(?:req\.|req_|s)?(?:f?hdr|path|url|base|query|cook)|{_SERVER_NAME_FETCH.pattern}")
 """Matches the fetches that select by host name or path, such as ``hdr_beg``, ``path`` and ``req.ssl_sni``."""
 _CONSTANTS = {"TRUE": True, "FALSE": False, "LOCALHOST": False, "always_true": True, "always_false": False}
 _PATH_MATCHERS: Mapping[str, Callable[[str, str], bool]] = {
@@ -202,15 +201,28 @@ def _evaluate_test(test: Sequence[str], section: Section, client: ClientTraits) 
         return False
     if name == "ssl_fc":
         return client.tls
-    if client.path and name.startswith("METH_"):
-        return name == "METH_GET"
-    if client.path and fetch in _PATH_MATCHERS and all(pattern.startswith("/") for pattern in patterns):
-        return any(_PATH_MATCHERS[fetch](client.path, pattern) for pattern in patterns)
+    if client.path and (result := _test_request(client.path, fetch, patterns)) is not None:
+        return result
     if _NAME_FETCH.match(name):
         return None if client.may_send_names else False
     if comparison := _SERVER_COUNT.fullmatch(" ".join(test)):
         return _compare_server_count(comparison, section, client)
     return _CONSTANTS.get(name)
+
+
+def _test_request(path: str, fetch: str, patterns: Sequence[str]) -> bool | None:
+    """Evaluate a test for a client that connects by address and only gets this path."""
+    if fetch.startswith("METH_"):
+        return fetch == "METH_GET"
+    if _SERVER_NAME_FETCH.match(fetch):
+        return False
+    if "-i" in patterns:
+        path = path.lower()
+        patterns = [pattern.lower() for pattern in patterns if pattern != "-i"]
+    matches = _PATH_MATCHERS.get(fetch.replace("url", "path"))
+    if matches is None or any(pattern.startswith("-") for pattern in patterns):
+        return None
+    return any(matches(path, pattern) for pattern in patterns)
 
 
 def _compare_server_count(comparison: re.Match[str], section: Section, client: ClientTraits) -> bool | None:

@@ -13,7 +13,7 @@ import requests
 
 from pytest_rmqha.backends.clients import http
 from pytest_rmqha.backends.clients.management import Management, Rejected, extract_words
-from pytest_rmqha.errors import ConnectionClosed, ErrorStatus, RequestTimeout, ToolFailed
+from pytest_rmqha.errors import ConnectionClosed, RequestTimeout, ToolFailed, UnexpectedResponse
 
 API = Management("127.0.0.1", "admin", "secret")
 
@@ -72,13 +72,14 @@ def test_only_a_client_error_is_a_rejection(monkeypatch, status, reason):
     assert (raised.value.reason if isinstance(raised.value, Rejected) else None) == reason
 
 
-@pytest.mark.parametrize("status", [302, 401, 403, 404, 503])
+@pytest.mark.parametrize("status", [200, 302, 401, 403, 404, 503])
 def test_error_has_the_status_of_the_response(monkeypatch, status):
-    response = respond(status, "")
+    response = requests.Response()
+    response.status_code = status
     response.headers["Location"] = "https://mq.example/"
     monkeypatch.setattr(http, "request", lambda *_, **__: response)
 
-    with pytest.raises(ErrorStatus) as raised:
+    with pytest.raises(UnexpectedResponse) as raised:
         API.get("cluster-name")
 
     assert raised.value.status == status

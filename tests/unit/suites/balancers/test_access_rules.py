@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.errors import ConnectionClosed, ErrorStatus, PortRefused, RequestTimeout
+from pytest_rmqha.errors import ConnectionClosed, PortRefused, RequestTimeout, UnexpectedResponse
 from suites.shared import logins
 from tests.support.inputs.balancer_copies import load_servers
 from tests.support.inputs.unset_variables import with_backend
@@ -12,9 +12,9 @@ ONLY_ADMINISTRATORS = "http-request deny unless { src 198.18.8.0/24 }"
 GUARDED_BACKEND = f"backend guarded\n{ONLY_ADMINISTRATORS}"
 IF_TEST_CLIENT = "if { src 198.18.5.0/24 }"
 UNLESS_HOST = "unless { hdr(host) mq.example }"
-FORBIDDEN = ErrorStatus("Forbidden", 403)
-UNAVAILABLE = ErrorStatus("Service Unavailable", 503)
-UNAUTHORISED = ErrorStatus("Unauthorized", 401)
+FORBIDDEN = UnexpectedResponse("Forbidden", 403)
+UNAVAILABLE = UnexpectedResponse("Service Unavailable", 503)
+UNAUTHORISED = UnexpectedResponse("Unauthorized", 401)
 CLOSED = ConnectionClosed("the connection failed")
 SILENT = RequestTimeout("no response in time")
 
@@ -43,16 +43,24 @@ SILENT = RequestTimeout("no response in time")
         (15672, f"http-request deny {UNLESS_HOST}", SILENT, False),
         (15672, f"http-request deny {UNLESS_HOST}", CLOSED, False),
         (15672, f"http-request deny {UNLESS_HOST}", UNAUTHORISED, False),
-        (15672, f"http-request deny deny_status 404 {UNLESS_HOST}", ErrorStatus("Not Found", 404), True),
+        (15672, f"http-request deny deny_status 404 {UNLESS_HOST}", UnexpectedResponse("Not Found", 404), True),
         (15672, f"http-request deny deny_status 404 {UNLESS_HOST}", FORBIDDEN, False),
         (15672, f"http-request deny deny_status 503 {UNLESS_HOST}", UNAVAILABLE, False),
         (15672, f"http-request auth {UNLESS_HOST}", UNAUTHORISED, True),
         (15672, f"http-request tarpit {UNLESS_HOST}", SILENT, True),
-        (15672, f"redirect scheme https code 301 {UNLESS_HOST}", ErrorStatus("Moved Permanently", 301), True),
+        (15672, f"redirect scheme https code 301 {UNLESS_HOST}", UnexpectedResponse("Moved Permanently", 301), True),
         (15672, "tcp-request connection reject", CLOSED, True),
         (15672, "tcp-request connection reject", SILENT, False),
         (15672, "tcp-request connection reject", PortRefused("connection refused"), False),
         (15672, "tcp-request connection silent-drop", SILENT, True),
+        (15672, "tcp-request connection silent-drop", CLOSED, True),
+        (15672, "http-request return string private", UnexpectedResponse("not JSON", 200), True),
+        (15672, "http-request auth if { path_beg -i /stats }", UNAUTHORISED, False),
+        (15672, "http-request auth if { path_beg -i /API }", UNAUTHORISED, True),
+        (15672, "http-request auth if { url_beg /stats }", UNAUTHORISED, False),
+        (15672, "http-request reject if { path_end .php }", CLOSED, False),
+        (15672, "tcp-request content reject if { req.ssl_sni -i old.example }", CLOSED, False),
+        (15672, "tcp-request content reject unless { req.ssl_sni -i mq.example }", CLOSED, True),
         (8080, ONLY_ADMINISTRATORS, FORBIDDEN, False),
     ],
 )

@@ -1,5 +1,6 @@
 """A scenario that follows the manual's commands for a broker that is alone. test_empty_disk.py runs it."""
 
+import itertools
 import re
 from pathlib import Path
 
@@ -17,6 +18,10 @@ from suites.membership.empty_disk import (
 
 MANUAL = Path(__file__).resolve().parents[3] / "docs/health-checks.md"
 STRAY_QUEUE_TYPES = ("classic", "quorum", "stream")
+BOOT_QUEUES = ("boot.classic", "boot.quorum")
+CLASSIC_PROCESS = "[pid_to_list(amqqueue:get_pid(Q)) || Q <- rabbit_amqqueue:list_by_type(rabbit_classic_queue)]."
+CLASSIC_HOSTS = "[node(amqqueue:get_pid(Q)) || Q <- rabbit_amqqueue:list_by_type(rabbit_classic_queue)]."
+STORE_LEADER = "ra_leaderboard:lookup_leader(rabbitmq_metadata)"
 DELAYED_TABLE = (
     "register(holder, spawn(fun() -> ets:insert(ets:new(rabbit_delayed_message_test, [named_table]), {key}), "
     "receive stop -> ok end end))."
@@ -60,6 +65,15 @@ def expect_refusal_while_it_holds_messages(stage, victim, keeper):
     victim.evaluate("holder ! stop.")
 
 
+def make_it_follow_the_cluster(victim, *members):
+    """Hold elections until the cluster's term exceeds that of the victim, whose writes then go to the cluster."""
+    for member in itertools.islice(itertools.cycle(members), 8):
+        member.evaluate(f"ra:transfer_leadership({STORE_LEADER}, {{rabbitmq_metadata, node()}}).")
+        if victim.name not in victim.evaluate(f"{STORE_LEADER}."):
+            return
+    raise AssertionError(f"{victim} still leads its own metadata store")
+
+
 def test_commands_restore_the_broker_but_refuse_to_discard_messages(rmq_stage):
     cluster = rmq_stage.cluster
     keeper, third, victim = cluster.nodes
@@ -70,8 +84,10 @@ def test_commands_restore_the_broker_but_refuse_to_discard_messages(rmq_stage):
     for node in cluster.nodes:
         grow_replicas(node, keeper)  # a queue that is declared at boot may have a single replica
     keeper.api.put_permissions(boot_vhost, keeper.api.get("whoami")["name"])
-    publish(keeper, boot_vhost, "boot.quorum")
+    for queue in BOOT_QUEUES:
+        publish(keeper, boot_vhost, queue)
     replicas = count_replicas(keeper)
+    classic_process = keeper.evaluate(CLASSIC_PROCESS)
     rmq_stage.discard_stack()
 
     with rmq_stage.chaos.inject(returned_empty(rmq_stage, victim)):
@@ -81,12 +97,17 @@ def test_commands_restore_the_broker_but_refuse_to_discard_messages(rmq_stage):
         assert on_a_member.code == 1
         assert "Nothing was changed" in on_a_member.err
 
-        if not rmq_stage.series.metadata_needs_majority:  # Khepri is often stuck here, and accepts no queue
+        if rmq_stage.series.metadata_needs_majority:  # Khepri is often stuck here, and accepts no queue
+            make_it_follow_the_cluster(victim, keeper, third)
+            assert victim.name in victim.evaluate(CLASSIC_HOSTS), "it has followed too early to have a queue of its own"
+        else:
             expect_refusal_while_it_holds_messages(rmq_stage, victim, keeper)
         rejoined = run_script(victim, keeper)
         assert rejoined.code == 0, rejoined
 
         assert await_replicas(rmq_stage, victim, keeper, replicas) == []
-        assert keeper.api.counts(boot_vhost, "boot.quorum") == (1, 0)
+        for queue in BOOT_QUEUES:
+            assert keeper.api.counts(boot_vhost, queue) == (1, 0), queue
+        assert keeper.evaluate(CLASSIC_PROCESS) == classic_process
     workload.consume(BACKLOG)
     workload.collect()

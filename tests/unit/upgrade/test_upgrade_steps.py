@@ -1,12 +1,9 @@
 """The steps between two versions, and the runbook's commands for one broker."""
 
-import re
-
 import pytest
 
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
-from tests.support.live_runs import ROOT
 
 
 @pytest.mark.parametrize(
@@ -34,9 +31,8 @@ def test_named_image_and_the_end_of_mirroring_each_belong_to_one_step():
     assert [step.name for step in steps if step.ends_mirroring] == ["3.13-to-4.2"]
 
 
-def test_estimate_is_near_the_time_of_the_rehearsal_in_the_manual():
-    page = (ROOT / "docs/upgrading.md").read_text(encoding="utf-8")
-    measured = [float(seconds) for seconds in re.findall(r"^step \d .* passed +([\d.]+) s", page, re.MULTILINE)]
+def test_estimate_is_near_the_time_of_a_rehearsal():
+    measured = [260.9, 210.5, 54.0, 181.9]  # the steps of examples/upgrade, alone on two cores
 
     estimated = [step.estimate_seconds(brokers=3) for step in plan_upgrade(Series("3.13"), [Waypoint("4.3")])]
 

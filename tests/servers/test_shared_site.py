@@ -7,6 +7,10 @@ from tests.servers.observations import count_commands, read_boot_ids, read_lates
 
 SITE = "shared"
 STRIKE_A_SHARED_PROGRAM = {"V1", "V4", "V5", "H1", "H2", "H3"}
+AGREEMENT = """\
+deviations:
+  - {defect: deployment.release-loses-messages, owner: tests, reason: Debian 13 has 4.0.5, expires: never}
+"""
 
 
 @pytest.fixture(scope="module")
@@ -16,6 +20,14 @@ def folder(servers, collect):
     with (path / "rmqha.yaml").open("a") as overrides:
         overrides.write(f"vip: {servers.vip}\n")
     return path
+
+
+@pytest.fixture(scope="module")
+def agreement(servers):
+    """Return the option that accepts the release, without which the servers get no fault."""
+    path = servers.folder / "agreement.yaml"
+    path.write_text(AGREEMENT)
+    return f"--agreement={path}"
 
 
 def test_file_of_the_database_stays_on_its_host(folder):
@@ -33,10 +45,10 @@ def test_dry_run_names_the_footprint_and_writes_nothing(servers, folder, rmqha):
     assert (sorted(servers.folder.rglob("*")), count_commands(servers)) == before
 
 
-def test_database_is_spared_while_everything_else_is_tested(servers, accept):
+def test_database_is_spared_while_everything_else_is_tested(servers, accept, agreement):
     before, boots, exchanges = read_state(servers), read_boot_ids(servers), servers.count_database_exchanges()
 
-    run = accept()
+    run = accept(agreement)
 
     assert servers.list_database_interruptions() == []
     assert servers.count_promotions() == 0
@@ -50,9 +62,9 @@ def test_database_is_spared_while_everything_else_is_tested(servers, accept):
     assert run.returncode == 3 and "\nINCOMPLETE: nothing failed" in run.stdout
 
 
-def test_faults_affect_the_database_once_the_operator_consents(servers, accept):
+def test_faults_affect_the_database_once_the_operator_consents(servers, accept, agreement):
     """This also shows that the database's client and script would have noticed a fault above."""
-    run = accept("--scenario=H3", "--also-affect=vrrp:database")
+    run = accept(agreement, "--scenario=H3", "--also-affect=vrrp:database")
 
     assert "1 passed" in run.stdout and "UNEXPECTED" not in run.stdout
     assert servers.count_promotions() > 0

@@ -86,7 +86,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "rabbitmq.long-ticktime": ("节点发现静默分区过慢", "在每个节点上将 net_ticktime 设为 10 左右。"),
     "rabbitmq.long-queue-shutdown": ("被隔离的节点暂停过慢", "将 classic_queue_shutdown_timeout 降至几秒。"),
     "rabbitmq.short-table-wait": ("启动中的节点过早放弃等待其他节点", "使重试次数与重试超时的乘积不少于 300 秒。"),
-    "rabbitmq.reset-at-start": ("脚本在每次启动时重置节点", "通过节点发现组建集群，或只重置从未加入过集群的节点。"),
+    "rabbitmq.reset-at-start": ("脚本在每次启动时重置节点", "通过节点发现组建集群，或只重置集群从未记录过的节点。"),
     "rabbitmq.unknown-pause-node": ("pause_if_all_down 列出了未知节点", "列出各节点的准确节点名。"),
     "rabbitmq.no-partition-recovery": (
         "网络分区之后集群可能保持分裂",
@@ -646,7 +646,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "deployment.daemon-never-started": ("启动脚本永远不会启动其程序", "删除一直等待的命令，并在前台运行最后一个程序。"),
     "deployment.join-before-boot": (
         "脚本在节点启动完成之前就将其加入集群",
-        "在 stop_app 之前添加 'until rabbitmqctl await_startup; do sleep 1; done'，或使用节点发现。",
+        (
+            "请使用节点发现。否则请在 stop_app 之前添加 'until rabbitmqctl await_startup; do sleep 1; done'；"
+            "使用 Khepri 时，在丢失了磁盘的节点上执行 stop_app 可能破坏集群的经典队列。"
+        ),
     ),
     "deployment.overlapping-update": (
         "更新时会有两个节点使用同一份数据",

@@ -92,7 +92,10 @@ _JOIN = ("rabbitmqctl stop_app", "rabbitmqctl join_cluster rabbit@rmq1", "rabbit
     severity=Severity.NO_START,
     claims={Certainty.RISK: always},
     message="rabbitmqctl fails on a broker that is not up yet, which then does not join its cluster",
-    fix="Put 'until rabbitmqctl await_startup; do sleep 1; done' before stop_app, or use peer discovery.",
+    fix=(
+        "Use peer discovery. Otherwise put 'until rabbitmqctl await_startup; do sleep 1; done' before stop_app; with "
+        "Khepri, stop_app on a broker that has lost its disk can destroy classic queues of the cluster."
+    ),
     example=Example(
         before=_with_script("rabbitmq-server &", *_JOIN),
         after=_with_script("rabbitmq-server &", "until rabbitmqctl await_startup; do sleep 1; done", *_JOIN),

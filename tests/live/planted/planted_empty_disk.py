@@ -19,6 +19,7 @@ from suites.membership.empty_disk import (
 MANUAL = Path(__file__).resolve().parents[3] / "docs/health-checks.md"
 STRAY_QUEUE_TYPES = ("classic", "quorum", "stream")
 BOOT_QUEUES = ("boot.classic", "boot.quorum")
+LOST = "on.the.lost.disk"
 CLASSIC_PROCESS = "[pid_to_list(amqqueue:get_pid(Q)) || Q <- rabbit_amqqueue:list_by_type(rabbit_classic_queue)]."
 CLASSIC_HOSTS = "[node(amqqueue:get_pid(Q)) || Q <- rabbit_amqqueue:list_by_type(rabbit_classic_queue)]."
 STORE_LEADER = "ra_leaderboard:lookup_leader(rabbitmq_metadata)"
@@ -28,10 +29,10 @@ DELAYED_TABLE = (
 )
 
 
-def run_script(node, peer):
+def run_script(node, peer, *options):
     (script,) = re.findall(r"```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)
     node.write_file("/tmp/rejoin.sh", script)
-    return node.try_run("sh", "/tmp/rejoin.sh", peer.name, user="root", within=180)
+    return node.try_run("sh", "/tmp/rejoin.sh", peer.name, *options, user="root", within=180)
 
 
 def publish(node, vhost, queue):
@@ -52,7 +53,7 @@ def leave_messages(stage, node):
 def expect_refusal_while_it_holds_messages(stage, victim, keeper):
     copy_login_and_queue(stage, "empty", source=keeper, target=victim)
     leave_messages(stage, victim)
-    refused = run_script(victim, keeper)
+    refused = run_script(victim, keeper, "--delete-queues")
     assert refused.code == 1, refused
     for holder in ("stray.classic", "stray.quorum", "stray.stream", "rabbit_delayed_message_test"):
         assert holder in refused.err
@@ -69,9 +70,10 @@ def make_it_follow_the_cluster(victim, *members):
     """Hold elections until the cluster's term exceeds that of the victim, whose writes then go to the cluster."""
     for member in itertools.islice(itertools.cycle(members), 8):
         member.evaluate(f"ra:transfer_leadership({STORE_LEADER}, {{rabbitmq_metadata, node()}}).")
-        if victim.name not in victim.evaluate(f"{STORE_LEADER}."):
+        leader = victim.evaluate(f"{STORE_LEADER}.")
+        if any(other.name in leader for other in members):
             return
-    raise AssertionError(f"{victim} still leads its own metadata store")
+    raise AssertionError(f"{victim} does not follow the cluster")
 
 
 def test_commands_restore_the_broker_but_refuse_to_discard_messages(rmq_stage):
@@ -88,6 +90,9 @@ def test_commands_restore_the_broker_but_refuse_to_discard_messages(rmq_stage):
         publish(keeper, boot_vhost, queue)
     replicas = count_replicas(keeper)
     classic_process = keeper.evaluate(CLASSIC_PROCESS)
+    has_khepri = rmq_stage.series.metadata_needs_majority
+    locator = {"x-queue-leader-locator": "client-local"} if has_khepri else {}  # the default for 3.x
+    victim.api.put_queue(boot_vhost, LOST, {"x-queue-type": "classic", **locator})
     rmq_stage.discard_stack()
 
     with rmq_stage.chaos.inject(returned_empty(rmq_stage, victim)):
@@ -97,12 +102,17 @@ def test_commands_restore_the_broker_but_refuse_to_discard_messages(rmq_stage):
         assert on_a_member.code == 1
         assert "Nothing was changed" in on_a_member.err
 
-        if rmq_stage.series.metadata_needs_majority:  # Khepri is often stuck here, and accepts no queue
+        without_consent = run_script(victim, keeper)
+        assert without_consent.code == 1
+        assert LOST in without_consent.err
+        assert "boot.classic" not in without_consent.err
+
+        if has_khepri:  # Khepri is often stuck here, and accepts no queue
             make_it_follow_the_cluster(victim, keeper, third)
             assert victim.name in victim.evaluate(CLASSIC_HOSTS), "it has followed too early to have a queue of its own"
         else:
             expect_refusal_while_it_holds_messages(rmq_stage, victim, keeper)
-        rejoined = run_script(victim, keeper)
+        rejoined = run_script(victim, keeper, "--delete-queues")
         assert rejoined.code == 0, rejoined
 
         assert await_replicas(rmq_stage, victim, keeper, replicas) == []

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto
-from http import HTTPStatus
 from typing import NamedTuple
 
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met
@@ -36,11 +35,11 @@ _DEFAULT_REFUSALS: dict[str, set[Refusal]] = {
     "reject": {NoResponse.CLOSED},
     "expect-proxy": {NoResponse.CLOSED},
     "silent-drop": {NoResponse.SILENT, NoResponse.CLOSED},  # without privileges, the reset reaches the local network
-    "deny": {HTTPStatus.FORBIDDEN},
-    "auth": {HTTPStatus.UNAUTHORIZED},
-    "redirect": {HTTPStatus.FOUND},
-    "return": {HTTPStatus.OK},
-    "tarpit": {HTTPStatus.INTERNAL_SERVER_ERROR, NoResponse.SILENT},
+    "deny": {403},
+    "auth": {401},
+    "redirect": {302},
+    "return": {200},
+    "tarpit": {500, NoResponse.SILENT},
 }
 
 

@@ -31,9 +31,9 @@ OPTION = re.compile(r"--[a-z][a-z-]*[a-z]")
 COMMANDS_WITH_SUBCOMMANDS = ("config", "report")
 FOREIGN_OPTIONS = {
     "--alluredir", "--basetemp", "--clean-alluredir", "--full-trace", "--log-file", "--log-level", "--maxfail",
-    "--restore", "--settings", "--tx",
+    "--delete-queues", "--restore", "--settings", "--tx",
 }  # fmt: skip
-"""The options of pytest, of its other plugins and of the generated upgrade.sh."""
+"""The options of pytest, of its other plugins, of rejoin.sh and of the generated upgrade.sh."""
 OTHER_VARIABLES = {"RMQ_REGISTRY"}
 """The variables that belong to no option of the plugin."""
 

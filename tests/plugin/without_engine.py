@@ -29,6 +29,7 @@ from pytest_rmqha.formats.compose.env_files import load_variables
 from pytest_rmqha.formats.compose.interpolation import interpolate_tree
 from pytest_rmqha.model.findings.finding import ERROR, WARNING, Finding
 from pytest_rmqha.rollout.control import Release
+from tests.support.doubles.http_responses import respond
 
 SAYS = "TEST_SAYS"
 UP = "TEST_UP"
@@ -104,8 +105,7 @@ class WithoutEngine(Stack):
 
 
 def reject_request(*_: Any, **__: Any) -> Any:
-    body = {"error": "bad_request", "reason": read_answer()}
-    return SimpleNamespace(status_code=400, text=json.dumps(body), json=lambda: body)
+    return respond(400, {"error": "bad_request", "reason": read_answer()})
 
 
 def compose_config(command: list[str], **_: Any) -> Any:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import io
-import json
 from unittest.mock import Mock
 
 import pytest
@@ -14,15 +12,9 @@ import requests
 from pytest_rmqha.backends.clients import http
 from pytest_rmqha.backends.clients.management import Management, Rejected, extract_words
 from pytest_rmqha.errors import ConnectionClosed, RequestTimeout, ToolFailed, UnexpectedResponse
+from tests.support.doubles.http_responses import respond
 
 API = Management("127.0.0.1", "admin", "secret")
-
-
-def respond(status, body):
-    response = requests.Response()
-    response.status_code = status
-    response.raw = io.BytesIO(json.dumps(body).encode())
-    return response
 
 
 @pytest.fixture

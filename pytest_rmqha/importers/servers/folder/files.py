@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
@@ -70,8 +70,9 @@ class _CopyableFiles(Tree):
     ``Tree`` are therefore narrowed, so that following such a path finds nothing.
     """
 
-    def __init__(self, layers: Sequence[Mapping[str, Path]]) -> None:
+    def __init__(self, layers: Sequence[Mapping[str, Path]], files_of_other_hosts: Collection[Path]) -> None:
         super().__init__(layers)
+        self._files_of_other_hosts = files_of_other_hosts
         self._requested_scripts: set[Path] = set()
 
     def find_unfiltered(self, target: str) -> Path | None:
@@ -96,7 +97,7 @@ class _CopyableFiles(Tree):
         return path
 
     def _find_by_name(self, target: str) -> Path | None:
-        """Find a script or a certificate that is kept in another folder, such as ``scripts/``."""
+        """Find a script or a certificate that is kept in another folder, such as ``scripts/``, but no other host's."""
         name = PurePosixPath(target).name
         has_known_suffix = name.endswith(_SUFFIXES_FOUND_BY_NAME) and name != "definitions.json"
         if not has_known_suffix and not target.startswith(_FOLDERS_OF_OWN_SCRIPTS):
@@ -106,6 +107,7 @@ class _CopyableFiles(Tree):
             if not has_known_suffix:
                 keys = [key for key in keys if not is_backup(key) and read_head(layer[key]).startswith("#!")]
             paths = {layer[key] for key in keys}  # one file can have several keys
+            paths = paths.difference(self._files_of_other_hosts)
             if len(paths) == 1:
                 return paths.pop()
         return None
@@ -143,7 +145,7 @@ class HostFiles:
     """Reads the files of one host, and adds the path of each to ``used``, so that the rest can be listed as ignored."""
 
     def __init__(self, layout: Layout, host: str, used: set[Path]) -> None:
-        self._tree = _CopyableFiles(layout.build_layers(host))
+        self._tree = _CopyableFiles(layout.build_layers(host), layout.list_files_of_other_hosts(host))
         self._folder = layout.listing.folder
         self._used = used
 

@@ -23,6 +23,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.common.listing import Listing, read_head
 from pytest_rmqha.importers.common.manual_setup import has_definitions_name
 from pytest_rmqha.importers.overrides import Overrides, StatedRole
+from pytest_rmqha.importers.servers.folder.host_names import is_for_other_host, list_host_names
 from pytest_rmqha.importers.servers.folder.main_files import (
     BROKER_KINDS,
     DROP_IN,
@@ -44,6 +45,8 @@ _SIGNS_OF_ETC = ("passwd", "fstab", "os-release", "nsswitch.conf")
 
 _VRRP_IDENTITY = re.compile(r"^[ \t]*(?:state|priority|unicast_src_ip)[ \t]+(\S+)", re.MULTILINE)
 """Captures the value in ``priority 100``. These are the settings in which the hosts of a keepalived pair differ."""
+_APPLICATION_FOLDER = re.compile(r"(?P<host_root>.+?)/(?:opt|srv|usr|var|home|root)(?:/.*)?")
+"""Matches ``lb1/opt/monitor``, which may have an ``etc`` of its own."""
 
 
 @dataclass
@@ -67,6 +70,8 @@ class Layout:
     """The roots that are taken to be shared for what they hold, and not for their names, with their hosts' roots."""
     generic_folders: dict[str, list[str]] = field(default_factory=dict)
     """By root, those of its folders with a generic name that hold main files."""
+    host_names: set[str] = field(default_factory=set)
+    """The short names that mark a folder as one host's, whatever it holds."""
 
     @property
     def groups(self) -> list[FileGroup]:
@@ -101,6 +106,15 @@ class Layout:
         roots = sorted(self.shared.roots, key=lambda root: self._rank_shared_root(root, own_group))
         shared_group = FileGroup(roots, self.shared.main)
         return [self._build_layer(shared_group, excluded=host_folders), self._build_layer(own_group, excluded=())]
+
+    def list_files_of_other_hosts(self, host: str) -> set[Path]:
+        """Return the files in the shared layer that this host reaches only through a folder named after another."""
+        shared_layer, own_layer = self.build_layers(host)
+        available = set(own_layer.values())
+        for name, path in shared_layer.items():
+            if not is_for_other_host(name, host, self.host_names):
+                available.add(path)
+        return set(shared_layer.values()) - available
 
     def _rank_shared_root(self, root: str, host_group: FileGroup) -> int:
         """Rank a folder that completes the host above the other shared ones, and one for other hosts below them."""
@@ -168,11 +182,14 @@ def read_layout(listing: Listing, overrides: Overrides, problems: Problems) -> L
     layout = Layout(listing, _find_etc_copies(listing))
     roots = _list_roots(layout)
     possible_hosts = {root.path: root.files for root in roots if not root.is_shared}
-    layout.hosts_by_shared_root = find_shared_folders(listing, possible_hosts, {*overrides.roles, *overrides.hosts})
+    stated_hosts = {*overrides.roles, *overrides.hosts}
+    layout.hosts_by_shared_root = find_shared_folders(listing, possible_hosts, stated_hosts)
     for root in roots:
         if root.path in layout.hosts_by_shared_root:
             root = replace(root, is_shared=True)
         _add_root(layout, root, overrides.list_names(StatedRole.IGNORE), problems)
+    known_hosts = stated_hosts | (layout.hosts.keys() - {_PROXY_HOST})  # a folder named lb is for the whole role
+    layout.host_names = list_host_names(known_hosts, (file.path for root in roots for file in root.files))
     _report_broken_links(listing, problems)
     _report_closed_folders(layout, overrides.list_names(StatedRole.IGNORE), problems)
     return layout
@@ -193,11 +210,17 @@ def _group_main_files(layout: Layout) -> dict[str, list[MainFile]]:
     files_by_root: dict[str, list[MainFile]] = {}
     for etc in layout.etc_copies:
         root = etc.removesuffix("etc/").rstrip("/")
-        files_by_root[root] = []
+        if not _is_application_of_host(root, layout):  # as a root, it would make the host's folder a shared one
+            files_by_root[root] = []
     for name, path in layout.list_loose_files().items():
         if file := recognise_main_file(name, path):
             files_by_root.setdefault(file.root, []).append(file)
     return files_by_root
+
+
+def _is_application_of_host(folder: str, layout: Layout) -> bool:
+    application = _APPLICATION_FOLDER.fullmatch(folder)
+    return application is not None and f"{application['host_root']}/etc/" in layout.etc_copies
 
 
 def _report_broken_links(listing: Listing, problems: Problems) -> None:

@@ -1,0 +1,90 @@
+"""A file in one host's folder serves no other host, while a file in a shared folder serves all of them."""
+
+import pytest
+
+from tests.support.inputs.server_folders import BROKERS, DISCOVERY, NET, make_haproxy, make_keepalived, write_and_load
+
+CERTIFICATE = "/etc/haproxy/certs/site.pem"
+SCRIPT = "/etc/keepalived/notify.sh"
+KEY = "/etc/rabbitmq/tls/server.key"
+HAPROXY = make_haproxy(bind=f"*:5671 ssl crt {CERTIFICATE}")
+KEEPALIVED = make_keepalived(more=f"notify {SCRIPT}")
+LAYOUTS = {
+    "folders": {"haproxy.cfg": HAPROXY, "lb1/keepalived.conf": KEEPALIVED, "lb2/keepalived.conf": KEEPALIVED},
+    "tags": {"haproxy.cfg": HAPROXY, "keepalived-lb1.conf": KEEPALIVED, "keepalived-lb2.conf": KEEPALIVED},
+    "conditions": {
+        "haproxy.cfg": HAPROXY,
+        "keepalived.conf": make_keepalived(more=f"notify {SCRIPT}\n @lb1 priority 101\n @lb2 priority 90"),
+    },
+    "roles": {
+        "haproxy.cfg": HAPROXY,
+        "keepalived.conf": KEEPALIVED,
+        "rmqha.yaml": "roles: {lb1: balancer, lb2: balancer}\n",
+    },
+}
+each_layout = pytest.mark.parametrize("layout", LAYOUTS.values(), ids=LAYOUTS)
+
+
+def make_files(folder):
+    return {f"{folder}/certs/site.pem": folder, f"{folder}/notify.sh": f"#!/bin/sh\n# {folder}\n"}
+
+
+def get_texts(deployment, host, targets=(CERTIFICATE, SCRIPT)):
+    return [file.text for file in deployment.services[host].files if file.target in targets]
+
+
+@each_layout
+@pytest.mark.parametrize("folder", ["lb1", "tls/lb1.example.org"])
+def test_balancer_gets_no_file_from_the_folder_of_another(tmp_path, layout, folder):
+    files = make_files(folder)
+
+    deployment = write_and_load(tmp_path, layout | files)
+
+    assert set(get_texts(deployment, "lb1")) == set(files.values())
+    assert get_texts(deployment, "lb2") == []
+
+
+@each_layout
+def test_each_balancer_gets_the_files_of_its_own_folder(tmp_path, layout):
+    deployment = write_and_load(tmp_path, layout | make_files("lb1") | make_files("lb2"))
+
+    for host in ("lb1", "lb2"):
+        assert set(get_texts(deployment, host)) == set(make_files(host).values())
+
+
+@pytest.mark.parametrize(
+    "names", [{"conf.d/peers.conf": DISCOVERY}, {"haproxy.cfg": make_haproxy()}], ids=["peers", "servers"]
+)
+def test_broker_gets_no_key_from_the_folder_of_another(tmp_path, names):
+    files = {"rabbitmq.conf": f"ssl_options.keyfile = {KEY}\n", "mq1/server.key": "of mq1", **names}
+
+    deployment = write_and_load(tmp_path, files)
+
+    assert {host: get_texts(deployment, host, [KEY]) for host in BROKERS} == {"mq1": ["of mq1"], "mq2": [], "mq3": []}
+
+
+def test_host_with_the_etc_of_an_application_is_no_shared_folder(tmp_path):
+    files = {f"lb1{CERTIFICATE}": "of lb1", "lb1/opt/monitor/etc/monitor.ini": ""}
+    for host in ("lb1", "lb2"):
+        files[f"{host}/etc/haproxy/haproxy.cfg"] = HAPROXY
+
+    deployment = write_and_load(tmp_path, files)
+
+    assert get_texts(deployment, "lb2") == []
+    assert get_texts(deployment, "lb1") == ["of lb1"]
+
+
+@pytest.mark.parametrize("folder", ["common", "lb", "haproxy", "tls/example.org", "tls/mq.example.org"])
+def test_shared_folder_serves_every_balancer(tmp_path, folder):
+    """Neither the VIP's names, nor the domain of an e-mail address, nor a program's name is that of a host."""
+    other_names = {
+        "hosts": f"{NET}.99 mq.example.org lb\n",
+        "haproxy.cfg": f"{HAPROXY}backend statistics\n  server haproxy 127.0.0.1:8404\n",
+        "lb1/keepalived.conf": f"global_defs {{\n notification_email_from ops@example.org\n}}\n{KEEPALIVED}",
+    }
+    files = make_files(folder)
+
+    deployment = write_and_load(tmp_path, LAYOUTS["folders"] | other_names | files)
+
+    for host in ("lb1", "lb2"):
+        assert set(get_texts(deployment, host)) == set(files.values())

@@ -48,6 +48,7 @@ _BROKER_WORDS = """
     consumer channel
 """
 _WORDS = frozenset(" ".join([_GENERAL_WORDS, _COMMAND_WORDS, _HTTP_WORDS, _BALANCER_WORDS, _BROKER_WORDS]).split())
+_PATH_WORDS = _WORDS | {"etc", "var", "lib", "log", "opt", "tmp", "data", "mnesia", "load", "schema", "conf"}
 
 _PART = re.compile(r"[^\W_]+")
 """Matches "is" and "active" in "is-active"."""
@@ -84,6 +85,10 @@ _HARMLESS_FORM = re.compile(
     """,
     re.VERBOSE,
 )
+_HOSTNAME_CALL = re.compile(r"\$\(hostname(?:\)|$)|`hostname(?:`|$)")
+"""Matches ``$(hostname)``. At the end of a word, the closing character has been removed along with the quotes."""
+_PATH_PART = re.compile(r"[^/@._-]+")
+"""Matches "force" and "load" in "/force_load"."""
 
 _URL = re.compile(
     r"""
@@ -112,7 +117,15 @@ def is_harmless(word: str) -> bool:
     """Return whether the word is an option, an address or a file, or consists of listed words and a short number."""
     if _LIKE_A_PASSWORD.fullmatch(word):
         return False
-    return bool(_HARMLESS_FORM.fullmatch(word)) or _consists_of_known_words(word)
+    return bool(_HARMLESS_FORM.fullmatch(word)) or _consists_of_known_words(word) or _is_known_path_of_host(word)
+
+
+def _is_known_path_of_host(word: str) -> bool:
+    """Return whether the word is a path of ``$(hostname)`` and listed words alone, with no room for a secret."""
+    if not word.startswith("/") or not _HOSTNAME_CALL.search(word):
+        return False
+    path = _HOSTNAME_CALL.sub("/", word)
+    return _PATH_WORDS.issuperset(_PATH_PART.findall(path))
 
 
 def find_end_of_url(word: str) -> int:

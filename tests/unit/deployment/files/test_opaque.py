@@ -112,6 +112,42 @@ def test_words_of_a_script_are_not_masked_in_our_own_sentences() -> None:
     assert clean('logger "the VIP is now here"') == 'logger "*** VIP is *** ***"'
 
 
+@pytest.mark.parametrize(
+    "line",
+    [
+        'touch "/var/lib/rabbitmq/mnesia/rabbit@$(hostname)/force_load" 2>/dev/null || true',
+        "rm -rf /var/lib/rabbitmq/mnesia/rabbit@$(hostname)",
+        'tail "/var/log/rabbitmq/rabbit@`hostname`.log"',
+    ],
+)
+def test_known_path_with_the_host_name_stays_readable(line: str) -> None:
+    register_secrets([make_file("start.sh", line)])
+
+    assert clean(line) == line
+
+
+@pytest.mark.parametrize(
+    ("line", "secret"),
+    [
+        ('touch "/var/lib/rabbitmq/$(hostname)/tiger"', "tiger"),
+        ('touch "/var/lib/rabbitmq/rabbit:tiger@$(hostname)/force_load"', "tiger"),
+        ('touch "/var/lib/rabbitmq/$(hostname)/4711"', "4711"),
+        ('touch "/var/lib/rabbitmq/$(hostname)/$tiger"', "tiger"),
+        ('touch "/var/lib/rabbitmq/$(hostname)/#!%&"', "#!%&"),
+        ('touch "/var/lib/rabbitmq/$(hostname)/пароль"', "пароль"),
+        ('touch "/var/lib/rabbitmq/$(hostname;probe tiger)/force_load"', "tiger"),
+        ('probe "amqp://ops:tiger@$(hostname)/"', "tiger"),
+        ('probe "ops:tiger@$(hostname)"', "tiger"),
+        ('probe --password "/var/lib/$(hostname)"', "/var/lib"),
+        ("probe mnesia", "mnesia"),
+    ],
+)
+def test_host_name_reveals_no_secret_beside_it(line: str, secret: str) -> None:
+    register_secrets([make_file("start.sh", line)])
+
+    assert secret not in clean(line)
+
+
 def test_option_after_a_folder_named_password_is_no_secret() -> None:
     learn_environment({}, ["ldap-password-case", "--plan"])
 

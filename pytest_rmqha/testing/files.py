@@ -55,7 +55,7 @@ from pytest_rmqha.formats.keepalived.rise_time import read_detection_time, read_
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, is_ipv4, read_vrrp
 from pytest_rmqha.formats.nginx.nginx_streams import find_forwarded
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK, read_listeners
+from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK, amqp_ports, read_listeners
 from pytest_rmqha.formats.rabbitmq.plugin_listeners import find_plugin_setting, is_own_machine, list_messaging_ports
 from pytest_rmqha.formats.route import RouteServer
 from pytest_rmqha.model.findings.loss import ON_BROKER, Loss, QuotedLine

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 
 from pytest_rmqha.testing import NOT_TESTED, HarnessError, Note, Stage, clock, dialling, matches_in_time, seconds
-from pytest_rmqha.testing.files import ClientTraits, NoResponse, Refusal, VariableGap, find_refusals
+from pytest_rmqha.testing.files import ClientTraits, NoResponse, Refusal, VariableGap, amqp_ports, find_refusals
 from pytest_rmqha.testing.stack import (
     ConnectionClosed,
     RequestTimeout,
@@ -78,6 +78,8 @@ def _predict_refusals(stage: Stage) -> set[Refusal]:
     endpoint = stage.services.management_at_vip
     if endpoint is None:
         return set()
+    files = stage.stack.config_files
+    broker_ports = amqp_ports(files.values())
     refusals: set[Refusal] = set()
     for proxy in stage.stack.topology.balancers:
         client = ClientTraits(
@@ -87,7 +89,7 @@ def _predict_refusals(stage: Stage) -> set[Refusal]:
             may_send_names=True,  # its headers are not evaluated
             path=f"{endpoint.prefix}/api/cluster-name",
         )
-        refusals |= find_refusals(stage.stack.config_files.get(proxy.service, ()), dict(proxy.environment), client)
+        refusals |= find_refusals(files.get(proxy.service, ()), dict(proxy.environment), client, broker_ports)
     return refusals
 
 

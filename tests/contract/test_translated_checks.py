@@ -88,7 +88,7 @@ def render_checks():
 def translate(folder, image):
     """Return the file as the copy of a Debian 12 server gets it."""
     balancer, files = get_east(load_servers(folder, DEBIAN_12, (EAST, "", render_checks())))
-    changed = apply_changes(files, list_changes(balancer, files, image, open_files=None))
+    changed = apply_changes(files, list_changes(balancer, files, (), image, open_files=None))
     text = next(file.text for file in changed if file.name == "keepalived.conf")
     return text[text.index("vrrp_script check0") :]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -40,17 +40,22 @@ _ABSENT_ERROR_PAGE = (
 
 
 def list_haproxy_changes(
-    balancer: BalancerSpec, files: Sequence[ConfigFile], series: str, open_files: int | None
+    balancer: BalancerSpec,
+    files: Sequence[ConfigFile],
+    broker_ports: Collection[int],
+    series: str,
+    open_files: int | None,
 ) -> list[LineChange]:
     """Return the changes for a copy that runs this series of the shipped HAProxy, or the user's own if it is empty.
 
-    ``open_files`` is the limit of the copy's container, or None if nothing is to be lowered.
+    ``broker_ports`` are the brokers' AMQP ports. ``open_files`` is the limit of the copy's container, or None if
+    nothing is to be lowered.
     """
     config = find_haproxy_config(files)
     if config is None:
         return []
     finder = _ChangeFinder(balancer, config)
-    changes = [*finder.find_quiet(), *finder.find_address_lists(files)]
+    changes = [*finder.find_quiet(), *finder.find_address_lists(files, broker_ports)]
     if open_files is not None:
         changes += finder.find_excess_limits(open_files)
     if series:
@@ -85,9 +90,9 @@ class _ChangeFinder:
             if line.starts_with("quiet"):
                 yield self._change(line, "quiet is left out, so that HAProxy's errors can be read")
 
-    def find_address_lists(self, files: Sequence[ConfigFile]) -> Iterator[LineChange]:
+    def find_address_lists(self, files: Sequence[ConfigFile], broker_ports: Collection[int]) -> Iterator[LineChange]:
         reason = "clients from any address pass this rule, so the run does not test whether it admits yours"
-        numbers = find_address_lists(files, dict(self.balancer.environment), self.balancer.address)
+        numbers = find_address_lists(files, dict(self.balancer.environment), self.balancer.address, broker_ports)
         for line in self._lines:
             if line.number in numbers:
                 yield self._change(line, reason, join_words(limit_to_own_host(line.words)))

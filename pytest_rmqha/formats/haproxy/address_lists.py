@@ -22,18 +22,21 @@ _IS_LOCAL = ("{", "src_is_local", "}")
 _MAX_TRIED_ADDRESSES = 20
 
 
-def find_address_lists(files: Sequence[ConfigFile], environment: Mapping[str, str], address: str) -> Collection[int]:
+def find_address_lists(
+    files: Sequence[ConfigFile], environment: Mapping[str, str], address: str, broker_ports: Collection[int]
+) -> Collection[int]:
     """Return the lines that refuse AMQP clients in the network of the proxy's ``address``, because no list has them.
 
     A section that admits no other host either is a mistake, and is left out.
     """
-    return _find_in_sections(index_sections(read_sections_with_lists(files, environment)), address)
+    sections = index_sections(read_sections_with_lists(files, environment))
+    return _find_in_sections(sections, address, frozenset(broker_ports))
 
 
 @derived_once
-def _find_in_sections(sections: Sections, address: str) -> Collection[int]:
+def _find_in_sections(sections: Sections, address: str, broker_ports: frozenset[int]) -> Collection[int]:
     numbers: set[int] = set()
-    for section in find_amqp_sections(sections):
+    for section in find_amqp_sections(sections, broker_ports):
         if section.is_http or (section.is_frontend and not is_open(section)):
             continue
         refusals = set(_find_refusals_of_unlisted(section, ClientTraits(address)))

@@ -120,13 +120,15 @@ def _may_refuse(section: Section, port: int, tls: bool | None = None) -> bool:
     return bool(_collect_refusals(ClientTraits(tls=tls, port=port, may_send_names=True), section))
 
 
-def find_refusals(files: Sequence[ConfigFile], environment: Mapping[str, str], client: ClientTraits) -> set[Refusal]:
+def find_refusals(
+    files: Sequence[ConfigFile], environment: Mapping[str, str], client: ClientTraits, broker_ports: Collection[int]
+) -> set[Refusal]:
     """Return how a balancer's access rules may refuse this client, on its way behind its port.
 
     A client with an address is that of a copy, which lets it past the lists of AMQP clients.
     """
     sections = read_sections_with_lists(files, environment)
-    lifted_lines = find_address_lists(files, environment, client.address) if client.address else ()
+    lifted_lines = find_address_lists(files, environment, client.address, broker_ports) if client.address else ()
     refusals: set[Refusal] = set()
     for bind in list_bind_lines(sections):
         ports = parse_port_range(bind.address)

@@ -262,7 +262,7 @@ def rejects_clients(line: str, context: Context) -> bool:
 def _list_refusals(context: Context) -> set[tuple[str, ...]]:
     """Return the words of each rule that may refuse the test clients."""
     member = context.member
-    address_lists = find_address_lists(context.files, member.environment, member.address)
+    address_lists = find_address_lists(context.files, member.environment, member.address, context.stack.amqp_ports)
     with_lists = dict(zip(context.sections, read_sections_with_lists(context.files, member.environment), strict=True))
     refusals = set()
     for section in context.client_sections:

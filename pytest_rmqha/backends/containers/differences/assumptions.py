@@ -29,6 +29,7 @@ from pytest_rmqha.formats.keepalived import parser as keepalived
 from pytest_rmqha.formats.keepalived.processes import read_tracked_processes
 from pytest_rmqha.formats.keepalived.vrrp import SCRIPT_ACCOUNT
 from pytest_rmqha.formats.line_changes import LineChange
+from pytest_rmqha.formats.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.formats.references import find_paths, find_required_paths
 from pytest_rmqha.importers.common.network import DEFAULT_INTERFACE
 from pytest_rmqha.importers.describe import describe
@@ -505,9 +506,10 @@ def _describe_program(use: ProgramUse, *, is_essential: bool) -> Difference:
 
 def _list_translations(scripts: BalancerScripts, image: str) -> Iterator[Difference]:
     files = _get_files(scripts)
-    certain = list_changes(scripts.balancer, files, image, open_files=None)
+    broker_ports = amqp_ports(scripts.configuration.brokers.values())
+    certain = list_changes(scripts.balancer, files, broker_ports, image, open_files=None)
     for_variables = list(omit_empty_arguments(scripts.balancer, files))
-    for change in list_changes(scripts.balancer, files, image, USUAL_OPEN_FILES):
+    for change in list_changes(scripts.balancer, files, broker_ports, image, USUAL_OPEN_FILES):
         if not change.reason or change in for_variables:
             continue
         words = _list_replaced_words(change)

@@ -33,13 +33,14 @@ _ACCOUNT_NAME = re.compile(r"[\w.@-]+")
 def list_changes(
     balancer: BalancerSpec,
     files: Sequence[ConfigFile],
+    broker_ports: Collection[int],
     image: str,
     open_files: int | None,
     replaced_checks: Collection[str] = (),
 ) -> list[LineChange]:
     """Return the lines that differ in a copy with this image and this limit of open files."""
     series = find_haproxy_series(image)
-    changes = list_haproxy_changes(balancer, files, series, open_files)
+    changes = list_haproxy_changes(balancer, files, broker_ports, series, open_files)
     if balancer.program == HAPROXY:
         changes += list_keepalived_changes(balancer, files, replaced_checks, series)
         changes += omit_empty_arguments(balancer, files)

@@ -27,6 +27,7 @@ from pytest_rmqha.deployment.deployment import ImageFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import BALANCER_TARGETS, ConfigFile, build_drop_in_options
 from pytest_rmqha.formats.line_changes import LineChange, apply_changes
+from pytest_rmqha.formats.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec
 
 BROKER_USER = "rabbitmq"
@@ -78,13 +79,14 @@ def list_line_changes(stack: Parts, balancer: BalancerSpec, files: Sequence[Conf
     composition = stack.composition
     image = composition.image_of(balancer.service)
     open_files = composition.get_open_files(balancer)
+    broker_ports = amqp_ports(stack.configuration.brokers.values())
     finder = _get_gap_finder(stack, balancer.service)
     if finder is None:
-        return list_changes(balancer, files, image, open_files)
+        return list_changes(balancer, files, broker_ports, image, open_files)
     # A partner's gap must not replace this balancer's check of the same name if that one is known to be wrong.
     wrong_checks = {name for name, call in finder.scripts.checks.items() if finder.scripts.proves_failure(call)}
     replaced = stack.replaced_checks - wrong_checks
-    return [*list_changes(balancer, files, image, open_files, replaced), *finder.redirect_errors(files)]
+    return [*list_changes(balancer, files, broker_ports, image, open_files, replaced), *finder.redirect_errors(files)]
 
 
 def _get_gap_finder(stack: Parts, service: str) -> GapFinder | None:

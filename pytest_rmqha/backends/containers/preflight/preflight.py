@@ -33,6 +33,7 @@ from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import BALANCER_TARGETS, ConfigFile, build_drop_in_options, find_file
 from pytest_rmqha.formats.keepalived.parser import read as read_keepalived
 from pytest_rmqha.formats.line_changes import ChangedFile, apply_changes
+from pytest_rmqha.formats.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.formats.references import find_required_paths
 from pytest_rmqha.model.findings.finding import UNCHECKED, Finding
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, Topology
@@ -139,7 +140,7 @@ def check_in_images(
             labels=labels,
             environment=_build_script_variables(topology, member, hosts),
         )
-        findings += _check_member(container, role, files[member.service])
+        findings += _check_member(container, role, files[member.service], amqp_ports(files.values()))
     return list(dict.fromkeys(findings))
 
 
@@ -167,7 +168,9 @@ def _build_script_variables(topology: Topology, member: Member, hosts: str) -> d
     }
 
 
-def _check_member(container: PreflightContainer, role: str, files: Files) -> list[Finding]:
+def _check_member(
+    container: PreflightContainer, role: str, files: Files, broker_ports: Collection[int]
+) -> list[Finding]:
     member = container.member
     service = member.service
     findings = []
@@ -175,7 +178,7 @@ def _check_member(container: PreflightContainer, role: str, files: Files) -> lis
     if isinstance(member, BalancerSpec):
         if member.nofile is not None:  # the user's own limit; the copy lowers maxconn to any other
             findings += check_file_limit(str(member.nofile[1]), files)
-        files = apply_changes(files, list_changes(member, files, container.image, open_files=None))
+        files = apply_changes(files, list_changes(member, files, broker_ports, container.image, open_files=None))
     try:
         output, certificates = container.run(script(role, files), list_files(role, files), files)
     except ENGINE_ERRORS as error:

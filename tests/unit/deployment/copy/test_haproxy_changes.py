@@ -10,11 +10,11 @@ from pytest_rmqha.model.topology import BalancerSpec, ServerFacts
 from tests.support.member_files import make_config_file
 
 
-def adapt(text, series="3.0", open_files=None, **facts):
+def adapt(text, series="3.0", open_files=None, broker_ports=(5672,), **facts):
     """Return the text of the copy."""
     balancer = BalancerSpec("east", "east", "198.18.5.21", **facts)
     files = [make_config_file("haproxy.cfg", text)]
-    (copy,) = apply_changes(files, list_haproxy_changes(balancer, files, series, open_files))
+    (copy,) = apply_changes(files, list_haproxy_changes(balancer, files, broker_ports, series, open_files))
     return copy.text
 
 
@@ -134,6 +134,12 @@ def test_list_of_admitted_addresses_applies_only_to_the_proxys_own_host(earlier,
     assert adapt(with_rules(*earlier, rule)) == with_rules(*earlier, expected)
 
 
+def test_list_is_found_on_any_amqp_port_of_the_brokers():
+    copy = adapt(with_rules("reject unless apps", port=7000), broker_ports=(7000,))
+
+    assert copy == with_rules("reject unless apps || ! { src_is_local }", port=7000)
+
+
 @pytest.mark.parametrize(
     "text",
     [
@@ -162,7 +168,7 @@ def test_list_in_a_file_counts_like_one_on_the_line(addresses, is_changed):
     address_list = replace(make_config_file("apps", addresses), target="/etc/haproxy/apps")
     files = [make_config_file("haproxy.cfg", with_rules(rule)), address_list]
 
-    changes = list_haproxy_changes(BalancerSpec("east", "east", "198.18.5.21"), files, "3.0", None)
+    changes = list_haproxy_changes(BalancerSpec("east", "east", "198.18.5.21"), files, (), "3.0", None)
 
     expected = f"{rule} || ! {{ src_is_local }}" if is_changed else rule
     assert apply_changes(files, changes)[0].text == with_rules(expected)
@@ -175,6 +181,6 @@ def test_rule_with_a_list_is_found_in_a_drop_in(main_text):
     texts = {"haproxy.cfg": main_text, "conf.d/amqp.cfg": drop_in, "apps": "198.19.0.0/16\n"}
     files = [replace(make_config_file(name, text), target=f"/etc/haproxy/{name}") for name, text in texts.items()]
 
-    changes = list_haproxy_changes(BalancerSpec("east", "east", "198.18.5.21"), files, "3.0", None)
+    changes = list_haproxy_changes(BalancerSpec("east", "east", "198.18.5.21"), files, (), "3.0", None)
 
     assert apply_changes(files, changes)[1].text == drop_in.replace(rule, f"{rule} || ! {{ src_is_local }}")

@@ -53,7 +53,7 @@ def test_variable_that_only_a_shell_would_have_is_not_set(name, defaults, advice
 def test_copy_leaves_out_a_line_that_haproxy_would_refuse(tmp_path):
     balancer, files = get_east(load_servers(tmp_path, with_global('log "${SYSLOG}" local0')))
 
-    assert [change.number for change in list_changes(balancer, files, SHIPPED_IMAGE, None)] == [2]
+    assert [change.number for change in list_changes(balancer, files, (), SHIPPED_IMAGE, None)] == [2]
 
 
 @pytest.mark.slow

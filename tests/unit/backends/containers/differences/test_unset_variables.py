@@ -49,7 +49,7 @@ def check_with_alert(configuration, line, text):
     output = f"{MARK} begin haproxy\n{alert}\n{MARK} end haproxy 1\n"
     balancer, files = get_east(configuration)
     container = SimpleNamespace(member=balancer, image=SHIPPED_IMAGE, run=lambda *_: (output, []))
-    return _check_member(container, "balancer", files)
+    return _check_member(container, "balancer", files, broker_ports=())
 
 
 def run_preflight(configuration, monkeypatch, findings=()):

@@ -124,7 +124,7 @@ def test_red_hats_ciphers_stay_on_a_server_that_is_known_to_refuse_them(version,
     changes = [with_global("ssl-default-bind-ciphers PROFILE=SYSTEM"), with_version(version)]
     balancer, files = get_east(load_servers(tmp_path, *changes))
 
-    changed_files = [change.file.name for change in list_changes(balancer, files, SHIPPED_IMAGE, None)]
+    changed_files = [change.file.name for change in list_changes(balancer, files, (), SHIPPED_IMAGE, None)]
 
     assert (HAPROXY in changed_files) == is_replaced
 

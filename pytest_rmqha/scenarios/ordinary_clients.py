@@ -33,7 +33,7 @@ from pytest_rmqha.scenarios import clients
 from pytest_rmqha.scenarios.leased_stack import LeasedStack
 from pytest_rmqha.scenarios.queues import declare_quorum
 from pytest_rmqha.stack.cluster import Cluster, Node
-from pytest_rmqha.stack.node import count_unacknowledged
+from pytest_rmqha.stack.node import count_checked_out, count_unacknowledged
 from pytest_rmqha.workload.fault_intervals import find_fault_intervals
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.outstanding import DEAD_SESSION_BUDGET
@@ -49,6 +49,7 @@ FINAL_PROBE_DELAY = 1.0
 """Seconds after which a client probes once the experiment is over."""
 PROBING = 15.0
 """Seconds that the probes of a hang may take beyond the limit."""
+CHECKED_OUT_READINGS = 3
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -323,7 +324,15 @@ class OrdinaryClients:
         if missing.lost:  # a queue may keep the messages of a lost broker's consumer for some time
             self._await_arrival(published, DEAD_SESSION_BUDGET)
             missing = divide_missing()
+        if missing.lost:
+            kept = min(missing.lost, max(0, self._count_checked_out() - missing.held))
+            missing = replace(missing, lost=missing.lost - kept, kept=kept)
         return missing
+
+    def _count_checked_out(self) -> int:
+        """Return the lowest of several readings, because one may include a message on its way to the live consumer."""
+        evaluate = self.cluster.any_answering().evaluate
+        return min(count_checked_out(evaluate, self.cluster.vhost, QUEUE) for _ in range(CHECKED_OUT_READINGS))
 
     def _count_held(self) -> int:
         """Return the number of unacknowledged messages, if the queue has a further consumer that can hold them."""

@@ -55,8 +55,12 @@ def check_ordinary_clients(record: OrdinaryRecord) -> list[Verdict]:
     verdicts += check_waits(record)
     if record.missing and record.missing.lost:
         verdicts.append(_report_loss(record.missing.lost, record))
+    elif record.missing and record.missing.kept:
+        doubt = "their queue still has at least as many unacknowledged messages"
+        verdicts.append(_report_unseen(record.missing.kept, record, doubt))
     elif unseen := _count_unseen(record):
-        verdicts.append(_report_unseen(unseen, record))
+        doubt = "the consumer's hang hides whether they are still in their queue"
+        verdicts.append(_report_unseen(unseen, record, doubt))
     integrity = nothing_comes_from_nowhere(record.history)
     if integrity.outcome is Outcome.BROKEN:
         verdicts.append(integrity)
@@ -174,11 +178,9 @@ def _count_confirmed(record: OrdinaryRecord) -> int:
     return sum(stream.confirmed.count() for stream in record.history.streams)
 
 
-def _report_unseen(unseen: int, record: OrdinaryRecord) -> Verdict:
-    reason = (
-        f"{unseen} of the ordinary publisher's {_count_confirmed(record)} confirmed messages did not arrive, "
-        "and the consumer's hang hides whether they are still in their queue"
-    )
+def _report_unseen(unseen: int, record: OrdinaryRecord, doubt: str) -> Verdict:
+    confirmed = _count_confirmed(record)
+    reason = f"{unseen} of the ordinary publisher's {confirmed} confirmed messages did not arrive, and {doubt}"
     return Verdict(Outcome.UNDECIDED, NO_LOSS, reason)
 
 

@@ -81,6 +81,8 @@ class MissingMessages:
 
     held: int = 0
     """Those that dead sessions still held."""
+    kept: int = 0
+    """Those that the queue may still keep for a consumer that is gone. No timeout is known to release them."""
     lost: int = 0
     unseen: int = 0
     """Those that may be waiting behind a consumer's hang."""

@@ -54,6 +54,7 @@ def clients(broker, session, monkeypatch):
     cluster = Mock(nodes=nodes, vhost="v")
     cluster.any_answering().version = "4.3.6"
     cluster.any_answering().api.consumers.return_value = 1
+    cluster.any_answering().evaluate.return_value = "0"
     cluster.clients.return_value = {}
     cluster.tick_time.return_value = 60.0
     stack = Mock(timeline=Timeline(), entry_proxies=[Mock(service="lb1")])
@@ -176,8 +177,9 @@ def test_client_that_no_channel_serves_after_the_recovery_fails(clients, broker,
     [(1, 0, 3, False), (1, 1, 3, False), (2, 3, 0, True), (2, 1, 2, True)],
 )
 def test_missing_messages_are_lost_unless_a_dead_session_holds_them(
-    clients, broker, session, consumers, unacknowledged, lost, is_held
+    clients, broker, session, monkeypatch, consumers, unacknowledged, lost, is_held
 ):
+    monkeypatch.setattr(ordinary_clients, "count_checked_out", Mock(return_value=unacknowledged if is_held else 0))
     clients.cluster.any_answering().api.consumers.return_value = consumers
     clients.cluster.any_answering().evaluate.return_value = str(unacknowledged)
     start(clients)
@@ -187,6 +189,29 @@ def test_missing_messages_are_lost_unless_a_dead_session_holds_them(
     record = collect(clients, fault)
 
     assert (record.missing.lost, record.has_held_messages) == (lost, is_held)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("readings", "lost", "outcome"),
+    [
+        ([3, 4, 3], 0, Outcome.UNDECIDED),
+        ([2, 2, 2], 1, Outcome.BROKEN),
+        ([3, 0, 1], 3, Outcome.BROKEN),
+    ],
+)
+def test_messages_that_the_queue_keeps_for_no_channel_are_neither_lost_nor_safe(
+    clients, broker, session, monkeypatch, readings, lost, outcome
+):
+    monkeypatch.setattr(ordinary_clients, "count_checked_out", Mock(side_effect=readings))
+    start(clients)
+    fault = inject(clients, "rmq1")
+    lose_three_messages(broker, session)
+
+    record = collect(clients, fault)
+
+    assert record.missing.lost == lost
+    assert list_results(record) == [(NO_LOSS, outcome)]
 
 
 @pytest.mark.slow

@@ -86,7 +86,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "rabbitmq.long-ticktime": ("节点发现静默分区过慢", "在每个节点上将 net_ticktime 设为 10 左右。"),
     "rabbitmq.long-queue-shutdown": ("被隔离的节点暂停过慢", "将 classic_queue_shutdown_timeout 降至几秒。"),
     "rabbitmq.short-table-wait": ("启动中的节点过早放弃等待其他节点", "使重试次数与重试超时的乘积不少于 300 秒。"),
-    "rabbitmq.reset-at-start": ("脚本在每次启动时重置节点", "通过节点发现组建集群，或只重置集群从未记录过的节点。"),
+    "rabbitmq.reset-at-start": (
+        "脚本在每次启动时重置节点",
+        "删除从 stop_app 到 start_app 的命令，并通过节点发现组建集群。",
+    ),
     "rabbitmq.unknown-pause-node": ("pause_if_all_down 列出了未知节点", "列出各节点的准确节点名。"),
     "rabbitmq.no-partition-recovery": (
         "网络分区之后集群可能保持分裂",
@@ -647,8 +650,8 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "deployment.join-before-boot": (
         "脚本在节点启动完成之前就将其加入集群",
         (
-            "请使用节点发现。否则请在 stop_app 之前添加 'until rabbitmqctl await_startup; do sleep 1; done'；"
-            "使用 Khepri 时，在丢失了磁盘的节点上执行 stop_app 可能破坏集群的经典队列。"
+            "让脚本只运行 rabbitmq-server，并在每个节点的 cluster_formation.classic_config.nodes 中列出各节点的节点名。"
+            f"{_JOINING_ERASES}"
         ),
     ),
     "deployment.overlapping-update": (

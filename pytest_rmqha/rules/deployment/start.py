@@ -12,6 +12,7 @@ from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 from pytest_rmqha.formats.rabbitmq.plugins import read_enabled_plugins
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.deployment_examples import DATA_VOLUME, compose_project
 from pytest_rmqha.rules.engine.examples import BROKERS as EXAMPLE_BROKERS
@@ -93,16 +94,17 @@ _JOIN = ("rabbitmqctl stop_app", "rabbitmqctl join_cluster rabbit@rmq1", "rabbit
     claims={Certainty.RISK: always},
     message="rabbitmqctl fails on a broker that is not up yet, which then does not join its cluster",
     fix=(
-        "Use peer discovery. Otherwise put 'until rabbitmqctl await_startup; do sleep 1; done' before stop_app; with "
-        "Khepri, stop_app on a broker that has lost its disk can destroy classic queues of the cluster."
+        "Let the script run only rabbitmq-server, and list the brokers' node names in "
+        f"cluster_formation.classic_config.nodes on every broker. {remedies.JOINING_ERASES}"
     ),
     example=Example(
         before=_with_script("rabbitmq-server &", *_JOIN),
-        after=_with_script("rabbitmq-server &", "until rabbitmqctl await_startup; do sleep 1; done", *_JOIN),
+        after=_with_script("exec rabbitmq-server"),
     ),
 )
 @once_per_deployment
 def find_joins_before_boot(files: Configuration, _: Context) -> Iterator[Place]:
+    """Waiting is no remedy: with Khepri, stop_app on a broker that has lost its disk can destroy classic queues."""
     detail = "the start script runs stop_app without waiting for the broker; if that boots slowly, it does not join"
     for name, container in select_broker_containers(files).items():
         if _STOP_DURING_BOOT.search(container.start_script) and "join_cluster" in container.start_script:

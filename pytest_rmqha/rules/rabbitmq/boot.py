@@ -122,9 +122,9 @@ rule(
     claims={Certainty.DEFECT: runs_at_each_start, Certainty.RISK: may_run_at_each_start},
     depends_on="whether the script reaches this line at a restart",
     message="a reset at each start deletes the broker's messages and its replicas of quorum queues",
-    fix="Form the cluster with peer discovery, or reset only a broker that the cluster has never known.",
+    fix="Remove the commands from stop_app to start_app, and form the cluster with peer discovery.",
     example=Example(
         before=text_file("start.sh", "for step in stop_app reset start_app; do rabbitmqctl $step; done"),
-        after=text_file("start.sh", "rabbitmqctl join_cluster rabbit@rmq1", "# rabbitmqctl reset"),
+        after=text_file("start.sh", "exec rabbitmq-server", "# rabbitmqctl reset"),
     ),
 )

@@ -49,6 +49,7 @@ from pytest_rmqha.importers.servers.folder.exports import find_export
 from pytest_rmqha.importers.servers.folder.layout import read_layout
 from pytest_rmqha.importers.servers.members.brokers import add_brokers
 from pytest_rmqha.importers.servers.members.hosts import build_hosts
+from pytest_rmqha.importers.servers.members.lent_files import remove_lent_files
 from pytest_rmqha.importers.servers.members.members import DraftMember, Members
 from pytest_rmqha.importers.servers.members.network import ServerNetwork, assign_addresses
 from pytest_rmqha.importers.servers.members.proxies import add_proxies
@@ -128,6 +129,8 @@ def _find_members(members: Members) -> Members:
 def _add_members(members: Members) -> None:
     add_proxies(members)  # first, because their servers are a source of brokers
     add_brokers(members)
+    remove_lent_files(members.proxies)
+    remove_lent_files(members.brokers)
 
 
 def _reject_unreadable_lines(members: Members) -> None:

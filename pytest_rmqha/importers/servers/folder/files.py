@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
@@ -70,10 +70,11 @@ class _CopyableFiles(Tree):
     ``Tree`` are therefore narrowed, so that following such a path finds nothing.
     """
 
-    def __init__(self, layers: Sequence[Mapping[str, Path]], files_of_other_hosts: Collection[Path]) -> None:
+    def __init__(self, layers: Sequence[Mapping[str, Path]], host: str) -> None:
         super().__init__(layers)
-        self._files_of_other_hosts = files_of_other_hosts
+        self._host = strip_domain(host)
         self._requested_scripts: set[Path] = set()
+        self.found_by_name: dict[Path, list[str]] = {}
 
     def find_unfiltered(self, target: str) -> Path | None:
         """Return the file for an absolute path on the host, even if it is a part of the system."""
@@ -97,7 +98,7 @@ class _CopyableFiles(Tree):
         return path
 
     def _find_by_name(self, target: str) -> Path | None:
-        """Find a script or a certificate that is kept in another folder, such as ``scripts/``, but no other host's."""
+        """Find a script or a certificate that is kept in another folder, such as ``scripts/`` or ``tls/HOST/``."""
         name = PurePosixPath(target).name
         has_known_suffix = name.endswith(_SUFFIXES_FOUND_BY_NAME) and name != "definitions.json"
         if not has_known_suffix and not target.startswith(_FOLDERS_OF_OWN_SCRIPTS):
@@ -106,10 +107,12 @@ class _CopyableFiles(Tree):
             keys = [key for key in layer if key.endswith(f"/{name}") and not key.startswith("etc/")]
             if not has_known_suffix:
                 keys = [key for key in keys if not is_backup(key) and read_head(layer[key]).startswith("#!")]
+            keys = [key for key in keys if self._host in map(strip_domain, PurePosixPath(key).parent.parts)] or keys
             paths = {layer[key] for key in keys}  # one file can have several keys
-            paths = paths.difference(self._files_of_other_hosts)
             if len(paths) == 1:
-                return paths.pop()
+                (path,) = paths
+                self.found_by_name[path] = keys
+                return path
         return None
 
     def below(self, target: str) -> dict[str, Path]:
@@ -145,9 +148,14 @@ class HostFiles:
     """Reads the files of one host, and adds the path of each to ``used``, so that the rest can be listed as ignored."""
 
     def __init__(self, layout: Layout, host: str, used: set[Path]) -> None:
-        self._tree = _CopyableFiles(layout.build_layers(host), layout.list_files_of_other_hosts(host))
+        self._tree = _CopyableFiles(layout.build_layers(host), host)
         self._folder = layout.listing.folder
         self._used = used
+
+    @property
+    def found_by_name(self) -> Mapping[Path, Sequence[str]]:
+        """The files that were not at the path which refers to them, with the places where they are."""
+        return self._tree.found_by_name
 
     def select(
         self, role: str, hostname: str, variables: Mapping[str, str], fragments: Sequence[Path] = ()

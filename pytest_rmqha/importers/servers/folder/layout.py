@@ -23,7 +23,6 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.common.listing import Listing, read_head
 from pytest_rmqha.importers.common.manual_setup import has_definitions_name
 from pytest_rmqha.importers.overrides import Overrides, StatedRole
-from pytest_rmqha.importers.servers.folder.host_names import is_for_other_host, list_host_names
 from pytest_rmqha.importers.servers.folder.main_files import (
     BROKER_KINDS,
     DROP_IN,
@@ -70,8 +69,6 @@ class Layout:
     """The roots that are taken to be shared for what they hold, and not for their names, with their hosts' roots."""
     generic_folders: dict[str, list[str]] = field(default_factory=dict)
     """By root, those of its folders with a generic name that hold main files."""
-    host_names: set[str] = field(default_factory=set)
-    """The short names that mark a folder as one host's, whatever it holds."""
 
     @property
     def groups(self) -> list[FileGroup]:
@@ -106,15 +103,6 @@ class Layout:
         roots = sorted(self.shared.roots, key=lambda root: self._rank_shared_root(root, own_group))
         shared_group = FileGroup(roots, self.shared.main)
         return [self._build_layer(shared_group, excluded=host_folders), self._build_layer(own_group, excluded=())]
-
-    def list_files_of_other_hosts(self, host: str) -> set[Path]:
-        """Return the files in the shared layer that this host reaches only through a folder named after another."""
-        shared_layer, own_layer = self.build_layers(host)
-        available = set(own_layer.values())
-        for name, path in shared_layer.items():
-            if not is_for_other_host(name, host, self.host_names):
-                available.add(path)
-        return set(shared_layer.values()) - available
 
     def _rank_shared_root(self, root: str, host_group: FileGroup) -> int:
         """Rank a folder that completes the host above the other shared ones, and one for other hosts below them."""
@@ -182,14 +170,11 @@ def read_layout(listing: Listing, overrides: Overrides, problems: Problems) -> L
     layout = Layout(listing, _find_etc_copies(listing))
     roots = _list_roots(layout)
     possible_hosts = {root.path: root.files for root in roots if not root.is_shared}
-    stated_hosts = {*overrides.roles, *overrides.hosts}
-    layout.hosts_by_shared_root = find_shared_folders(listing, possible_hosts, stated_hosts)
+    layout.hosts_by_shared_root = find_shared_folders(listing, possible_hosts, {*overrides.roles, *overrides.hosts})
     for root in roots:
         if root.path in layout.hosts_by_shared_root:
             root = replace(root, is_shared=True)
         _add_root(layout, root, overrides.list_names(StatedRole.IGNORE), problems)
-    known_hosts = stated_hosts | (layout.hosts.keys() - {_PROXY_HOST})  # a folder named lb is for the whole role
-    layout.host_names = list_host_names(known_hosts, (file.path for root in roots for file in root.files))
     _report_broken_links(listing, problems)
     _report_closed_folders(layout, overrides.list_names(StatedRole.IGNORE), problems)
     return layout

@@ -45,11 +45,12 @@ def test_balancer_gets_no_file_from_the_folder_of_another(tmp_path, layout, fold
 
 
 @each_layout
-def test_each_balancer_gets_the_files_of_its_own_folder(tmp_path, layout):
-    deployment = write_and_load(tmp_path, layout | make_files("lb1") | make_files("lb2"))
+@pytest.mark.parametrize("parent", ["", "tls/"])
+def test_each_balancer_gets_the_files_of_its_own_folder(tmp_path, layout, parent):
+    deployment = write_and_load(tmp_path, layout | make_files(f"{parent}lb1") | make_files(f"{parent}lb2"))
 
     for host in ("lb1", "lb2"):
-        assert set(get_texts(deployment, host)) == set(make_files(host).values())
+        assert set(get_texts(deployment, host)) == set(make_files(parent + host).values())
 
 
 @pytest.mark.parametrize(
@@ -74,13 +75,16 @@ def test_host_with_the_etc_of_an_application_is_no_shared_folder(tmp_path):
     assert get_texts(deployment, "lb1") == ["of lb1"]
 
 
-@pytest.mark.parametrize("folder", ["common", "lb", "haproxy", "tls/example.org", "tls/mq.example.org"])
+@pytest.mark.parametrize(
+    "folder",
+    ["common", "lb", "haproxy", "tls/example.org", "tls/mq.example.org", "files/usr/local", "certs/localhost", "mq1"],
+)
 def test_shared_folder_serves_every_balancer(tmp_path, folder):
-    """Neither the VIP's names, nor the domain of an e-mail address, nor a program's name is that of a host."""
+    """Neither the VIP's names, nor the domain of an e-mail address, nor another server's name is that of a balancer."""
     other_names = {
         "hosts": f"{NET}.99 mq.example.org lb\n",
-        "haproxy.cfg": f"{HAPROXY}backend statistics\n  server haproxy 127.0.0.1:8404\n",
-        "lb1/keepalived.conf": f"global_defs {{\n notification_email_from ops@example.org\n}}\n{KEEPALIVED}",
+        "haproxy.cfg": f"{HAPROXY}backend statistics\n  server haproxy 127.0.0.1:8404\n  server local localhost:80\n",
+        "lb1/keepalived.conf": f"global_defs {{\n notification_email_from rabbitmq@example.org\n}}\n{KEEPALIVED}",
     }
     files = make_files(folder)
 
@@ -88,3 +92,15 @@ def test_shared_folder_serves_every_balancer(tmp_path, folder):
 
     for host in ("lb1", "lb2"):
         assert set(get_texts(deployment, host)) == set(files.values())
+
+
+def test_folder_that_is_named_by_an_address_serves_only_that_broker(tmp_path):
+    files = {
+        "rabbitmq.conf": f"ssl_options.keyfile = {KEY}\n{DISCOVERY}",
+        "hosts": "".join(f"{NET}.1{number} {host}\n" for number, host in enumerate(BROKERS, start=1)),
+        f"certs/{NET}.11/server.key": "of mq1",
+    }
+
+    deployment = write_and_load(tmp_path, files)
+
+    assert {host: get_texts(deployment, host, [KEY]) for host in BROKERS} == {"mq1": ["of mq1"], "mq2": [], "mq3": []}

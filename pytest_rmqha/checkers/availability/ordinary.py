@@ -27,7 +27,7 @@ from dataclasses import replace
 from pytest_rmqha.base.waiting import to_budget
 from pytest_rmqha.checkers.availability.ordinary_record import SAME_MOMENT, Hang, OrdinaryRecord
 from pytest_rmqha.checkers.availability.ordinary_waits import check_waits
-from pytest_rmqha.checkers.messages.delivery import nothing_comes_from_nowhere
+from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, nothing_comes_from_nowhere
 from pytest_rmqha.client.amqp.stall import CONSUMER
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.findings.severity import Severity
@@ -55,12 +55,10 @@ def check_ordinary_clients(record: OrdinaryRecord) -> list[Verdict]:
     verdicts += check_waits(record)
     if record.missing and record.missing.lost:
         verdicts.append(_report_loss(record.missing.lost, record))
-    elif record.missing and record.missing.kept:
-        doubt = "their queue still has at least as many unacknowledged messages"
-        verdicts.append(_report_unseen(record.missing.kept, record, doubt))
-    elif unseen := _count_unseen(record):
-        doubt = "the consumer's hang hides whether they are still in their queue"
-        verdicts.append(_report_unseen(unseen, record, doubt))
+    if record.missing and record.missing.kept:
+        verdicts.append(_report_kept(record.missing.kept, record))
+    if unseen := _count_unseen(record):
+        verdicts.append(_report_unseen(unseen, record))
     integrity = nothing_comes_from_nowhere(record.history)
     if integrity.outcome is Outcome.BROKEN:
         verdicts.append(integrity)
@@ -178,10 +176,19 @@ def _count_confirmed(record: OrdinaryRecord) -> int:
     return sum(stream.confirmed.count() for stream in record.history.streams)
 
 
-def _report_unseen(unseen: int, record: OrdinaryRecord, doubt: str) -> Verdict:
-    confirmed = _count_confirmed(record)
-    reason = f"{unseen} of the ordinary publisher's {confirmed} confirmed messages did not arrive, and {doubt}"
-    return Verdict(Outcome.UNDECIDED, NO_LOSS, reason)
+def _describe_absent(count: int, record: OrdinaryRecord) -> str:
+    return f"{count} of the ordinary publisher's {_count_confirmed(record)} confirmed messages did not arrive"
+
+
+def _report_unseen(unseen: int, record: OrdinaryRecord) -> Verdict:
+    doubt = "the consumer's hang hides whether they are still in their queue"
+    return Verdict(Outcome.UNDECIDED, NO_LOSS, f"{_describe_absent(unseen, record)}, and {doubt}")
+
+
+def _report_kept(kept: int, record: OrdinaryRecord) -> Verdict:
+    """Use the check that no other failure excuses: the unacknowledged messages need not be the missing ones."""
+    reason = f"{_describe_absent(kept, record)}, and their queue has at least as many unacknowledged ones"
+    return Verdict(Outcome.UNDECIDED, ACCOUNTED_FOR, reason).about((), undecided=("the ordinary clients",))
 
 
 def _report_loss(lost: int, record: OrdinaryRecord) -> Verdict:

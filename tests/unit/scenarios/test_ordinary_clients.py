@@ -11,6 +11,7 @@ import pytest
 from pytest_rmqha.base.timeline import EventKind, Timeline
 from pytest_rmqha.base.waiting import await_match, seconds, watch_for
 from pytest_rmqha.checkers.availability.ordinary import NO_HANG, NO_LOSS, SERVED, check_ordinary_clients
+from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR
 from pytest_rmqha.client.amqp import ordinary, stall
 from pytest_rmqha.client.amqp.stall import CONSUMER, DIRECT_PUBLISHER, PUBLISHER
 from pytest_rmqha.client.session import Session
@@ -193,15 +194,15 @@ def test_missing_messages_are_lost_unless_a_dead_session_holds_them(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("readings", "lost", "outcome"),
+    ("readings", "lost", "results"),
     [
-        ([3, 4, 3], 0, Outcome.UNDECIDED),
-        ([2, 2, 2], 1, Outcome.BROKEN),
-        ([3, 0, 1], 3, Outcome.BROKEN),
+        ([3, 4, 3], 0, [(ACCOUNTED_FOR, Outcome.UNDECIDED)]),
+        ([2, 2, 2], 1, [(NO_LOSS, Outcome.BROKEN), (ACCOUNTED_FOR, Outcome.UNDECIDED)]),
+        ([3, 0, 1], 3, [(NO_LOSS, Outcome.BROKEN)]),
     ],
 )
 def test_messages_that_the_queue_keeps_for_no_channel_are_neither_lost_nor_safe(
-    clients, broker, session, monkeypatch, readings, lost, outcome
+    clients, broker, session, monkeypatch, readings, lost, results
 ):
     monkeypatch.setattr(ordinary_clients, "count_checked_out", Mock(side_effect=readings))
     start(clients)
@@ -211,7 +212,7 @@ def test_messages_that_the_queue_keeps_for_no_channel_are_neither_lost_nor_safe(
     record = collect(clients, fault)
 
     assert record.missing.lost == lost
-    assert list_results(record) == [(NO_LOSS, outcome)]
+    assert list_results(record) == results
 
 
 @pytest.mark.slow

@@ -88,7 +88,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "rabbitmq.short-table-wait": ("启动中的节点过早放弃等待其他节点", "使重试次数与重试超时的乘积不少于 300 秒。"),
     "rabbitmq.reset-at-start": (
         "脚本在每次启动时重置节点",
-        "删除从 stop_app 到 start_app 的命令，并通过节点发现组建集群。",
+        (
+            "在 cluster_formation.classic_config.nodes 中列出各节点的节点名，"
+            f"并删除重置命令及其 stop_app、join_cluster 和 start_app。{_JOINING_ERASES}"
+        ),
     ),
     "rabbitmq.unknown-pause-node": ("pause_if_all_down 列出了未知节点", "列出各节点的准确节点名。"),
     "rabbitmq.no-partition-recovery": (
@@ -650,7 +653,8 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "deployment.join-before-boot": (
         "脚本在节点启动完成之前就将其加入集群",
         (
-            "让脚本只运行 rabbitmq-server，并在每个节点的 cluster_formation.classic_config.nodes 中列出各节点的节点名。"
+            "待每个节点都有 hostname 和数据卷之后，在 cluster_formation.classic_config.nodes 中列出各节点的节点名，"
+            "并将 stop_app、join_cluster 和 start_app 替换为 'until rabbitmqctl await_startup; do sleep 1; done'。"
             f"{_JOINING_ERASES}"
         ),
     ),

@@ -38,8 +38,6 @@ from pytest_rmqha.rules.engine.whole_deployment import (
 from pytest_rmqha.rules.rabbitmq.boot import BOOTS_ALONE, FORCE_BOOT, FORCED_BOOT_SYMPTOMS
 from pytest_rmqha.rules.rabbitmq.certainty import BRANCH, is_mnesia_cluster, reaches_at_each_restart
 
-_ONCE_DATA_LASTS = "Once each broker has a hostname and a volume for its data"
-"""A changed service gets a new container, which may otherwise start empty."""
 _STORAGE_PHRASES = {
     Storage.ANONYMOUS: "an anonymous volume, so 'docker compose down' and 'up' lose",
     Storage.CONTAINER: "its container, so 'docker compose down' and 'up' lose",
@@ -170,7 +168,7 @@ def find_shared_volumes(files: Configuration, _: Context) -> Iterator[Place]:
     title="A container stays down after a crash",
     claims={Certainty.RISK: always},
     message="a container without a restart policy stays down after a crash or a reboot",
-    fix=f"{_ONCE_DATA_LASTS}, add 'restart: unless-stopped' to the service.",
+    fix=f"{remedies.ONCE_DATA_LASTS}, add 'restart: unless-stopped' to the service.",
     example=Example(before=compose_project(), after=compose_project("restart: unless-stopped")),
 )
 @once_per_deployment
@@ -187,7 +185,7 @@ def find_missing_restart_policies(files: Configuration, _: Context) -> Iterator[
     severity=Severity.NO_START,
     claims={Certainty.DEFECT: always},
     message="brokers whose Erlang cookies differ cannot form a cluster",
-    fix=f"{_ONCE_DATA_LASTS}, give them all the same Erlang cookie.",
+    fix=f"{remedies.ONCE_DATA_LASTS}, give them all the same Erlang cookie.",
     example=Example(
         before=compose_project("environment: {RABBITMQ_ERLANG_COOKIE: example-for-SERVICE}"),
         after=compose_project("environment: {RABBITMQ_ERLANG_COOKIE: example-for-all}"),
@@ -342,7 +340,10 @@ def _locate_forcing(container: Container) -> SourceLine:
     title="A container outlives its crashed broker",
     claims={Certainty.RISK: always},
     message="a container that outlives its broker is not restarted when the broker crashes",
-    fix=f"{_ONCE_DATA_LASTS}, run rabbitmq-server as the main process, and form the cluster with peer discovery.",
+    fix=(
+        f"{remedies.ONCE_DATA_LASTS}, run rabbitmq-server as the main process, and form the cluster with peer "
+        "discovery."
+    ),
     example=Example(
         before=compose_project("command: sh -c 'rabbitmq-server -detached; sleep infinity'"), after=compose_project()
     ),

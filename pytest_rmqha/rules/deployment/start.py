@@ -94,17 +94,18 @@ _JOIN = ("rabbitmqctl stop_app", "rabbitmqctl join_cluster rabbit@rmq1", "rabbit
     claims={Certainty.RISK: always},
     message="rabbitmqctl fails on a broker that is not up yet, which then does not join its cluster",
     fix=(
-        "Let the script run only rabbitmq-server, and list the brokers' node names in "
-        f"cluster_formation.classic_config.nodes on every broker. {remedies.JOINING_ERASES}"
+        f"{remedies.ONCE_DATA_LASTS}, list the brokers' node names in cluster_formation.classic_config.nodes, and "
+        "replace stop_app, join_cluster and start_app with 'until rabbitmqctl await_startup; do sleep 1; done'. "
+        f"{remedies.JOINING_ERASES}"
     ),
     example=Example(
         before=_with_script("rabbitmq-server &", *_JOIN),
-        after=_with_script("exec rabbitmq-server"),
+        after=_with_script("rabbitmq-server &", "until rabbitmqctl await_startup; do sleep 1; done", "wait"),
     ),
 )
 @once_per_deployment
 def find_joins_before_boot(files: Configuration, _: Context) -> Iterator[Place]:
-    """Waiting is no remedy: with Khepri, stop_app on a broker that has lost its disk can destroy classic queues."""
+    """The fix removes stop_app: with Khepri, that can destroy classic queues if its broker has lost its disk."""
     detail = "the start script runs stop_app without waiting for the broker; if that boots slowly, it does not join"
     for name, container in select_broker_containers(files).items():
         if _STOP_DURING_BOOT.search(container.start_script) and "join_cluster" in container.start_script:

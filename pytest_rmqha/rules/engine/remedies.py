@@ -35,6 +35,8 @@ DELETE_GUEST = (
     "'rabbitmqctl delete_user guest'."
 )
 LIST_NODES_IN_TERMS = "List the brokers' exact node names in {cluster_nodes, {[...], disc}}, in the list of rabbit."
+ONCE_DATA_LASTS = "Once each broker has a hostname and a volume for its data"
+"""A changed service gets a new container, which may otherwise start empty."""
 JOINING_ERASES = (
     "Only a broker without data uses that list, and joining a cluster by hand erases a broker's queues, so let the "
     "consumers empty them first."

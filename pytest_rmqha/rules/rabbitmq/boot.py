@@ -6,6 +6,7 @@ import math
 
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.examples import (
     Example,
@@ -122,7 +123,10 @@ rule(
     claims={Certainty.DEFECT: runs_at_each_start, Certainty.RISK: may_run_at_each_start},
     depends_on="whether the script reaches this line at a restart",
     message="a reset at each start deletes the broker's messages and its replicas of quorum queues",
-    fix="Remove the commands from stop_app to start_app, and form the cluster with peer discovery.",
+    fix=(
+        "List the brokers' node names in cluster_formation.classic_config.nodes, and remove the reset with its "
+        f"stop_app, join_cluster and start_app. {remedies.JOINING_ERASES}"
+    ),
     example=Example(
         before=text_file("start.sh", "for step in stop_app reset start_app; do rabbitmqctl $step; done"),
         after=text_file("start.sh", "exec rabbitmq-server", "# rabbitmqctl reset"),

@@ -5,6 +5,7 @@ import re
 from pathlib import Path
 
 from pytest_rmqha.faults.membership import grow_replicas, running_by_itself
+from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from suites.membership.empty_disk import (
     BACKLOG,
     BACKLOG_SIZE,
@@ -27,10 +28,18 @@ DELAYED_TABLE = (
     "register(holder, spawn(fun() -> ets:insert(ets:new(rabbit_delayed_message_test, [named_table]), {key}), "
     "receive stop -> ok end end))."
 )
+PUBLISH_LOCALLY = (
+    'Exchange = rabbit_misc:r(<<"{}">>, exchange, <<>>), '
+    'Content = rabbit_basic:build_content(rabbit_basic:properties([]), <<"order">>), '
+    '{{ok, Message}} = mc_amqpl:message(Exchange, <<"boot.classic">>, Content), '
+    "rabbit_queue_type:publish_at_most_once(Exchange, Message)."
+)
 
 
-def run_script(node, peer, *options):
+def run_script(node, peer, *options, failing_command=""):
     (script,) = re.findall(r"```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)
+    if failing_command:
+        script = script.replace(f" {failing_command} ", " no_such_command ")
     node.write_file("/tmp/rejoin.sh", script)
     return node.try_run("sh", "/tmp/rejoin.sh", peer.name, *options, user="root", within=180)
 
@@ -50,7 +59,7 @@ def leave_messages(stage, node):
     node.evaluate(DELAYED_TABLE)
 
 
-def expect_refusal_while_it_holds_messages(stage, victim, keeper):
+def expect_refusal_while_it_holds_messages(stage, victim, keeper, boot_vhost):
     copy_login_and_queue(stage, "empty", source=keeper, target=victim)
     leave_messages(stage, victim)
     refused = run_script(victim, keeper, "--delete-queues")
@@ -64,6 +73,26 @@ def expect_refusal_while_it_holds_messages(stage, victim, keeper):
     for queue_type in STRAY_QUEUE_TYPES:
         victim.api.delete_queue(stage.cluster.vhost, f"stray.{queue_type}")
     victim.evaluate("holder ! stop.")
+    if "boot.quorum" in refused.err:  # it has a copy of the cluster's message, which must outlast this
+        victim.run("rabbitmqctl", "purge_queue", "--vhost", boot_vhost, "boot.quorum")
+
+
+def expect_refusal_while_its_boot_queue_holds_a_message(victim, keeper, vhost):
+    victim.evaluate(PUBLISH_LOCALLY.format(vhost))
+    refused = run_script(victim, keeper, "--delete-queues")
+    assert refused.code == 1, refused
+    assert "was not reset" in refused.err
+    assert "boot.classic" in refused.err
+
+    victim.run("rabbitmqctl", "resume_listeners")
+    victim.run("rabbitmqctl", "purge_queue", "--vhost", vhost, "boot.classic")
+
+
+def fail_and_start_again(victim, keeper, command):
+    failed = run_script(victim, keeper, "--delete-queues", failing_command=command)
+    assert "no_such_command" in failed.err, failed
+    started = victim.try_run("rabbitmqctl", "start_app", within=120)
+    assert started.code == 0, started
 
 
 def make_it_follow_the_cluster(victim, *members):
@@ -78,7 +107,9 @@ def make_it_follow_the_cluster(victim, *members):
 
 def test_commands_restore_the_broker_but_refuse_to_discard_messages(rmq_stage):
     cluster = rmq_stage.cluster
-    keeper, third, victim = cluster.nodes
+    rmq_stage.allow_logs(BOOT_RACE)  # the first boot with an empty disk can fail, before the script runs
+    classic_host = cluster.nodes[0].evaluate(CLASSIC_HOSTS)  # any broker, if they have booted together
+    keeper, third, victim = sorted(cluster.nodes, key=lambda node: node.name not in classic_host)
     workload = rmq_stage.workload(rmq_stage.quorum(BACKLOG, home=victim))
     workload.prepare()
     workload.publish_some(BACKLOG, BACKLOG_SIZE)
@@ -88,6 +119,7 @@ def test_commands_restore_the_broker_but_refuse_to_discard_messages(rmq_stage):
     keeper.api.put_permissions(boot_vhost, keeper.api.get("whoami")["name"])
     for queue in BOOT_QUEUES:
         publish(keeper, boot_vhost, queue)
+    assert victim.take_leadership(boot_vhost, "boot.quorum")  # its successor's term will exceed that of the new queue
     replicas = count_replicas(keeper)
     classic_process = keeper.evaluate(CLASSIC_PROCESS)
     has_khepri = rmq_stage.series.metadata_needs_majority
@@ -110,10 +142,16 @@ def test_commands_restore_the_broker_but_refuse_to_discard_messages(rmq_stage):
         if has_khepri:  # Khepri is often stuck here, and accepts no queue
             make_it_follow_the_cluster(victim, keeper, third)
             assert victim.name in victim.evaluate(CLASSIC_HOSTS), "it has followed too early to have a queue of its own"
+            expect_refusal_while_its_boot_queue_holds_a_message(victim, keeper, boot_vhost)
         else:
-            expect_refusal_while_it_holds_messages(rmq_stage, victim, keeper)
-        rejoined = run_script(victim, keeper, "--delete-queues")
-        assert rejoined.code == 0, rejoined
+            expect_refusal_while_it_holds_messages(rmq_stage, victim, keeper, boot_vhost)
+        for command in ("forget_cluster_node", "join_cluster"):
+            fail_and_start_again(victim, keeper, command)
+        if running_by_itself(victim) == {victim.name}:
+            rejoined = run_script(victim, keeper, "--delete-queues")
+            assert rejoined.code == 0, rejoined
+        else:  # by peer discovery
+            victim.run("rabbitmq-queues", "grow", victim.name, "even")
 
         assert await_replicas(rmq_stage, victim, keeper, replicas) == []
         for queue in BOOT_QUEUES:

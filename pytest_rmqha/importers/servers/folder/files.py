@@ -72,9 +72,9 @@ class _CopyableFiles(Tree):
 
     def __init__(self, layers: Sequence[Mapping[str, Path]], host: str) -> None:
         super().__init__(layers)
-        self._host = strip_domain(host)
+        self._host = host
         self._requested_scripts: set[Path] = set()
-        self.found_by_name: dict[Path, list[str]] = {}
+        self.found_by_name: dict[Path, list[set[str]]] = {}
 
     def find_unfiltered(self, target: str) -> Path | None:
         """Return the file for an absolute path on the host, even if it is a part of the system."""
@@ -107,11 +107,11 @@ class _CopyableFiles(Tree):
             keys = [key for key in layer if key.endswith(f"/{name}") and not key.startswith("etc/")]
             if not has_known_suffix:
                 keys = [key for key in keys if not is_backup(key) and read_head(layer[key]).startswith("#!")]
-            keys = [key for key in keys if self._host in map(strip_domain, PurePosixPath(key).parent.parts)] or keys
+            keys = _select_among_siblings(keys, self._host)
             paths = {layer[key] for key in keys}  # one file can have several keys
             if len(paths) == 1:
                 (path,) = paths
-                self.found_by_name[path] = keys
+                self.found_by_name[path] = [_list_further_folders(key, target) for key in keys]
                 return path
         return None
 
@@ -144,6 +144,21 @@ class _CopyableFiles(Tree):
         return {target: path for target, path in paths.items() if path.name in script_text}
 
 
+def _select_among_siblings(keys: list[str], host: str) -> list[str]:
+    """Return the host's own of ``tls/lb1/site.pem`` and ``tls/lb2/site.pem``. Paths that differ more stay ambiguous."""
+    paths = [PurePosixPath(key).parts for key in keys]
+    differing = [parts for parts in itertools.zip_longest(*paths, fillvalue="") if len(set(parts)) > 1]
+    if len(differing) != 1:
+        return keys
+    short_name = strip_domain(host).lower()
+    folders = [strip_domain(folder).lower() for folder in differing[0]]
+    return [key for key, folder in zip(keys, folders, strict=True) if folder == short_name] or keys
+
+
+def _list_further_folders(key: str, target: str) -> set[str]:
+    return set(PurePosixPath(key).parent.parts) - set(PurePosixPath(target).parts)
+
+
 class HostFiles:
     """Reads the files of one host, and adds the path of each to ``used``, so that the rest can be listed as ignored."""
 
@@ -153,8 +168,8 @@ class HostFiles:
         self._used = used
 
     @property
-    def found_by_name(self) -> Mapping[Path, Sequence[str]]:
-        """The files that were not at the path which refers to them, with the places where they are."""
+    def found_by_name(self) -> Mapping[Path, Sequence[set[str]]]:
+        """The files that were not at the path which refers to them, with the other folders of each of their places."""
         return self._tree.found_by_name
 
     def select(

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import cache
-from pathlib import PurePosixPath
 
+from pytest_rmqha.importers.servers.folder.main_files import PROGRAMS
 from pytest_rmqha.importers.servers.members.members import DraftMember, find_member
 
 
@@ -17,13 +17,13 @@ def remove_lent_files(peers: Sequence[DraftMember]) -> None:
 
     @cache
     def is_named_after_a_peer(folder: str) -> bool:
-        return find_member(folder, peers) is not None
+        return folder not in PROGRAMS and find_member(folder, peers) is not None
 
-    def is_lent(name: str, member: DraftMember) -> bool:
-        folders = [folder for folder in PurePosixPath(name).parent.parts if is_named_after_a_peer(folder)]
+    def is_lent(place: set[str], member: DraftMember) -> bool:
+        folders = [folder for folder in place if is_named_after_a_peer(folder)]
         return bool(folders) and not any(member.is_called(folder) for folder in folders)
 
     for member in peers:
         found = member.tree.found_by_name
-        if lent := {path for path, names in found.items() if all(is_lent(name, member) for name in names)}:
+        if lent := {path for path, places in found.items() if all(is_lent(place, member) for place in places)}:
             member.files = member.files.with_files(file for file in member.files if file.origin not in lent)

@@ -104,3 +104,31 @@ def test_folder_that_is_named_by_an_address_serves_only_that_broker(tmp_path):
     deployment = write_and_load(tmp_path, files)
 
     assert {host: get_texts(deployment, host, [KEY]) for host in BROKERS} == {"mq1": ["of mq1"], "mq2": [], "mq3": []}
+
+
+def test_copy_in_an_unrelated_folder_of_the_host_does_not_win(tmp_path):
+    files = make_files("common") | make_files("backup/lb1")
+
+    deployment = write_and_load(tmp_path, LAYOUTS["folders"] | files)
+
+    assert "backup/lb1" not in get_texts(deployment, "lb1")
+
+
+def test_folder_that_the_configuration_itself_names_serves_every_balancer(tmp_path):
+    target = "/etc/letsencrypt/live/lb1/site.pem"
+    files = {"haproxy.cfg": HAPROXY.replace(CERTIFICATE, target), "certs/lb1/site.pem": "for both"}
+
+    deployment = write_and_load(tmp_path, LAYOUTS["folders"] | files)
+
+    assert get_texts(deployment, "lb2", [target]) == ["for both"]
+
+
+def test_folder_of_a_program_is_not_that_of_a_host_with_its_name(tmp_path):
+    files = {
+        "rabbitmq.conf": f"ssl_options.keyfile = {KEY}\n{DISCOVERY.replace('@mq1', '@rabbitmq')}",
+        "certs/rabbitmq/server.key": "for all",
+    }
+
+    deployment = write_and_load(tmp_path, files)
+
+    assert get_texts(deployment, "mq2", [KEY]) == ["for all"]

@@ -56,9 +56,11 @@ def check_ordinary_clients(record: OrdinaryRecord) -> list[Verdict]:
     if record.missing and record.missing.lost:
         verdicts.append(_report_loss(record.missing.lost, record))
     if record.missing and record.missing.kept:
-        verdicts.append(_report_kept(record.missing.kept, record))
+        doubt = "their queue has at least as many unacknowledged ones"
+        verdicts.append(_report_unaccounted(record.missing.kept, record, doubt))
     if unseen := _count_unseen(record):
-        verdicts.append(_report_unseen(unseen, record))
+        doubt = "the consumer's hang hides whether they are still in their queue"
+        verdicts.append(_report_unaccounted(unseen, record, doubt))
     integrity = nothing_comes_from_nowhere(record.history)
     if integrity.outcome is Outcome.BROKEN:
         verdicts.append(integrity)
@@ -176,18 +178,10 @@ def _count_confirmed(record: OrdinaryRecord) -> int:
     return sum(stream.confirmed.count() for stream in record.history.streams)
 
 
-def _describe_absent(count: int, record: OrdinaryRecord) -> str:
-    return f"{count} of the ordinary publisher's {_count_confirmed(record)} confirmed messages did not arrive"
-
-
-def _report_unseen(unseen: int, record: OrdinaryRecord) -> Verdict:
-    doubt = "the consumer's hang hides whether they are still in their queue"
-    return Verdict(Outcome.UNDECIDED, NO_LOSS, f"{_describe_absent(unseen, record)}, and {doubt}")
-
-
-def _report_kept(kept: int, record: OrdinaryRecord) -> Verdict:
-    """Use the check that no other failure excuses: the unacknowledged messages need not be the missing ones."""
-    reason = f"{_describe_absent(kept, record)}, and their queue has at least as many unacknowledged ones"
+def _report_unaccounted(count: int, record: OrdinaryRecord, doubt: str) -> Verdict:
+    """Use the check that neither a later attempt nor another known failure excuses."""
+    confirmed = _count_confirmed(record)
+    reason = f"{count} of the ordinary publisher's {confirmed} confirmed messages did not arrive, and {doubt}"
     return Verdict(Outcome.UNDECIDED, ACCOUNTED_FOR, reason).about((), undecided=("the ordinary clients",))
 
 

@@ -13,11 +13,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from pytest_rmqha.checkers.availability.ordinary import NO_LOSS
 from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR
 from pytest_rmqha.model.findings.known_failures import compute_message_ceiling
 from pytest_rmqha.results.experiments import Experiment
-from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, UNDECIDED, WORST_FIRST, Check, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, WORST_FIRST, Check, ScenarioRecord
 
 VERDICTS = (FAILED, *SUCCESSFUL)
 
@@ -28,12 +27,7 @@ def lacks_messages(attempt: ScenarioRecord) -> bool:
 
 
 def _has_unverified(attempt: ScenarioRecord) -> bool:
-    return bool(attempt.measured.undecided) or any(_doubts_messages(check) for check in attempt.checks)
-
-
-def _doubts_messages(check: Check) -> bool:
-    """The ordinary clients have a check of their own, because their messages are in none of the test's counts."""
-    return check.name == ACCOUNTED_FOR or (check.name == NO_LOSS and check.outcome == UNDECIDED)
+    return bool(attempt.measured.undecided) or any(check.name == ACCOUNTED_FOR for check in attempt.checks)
 
 
 def _count_lost(attempt: ScenarioRecord) -> int:
@@ -125,4 +119,4 @@ def _add_failed_checks(record: ScenarioRecord, other: ScenarioRecord) -> Scenari
 
 
 def _is_harm(check: Check) -> bool:
-    return (check.outcome == FAILED and not check.accepted) or _doubts_messages(check)
+    return (check.outcome == FAILED and not check.accepted) or check.name == ACCOUNTED_FOR

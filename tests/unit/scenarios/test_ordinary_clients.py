@@ -133,7 +133,7 @@ def test_clients_that_are_refused_before_the_fault_leave_the_test_undecided(clie
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("role", "hidden"), [(PUBLISHER, []), (CONSUMER, [(NO_LOSS, Outcome.UNDECIDED)])])
+@pytest.mark.parametrize(("role", "hidden"), [(PUBLISHER, []), (CONSUMER, [(ACCOUNTED_FOR, Outcome.UNDECIDED)])])
 def test_channel_that_is_wedged_just_before_the_end_is_waited_for_and_fails(clients, broker, role, hidden):
     start(clients)
     fault = inject(clients, "rmq1")

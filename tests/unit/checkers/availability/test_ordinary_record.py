@@ -16,6 +16,7 @@ from pytest_rmqha.checkers.availability.ordinary_record import (
     Strike,
 )
 from pytest_rmqha.checkers.availability.ordinary_waits import SERVED_IN_TIME
+from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR
 from pytest_rmqha.client.amqp.stall import CONSUMER, PUBLISHER
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.model.findings.known_risks import HELD_MESSAGES, UNNOTICED_CONNECTION_LOSS
@@ -254,8 +255,8 @@ def test_time_of_the_connection_alone_does_not_make_a_hang_known(changes, tuned_
 @pytest.mark.parametrize(
     ("missing", "results"),
     [
-        pytest.param(None, [(NO_LOSS, Outcome.UNDECIDED)], id="not counted"),
-        pytest.param(MissingMessages(unseen=90), [(NO_LOSS, Outcome.UNDECIDED)], id="never fetched"),
+        pytest.param(None, [(ACCOUNTED_FOR, Outcome.UNDECIDED)], id="not counted"),
+        pytest.param(MissingMessages(unseen=90), [(ACCOUNTED_FOR, Outcome.UNDECIDED)], id="never fetched"),
         pytest.param(MissingMessages(), [], id="none missing when they were counted"),
     ],
 )

@@ -14,7 +14,6 @@ import pytest
 import pytest_rmqha
 from pytest_rmqha import cli
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.checkers.availability.ordinary import NO_LOSS
 from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS
 from pytest_rmqha.model.findings.difference import DifferenceKind, make_missing_part
 from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN, Extent
@@ -223,8 +222,8 @@ def test_retry_decides_an_attempt_unless_it_lacks_messages(retry):
 
     assert assess(merge_with_retry(make_result("G4", outcome="harness", exception=STOPPED))).exit_code == SAFE
     assert assess(merge_with_retry(lacks_messages("G4"))).exit_code == NO_VERDICT
-    for name in (NO_LOSS, ACCOUNTED_FOR):  # the ordinary clients' messages are in no count
-        assert assess(merge_with_retry(make_result("G4", check(name, "undecided")))).exit_code == NO_VERDICT
+    without_count = make_result("G4", check(ACCOUNTED_FOR, "undecided"))  # as for the ordinary clients
+    assert assess(merge_with_retry(without_count)).exit_code == NO_VERDICT
 
 
 def test_record_of_a_merge_has_the_failed_checks_and_the_notes_of_every_attempt():

@@ -124,11 +124,12 @@ def test_folder_that_the_configuration_itself_names_serves_every_balancer(tmp_pa
 
 
 def test_folder_of_a_program_is_not_that_of_a_host_with_its_name(tmp_path):
+    target = "/etc/ssl/private/server.key"
     files = {
-        "rabbitmq.conf": f"ssl_options.keyfile = {KEY}\n{DISCOVERY.replace('@mq1', '@rabbitmq')}",
+        "rabbitmq.conf": f"ssl_options.keyfile = {target}\n{DISCOVERY.replace('@mq1', '@rabbitmq')}",
         "certs/rabbitmq/server.key": "for all",
     }
 
     deployment = write_and_load(tmp_path, files)
 
-    assert get_texts(deployment, "mq2", [KEY]) == ["for all"]
+    assert get_texts(deployment, "mq2", [target]) == ["for all"]

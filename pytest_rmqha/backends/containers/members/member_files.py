@@ -79,7 +79,7 @@ def list_line_changes(stack: Parts, balancer: BalancerSpec, files: Sequence[Conf
     composition = stack.composition
     image = composition.image_of(balancer.service)
     open_files = composition.get_open_files(balancer)
-    broker_ports = amqp_ports(stack.configuration.brokers.values())
+    broker_ports = amqp_ports(stack.config_files.values())
     finder = _get_gap_finder(stack, balancer.service)
     if finder is None:
         return list_changes(balancer, files, broker_ports, image, open_files)

@@ -21,6 +21,7 @@ def make_stack(configuration, image=SHIPPED_IMAGE):
     """Return the parts of a stack with their upkeep. Each file of a container holds its service and its path."""
     stack = SimpleNamespace(
         configuration=configuration,
+        config_files=configuration.members,
         balancers=RunningBalancers(configuration).balancers,
         images={"balancer": image},
         engine=SimpleNamespace(read=lambda service, path: f"{service}:{path}".encode()),

@@ -20,6 +20,12 @@ _ADD_REPLICAS = (
 _DELETE_GUEST = (
     "要在运行中的集群上取代它，请先在其中创建您的用户，让客户端改用该用户，然后才执行 'rabbitmqctl delete_user guest'。"
 )
+_REMOVE_RESET = "删除重置命令及其 stop_app、join_cluster 和 start_app。"
+_REMOVE_JOIN = (
+    "待每个节点都有 hostname 和数据卷之后，"
+    "将 stop_app、join_cluster 和 start_app 替换为 'until rabbitmqctl await_startup; do sleep 1; done'。"
+)
+_LIST_NODES = "在 cluster_formation.classic_config.nodes 中列出各节点的节点名。"
 _LIST_NODES_IN_TERMS = "在 rabbit 列表的 {cluster_nodes, {[...], disc}} 中列出各节点的准确节点名。"
 _ACCEPT_LOSS = "在此之前，可以将计划起草的偏差写入协议，以接受这种丢失。"
 _JOINING_ERASES = "只有没有数据的节点才会使用该列表，而手动加入集群会清除节点的队列，因此请先让消费者消费完消息。"
@@ -88,10 +94,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "rabbitmq.short-table-wait": ("启动中的节点过早放弃等待其他节点", "使重试次数与重试超时的乘积不少于 300 秒。"),
     "rabbitmq.reset-at-start": (
         "脚本在每次启动时重置节点",
-        (
-            "在 cluster_formation.classic_config.nodes 中列出各节点的节点名，"
-            f"并删除重置命令及其 stop_app、join_cluster 和 start_app。{_JOINING_ERASES}"
-        ),
+        f"{_REMOVE_RESET}{_LIST_NODES}{_JOINING_ERASES}",
     ),
     "rabbitmq.unknown-pause-node": ("pause_if_all_down 列出了未知节点", "列出各节点的准确节点名。"),
     "rabbitmq.no-partition-recovery": (
@@ -134,7 +137,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "rabbitmq.unknown-peer": ("节点发现列出了未知节点", "列出各节点的准确节点名。"),
     "rabbitmq.no-peers": (
         "节点发现未列出任何节点",
-        f"在 cluster_formation.classic_config.nodes 中列出各节点的节点名。{_JOINING_ERASES}",
+        f"{_LIST_NODES}{_JOINING_ERASES}",
     ),
     "haproxy.check-of-local-port": (
         "HAProxy 的健康检查所访问的端口只有节点本机才能连接",
@@ -652,11 +655,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "deployment.daemon-never-started": ("启动脚本永远不会启动其程序", "删除一直等待的命令，并在前台运行最后一个程序。"),
     "deployment.join-before-boot": (
         "脚本在节点启动完成之前就将其加入集群",
-        (
-            "待每个节点都有 hostname 和数据卷之后，在 cluster_formation.classic_config.nodes 中列出各节点的节点名，"
-            "并将 stop_app、join_cluster 和 start_app 替换为 'until rabbitmqctl await_startup; do sleep 1; done'。"
-            f"{_JOINING_ERASES}"
-        ),
+        f"{_REMOVE_JOIN}{_LIST_NODES}{_JOINING_ERASES}",
     ),
     "deployment.overlapping-update": (
         "更新时会有两个节点使用同一份数据",
@@ -669,6 +668,8 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
 }
 
 FIX_VARIANTS_ZH: dict[tuple[str, Circumstance], str] = {
+    ("rabbitmq.reset-at-start", remedies.ERLANG_TERMS): f"{_REMOVE_RESET}{_LIST_NODES_IN_TERMS}{_JOINING_ERASES}",
+    ("deployment.join-before-boot", remedies.ERLANG_TERMS): f"{_REMOVE_JOIN}{_LIST_NODES_IN_TERMS}{_JOINING_ERASES}",
     ("definitions.declared-before-clustering", remedies.NO_SIZE_HINT): (
         f"将队列从启动时加载的定义中移出，待集群组建完成后再导入。{_ADD_REPLICAS}"
     ),

@@ -85,6 +85,10 @@ def find_daemons_never_started(files: Configuration, _: Context) -> Iterator[Pla
 
 
 _JOIN = ("rabbitmqctl stop_app", "rabbitmqctl join_cluster rabbit@rmq1", "rabbitmqctl start_app", "wait")
+_REMOVE_JOIN = (
+    f"{remedies.ONCE_DATA_LASTS}, replace stop_app, join_cluster and start_app with "
+    "'until rabbitmqctl await_startup; do sleep 1; done'."
+)
 
 
 @finder_rule(
@@ -93,11 +97,8 @@ _JOIN = ("rabbitmqctl stop_app", "rabbitmqctl join_cluster rabbit@rmq1", "rabbit
     severity=Severity.NO_START,
     claims={Certainty.RISK: always},
     message="rabbitmqctl fails on a broker that is not up yet, which then does not join its cluster",
-    fix=(
-        f"{remedies.ONCE_DATA_LASTS}, list the brokers' node names in cluster_formation.classic_config.nodes, and "
-        "replace stop_app, join_cluster and start_app with 'until rabbitmqctl await_startup; do sleep 1; done'. "
-        f"{remedies.JOINING_ERASES}"
-    ),
+    fix=f"{_REMOVE_JOIN} {remedies.LIST_NODES} {remedies.JOINING_ERASES}",
+    fix_variants={remedies.ERLANG_TERMS: f"{_REMOVE_JOIN} {remedies.LIST_NODES_IN_TERMS} {remedies.JOINING_ERASES}"},
     example=Example(
         before=_with_script("rabbitmq-server &", *_JOIN),
         after=_with_script("rabbitmq-server &", "until rabbitmqctl await_startup; do sleep 1; done", "wait"),

@@ -34,6 +34,7 @@ DELETE_GUEST = (
     "To replace it on a running cluster, create your user there, move the clients to it, and only then run "
     "'rabbitmqctl delete_user guest'."
 )
+LIST_NODES = "List the brokers' node names in cluster_formation.classic_config.nodes."
 LIST_NODES_IN_TERMS = "List the brokers' exact node names in {cluster_nodes, {[...], disc}}, in the list of rabbit."
 ONCE_DATA_LASTS = "Once each broker has a hostname and a volume for its data"
 """A changed service gets a new container, which may otherwise start empty."""

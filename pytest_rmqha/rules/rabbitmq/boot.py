@@ -86,6 +86,7 @@ def _compute_table_wait(context: Context) -> int | None:
 FORCE_BOOT = "rabbitmq.force-boot"
 FORCED_BOOT_SYMPTOMS = (Symptom.CLUSTER_FORMATION, Symptom.LOSS, Symptom.FAILOVER_LOSS)
 BOOTS_ALONE = "the broker boots without its peers, so their newer data is lost"
+_REMOVE_RESET = "Remove the reset, with its stop_app, join_cluster and start_app."
 
 rule(
     id=FORCE_BOOT,
@@ -123,10 +124,8 @@ rule(
     claims={Certainty.DEFECT: runs_at_each_start, Certainty.RISK: may_run_at_each_start},
     depends_on="whether the script reaches this line at a restart",
     message="a reset at each start deletes the broker's messages and its replicas of quorum queues",
-    fix=(
-        "List the brokers' node names in cluster_formation.classic_config.nodes, and remove the reset with its "
-        f"stop_app, join_cluster and start_app. {remedies.JOINING_ERASES}"
-    ),
+    fix=f"{_REMOVE_RESET} {remedies.LIST_NODES} {remedies.JOINING_ERASES}",
+    fix_variants={remedies.ERLANG_TERMS: f"{_REMOVE_RESET} {remedies.LIST_NODES_IN_TERMS} {remedies.JOINING_ERASES}"},
     example=Example(
         before=text_file("start.sh", "for step in stop_app reset start_app; do rabbitmqctl $step; done"),
         after=text_file("start.sh", "exec rabbitmq-server", "# rabbitmqctl reset"),

@@ -112,7 +112,7 @@ def find_unknown_peers(context: Context) -> Iterator[Place]:
     severity=Severity.NO_START,
     claims={Certainty.RISK: always, Certainty.WARNING: always},
     message="a new broker boots alone unless it lists a member of the cluster",
-    fix=f"List the brokers' node names in cluster_formation.classic_config.nodes. {remedies.JOINING_ERASES}",
+    fix=f"{remedies.LIST_NODES} {remedies.JOINING_ERASES}",
     fix_variants={
         remedies.ERLANG_TERMS: f"{remedies.LIST_NODES_IN_TERMS} {remedies.JOINING_ERASES}",
     },

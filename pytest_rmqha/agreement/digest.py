@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 
+from pytest_rmqha.base.masking.words import mask_digests
 from pytest_rmqha.deployment.files.opaque import mask_quote
 
 _VALUE = re.compile(r"(?<=\bvalue: ).*+(?!\s*(?:-\s+)?(?:at_most|at_least):)")
@@ -13,7 +14,7 @@ _VALUE = re.compile(r"(?<=\bvalue: ).*+(?!\s*(?:-\s+)?(?:at_most|at_least):)")
 
 def compute_agreement_digest(content: bytes) -> str:
     """Return the SHA-256 of the file with those lines masked. For most agreements it is that of the file itself."""
-    text = _VALUE.sub(_mask_value, content.decode(errors="surrogateescape"))
+    text = _VALUE.sub(_mask_value, mask_digests(content.decode(errors="surrogateescape")))
     return hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()
 
 

@@ -8,8 +8,9 @@ from datetime import date, timedelta
 
 from pytest_rmqha.agreement.stack_size import BALANCERS_WITH_PORT, SERVERS_BEHIND_PORT
 from pytest_rmqha.agreement.terms import AgreementTerms
+from pytest_rmqha.base.masking.words import mask_digests
 from pytest_rmqha.model.findings.known_failures import Baseline
-from pytest_rmqha.model.findings.loss import ON_BROKER, Loss
+from pytest_rmqha.model.findings.loss import ON_BROKER, Loss, ReplacedSecret
 
 CONFIRMATION_LIFETIME = timedelta(days=30)
 """A confirmation is meant for one pull request. One that was forgotten must not cover the same mistake next year."""
@@ -19,12 +20,20 @@ def confirm_losses(losses: Iterable[Loss], terms: AgreementTerms, day: date) -> 
     """Return each loss with the last day of its confirmation, or else with the one to propose."""
     dated = []
     for loss in losses:
-        expires = terms.confirmed_losses.get(loss.subject)
-        if expires is not None and day <= expires:
-            dated.append(replace(loss, is_confirmed=True, expires=expires.isoformat()))
+        if isinstance(loss, ReplacedSecret):
+            dated.append(_confirm(loss.without_digest(), [loss.subject, loss.former_subject], terms, day))
         else:
-            dated.append(replace(loss, expires=(day + CONFIRMATION_LIFETIME).isoformat()))
+            dated.append(_confirm(loss, [loss.subject], terms, day))
     return tuple(dated)
+
+
+def _confirm(loss: Loss, subjects: Sequence[str], terms: AgreementTerms, day: date) -> Loss:
+    """Look for an entry with one of the subjects. A confirmed loss is named as its entry is."""
+    for subject in subjects:
+        expires = terms.confirmed_losses.get(subject)
+        if expires is not None and day <= expires:
+            return replace(loss, subject=mask_digests(subject), is_confirmed=True, expires=expires.isoformat())
+    return replace(loss, expires=(day + CONFIRMATION_LIFETIME).isoformat())
 
 
 def list_unused_confirmations(losses: Sequence[Loss], terms: AgreementTerms) -> tuple[str, ...]:
@@ -37,7 +46,7 @@ def list_unused_confirmations(losses: Sequence[Loss], terms: AgreementTerms) -> 
     for subject, port in terms.closed_ports.items():
         if BALANCERS_WITH_PORT.format(port) in terms.made_for:
             needed.add(subject)
-    unused = [subject for subject in terms.confirmed_losses if subject not in needed]
+    unused = [subject for subject in map(mask_digests, terms.confirmed_losses) if subject not in needed]
     return tuple(subject for subject in unused if not subject.startswith(ON_BROKER))
 
 

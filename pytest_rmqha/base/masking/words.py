@@ -79,6 +79,9 @@ _LOGIN = r"""
 # nginx's proxy_pass and similar directives, in lower case only. They name an upstream, not a password.
 _NGINX_UPSTREAM = r"(?-i: (?:proxy|grpc|fastcgi|uwsgi|scgi|memcached) _pass \s )"
 
+_DIGEST_OF_SECRETS = r"(?<=credentials[ ]replaced[ ]\[)([0-9a-f]{6})(?=\])"
+"""Stored agreements and runs have this digest of an old and a new password, with which a reader could test a guess."""
+
 _KEY_HINTS = ("pass", "secret", "token", "cookie", "key")
 _HTTP_LINE_END = r"\r\n"  # as it is written in a health check
 
@@ -212,6 +215,8 @@ _SYNTAXES = (
     _SecretSyntax(rf"-setcookie \s+ {_VALUE}", hints=["cookie"]),
     # RabbitMQ's tools: --erlang-cookie SECRET
     _SecretSyntax(rf"--erlang-cookie [\s=]+ {_VALUE}", hints=["cookie"]),
+    # The subject of a loss: credentials replaced [3fa9c1]
+    _SecretSyntax(_DIGEST_OF_SECRETS, hints=["credentials replaced"]),
 )
 _HINTS = frozenset(itertools.chain.from_iterable(syntax.hints for syntax in _SYNTAXES))
 
@@ -242,6 +247,11 @@ def redact(line: str) -> str:
         position = start + len(_strip_public_lines(line[start:end]))
     kept.append(line[position:])
     return MASKED.join(kept)
+
+
+def mask_digests(text: str) -> str:
+    """Mask the digests of secrets, and nothing else."""
+    return re.sub(_DIGEST_OF_SECRETS, MASKED, text)
 
 
 def _strip_public_lines(value: str) -> str:

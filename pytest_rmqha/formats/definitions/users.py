@@ -23,6 +23,19 @@ def get_algorithm(user: Entry) -> str:
     return str(user.get("hashing_algorithm") or DEFAULT_ALGORITHM).removeprefix("rabbit_password_hashing_")
 
 
+def get_salt(user: Entry) -> str:
+    """Return the salt of a well-formed hash in hexadecimal digits, or "". It says nothing about the password."""
+    algorithm = get_algorithm(user)
+    if "password" in user or algorithm not in ALGORITHMS:
+        return ""
+    try:
+        stored = base64.b64decode(str(user.get("password_hash") or ""), validate=True)
+    except ValueError:
+        return ""
+    is_hash = len(stored) == SALT_LENGTH + hashlib.new(algorithm).digest_size
+    return stored[:SALT_LENGTH].hex() if is_hash else ""
+
+
 def has_password(live: Entry, stated: Entry) -> bool:
     """Return whether the hash of ``live`` is that of the password which a file states, as a hash or in clear text."""
     if "password" not in stated:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field, fields
 
 LOSS = "loss"
 """The key of the entry of ``known_failures`` that confirms one."""
@@ -57,6 +57,17 @@ class Loss:
     is_confirmed: bool = False
     expires: str = ""
     """The last day of its confirmation, or of the one that the answer proposes, in ISO format."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ReplacedSecret(Loss):
+    """A loss that a stored agreement may confirm by a digest of the old and the new secret."""
+
+    former_subject: str = field(repr=False)
+    """The subject with that digest. It is only compared, because it lets a reader test a guess."""
+
+    def without_digest(self) -> Loss:
+        return Loss(**{attribute.name: getattr(self, attribute.name) for attribute in fields(Loss)})
 
 
 def select_unconfirmed(losses: Iterable[Loss]) -> list[Loss]:

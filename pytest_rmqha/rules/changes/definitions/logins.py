@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from pytest_rmqha.deployment.origin import Files, find_boot_definitions
 from pytest_rmqha.formats.config_file import get_member
 from pytest_rmqha.formats.definitions.definitions import Entry, is_written_by_broker, read_definitions
-from pytest_rmqha.formats.definitions.users import get_algorithm, get_tags, has_password
+from pytest_rmqha.formats.definitions.users import get_algorithm, get_salt, get_tags, has_password
 from pytest_rmqha.formats.rabbitmq.broker_environment import find_effective_assignment
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.model.findings.loss import Loss, QuotedLine
+from pytest_rmqha.model.findings.loss import Loss, QuotedLine, ReplacedSecret
 from pytest_rmqha.model.queues.queue import quote_name
 from pytest_rmqha.rules.changes.definitions.access import Access
 from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
@@ -29,6 +29,7 @@ IMPLIED_TAGS = {
     "impersonator": set(),
 }
 """The tags that mean something to the broker, each with those whose rights it includes."""
+_LOGIN_REFUSED = "a client that logs in as it does today is refused with ACCESS_REFUSED"
 
 
 @dataclass(frozen=True)
@@ -131,17 +132,31 @@ def _compare_secrets(name: str, old: _Account, new: _Account) -> Iterator[Loss]:
         text = f"the stored credentials of user {quote_name(name)} stay the same, but the broker reads them differently"
         after = new.cite("hashing_algorithm")
     else:
-        # Each replacement needs its own confirmation. The digest cannot confirm a guess of only one of the two values.
-        change = f"credentials replaced [{make_digest([old.secret, new.secret])}]"
-        text = f"the credentials of user {quote_name(name)} change"
-        if "password" not in old.fields and "password" not in new.fields:
-            text += ", unless only their salt does"
+        yield _describe_replacement(name, old, new)
+        return
     yield Loss(
         subject=f"login of user {quote_name(name)}: {change}",
         text=text,
-        example="a client that logs in as it does today is refused with ACCESS_REFUSED",
+        example=_LOGIN_REFUSED,
         before=before,
         after=after,
+    )
+
+
+def _describe_replacement(name: str, old: _Account, new: _Account) -> Loss:
+    """Only a salt tells one replacement from another. Anything that depends on the password could test a guess."""
+    subject = f"login of user {quote_name(name)}: credentials replaced"
+    salt = get_salt(new.fields)
+    text = f"the credentials of user {quote_name(name)} change"
+    if "password" not in old.fields and "password" not in new.fields:
+        text += ", unless only their salt does"
+    return ReplacedSecret(
+        subject=f"{subject}, with the salt {salt}" if salt else subject,
+        former_subject=f"{subject} [{make_digest([old.secret, new.secret])}]",
+        text=text,
+        example=_LOGIN_REFUSED,
+        before=old.cite_secret(),
+        after=new.cite_secret(),
     )
 
 

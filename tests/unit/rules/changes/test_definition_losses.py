@@ -4,9 +4,13 @@ import base64
 import copy
 import hashlib
 import json
+from dataclasses import asdict
+from datetime import date
 
 import pytest
 
+from pytest_rmqha.agreement.losses import confirm_losses, list_unused_confirmations
+from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.rules.changes.losses import list_losses
 from pytest_rmqha.rules.changes.revision import Revision
@@ -292,10 +296,31 @@ def test_lost_route_has_both_lines_and_a_key(losses):
     assert "with the key mail.rmqha no longer arrives" in loss.example
 
 
-def test_each_new_password_has_its_own_subject(losses):
-    subjects = [losses({"users.mailer": {"password": value}})[0].subject for value in ("first-horse", "second-horse")]
+def hash_with(salt, password):
+    return base64.b64encode(salt + hashlib.sha256(salt + password.encode()).digest()).decode()
 
-    assert subjects[0] != subjects[1]
+
+def test_subject_depends_on_salt_and_never_on_password(losses):
+    def name(user, **fields):
+        return losses({f"users.{user}": fields})[0].subject
+
+    assert name("mailer", password="first-horse") == name("mailer", password="second-horse")
+    first = name("shop", password_hash=hash_with(b"1234", "first-horse"))
+    assert first == name("shop", password_hash=hash_with(b"1234", "second-horse"))
+    assert first != name("shop", password_hash=hash_with(b"5678", "first-horse"))
+    assert name("shop", password_hash="firsthorse12") == name("shop", password_hash="otherhorse34")
+
+
+@pytest.mark.parametrize(("password", "is_confirmed"), [("first-horse", True), ("second-horse", False)])
+def test_stored_digest_confirms_only_its_password_and_is_never_shown(losses, password, is_confirmed):
+    day = date(2027, 1, 1)
+    terms = AgreementTerms(confirmed_losses={"login of user mailer: credentials replaced [fc7948]": day})
+
+    (loss,) = confirm_losses(losses({"users.mailer": {"password": password}}), terms, day)
+    unused = list_unused_confirmations([loss], terms)
+
+    assert (loss.is_confirmed, bool(unused)) == (is_confirmed, not is_confirmed)
+    assert "fc7948" not in f"{asdict(loss)} {unused}"
 
 
 def test_vhost_may_be_retired_but_not_renamed(tmp_path):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, BrokerSettings, read_settings
+from pytest_rmqha.formats.rabbitmq.logins import read_backends, read_local_users
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.rules.changes.connections.hosts import compare_brokers, quote_setting
 from pytest_rmqha.rules.changes.revision import Revision
@@ -12,8 +13,6 @@ from pytest_rmqha.rules.changes.revision import Revision
 DEFAULT_MECHANISMS = ("PLAIN", "AMQPLAIN")
 """ANONYMOUS is left out. Unless it is configured, it logs in as guest, whose removal needs no confirmation."""
 GUEST = "guest"
-BACKEND_PREFIX = "rabbit_auth_backend_"
-BACKEND_ALIASES = {"oauth": "oauth2"}
 
 SettingsByName = Mapping[str, BrokerSetting | None]
 """None stands for RabbitMQ's default."""
@@ -24,8 +23,8 @@ def find_lost_logins(deployed: Revision, tested: Revision) -> Iterator[Loss]:
         before = read_settings(deployed.files.members[old])
         after = read_settings(tested.files.members[new])
         yield from _compare_ways("mechanism", _read_mechanisms(before), _read_mechanisms(after))
-        yield from _compare_ways("backend", _read_backends(before), _read_backends(after))
-        yield from _compare_local_users(_read_local_users(before), _read_local_users(after))
+        yield from _compare_ways("backend", read_backends(before), read_backends(after))
+        yield from _compare_local_users(read_local_users(before), read_local_users(after))
 
     return compare_brokers(deployed, tested, compare)
 
@@ -49,41 +48,6 @@ def _read_mechanisms(settings: BrokerSettings) -> SettingsByName:
     if settings.get_value("anonymous_login_user") in (None, GUEST, "none"):
         stated.pop("ANONYMOUS", None)
     return stated
-
-
-def _read_backends(settings: BrokerSettings) -> SettingsByName:
-    """Return the backends that authenticate, with the one behind a cache in place of that."""
-    cached = [setting.value for key, setting in settings.values.items() if ".cached_backend" in key]
-    backends: dict[str, BrokerSetting | None] = {}
-    for setting in settings.with_prefix("auth_backends."):
-        if setting.key.endswith(".authz"):
-            continue
-        # The Erlang pair {authn, authz} arrives as "auth_backends.AUTHN = AUTHZ" or "auth_backends.1 = AUTHN:AUTHZ".
-        position = setting.key.split(".")[1]
-        name = _name_backend(setting.value if position.isdecimal() else position)
-        if name == "cache":
-            name = _name_backend(cached[0]) if cached else "internal"
-        backends.setdefault(name, setting)
-    return backends or {"internal": None}
-
-
-def _name_backend(value: str) -> str:
-    name = value.partition(":")[0].removeprefix(BACKEND_PREFIX)
-    return BACKEND_ALIASES.get(name, name)
-
-
-def _read_local_users(settings: BrokerSettings) -> dict[str, BrokerSetting]:
-    """Return the users that may log in only from the broker's own host."""
-    if settings.get_value("loopback_users") == "none":
-        return {}
-    users = {}
-    for setting in settings.with_prefix("loopback_users."):
-        name = setting.key.partition(".")[2].replace("\\.", ".")
-        if setting.value == "true":
-            users[name] = setting
-        elif setting.value != "false":  # an item of an Erlang list
-            users[setting.value] = setting
-    return users
 
 
 def _compare_local_users(old: Mapping[str, BrokerSetting], new: Mapping[str, BrokerSetting]) -> Iterator[Loss]:

@@ -134,6 +134,7 @@ def _prepare(stack: ManagedStack, name: str, vhost: str) -> None:
 def _end_aborted(stack: ManagedStack, stage: Stage, vhost: str, error: BaseException) -> None:
     """End the lease of a scenario that raised ``error``. Raise only a failure that outweighs it."""
     stage.is_broken_off = True
+    stage.aborted_by = error
     if isinstance(error, InvariantNotUpheld):
         add_diagnosis(stack, error, stage)
     _save_evidence(stack, stage.name, error if _is_failure(error) else None)

@@ -8,16 +8,19 @@ from dataclasses import dataclass, replace
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import matches_in_time, seconds, watch_for
+from pytest_rmqha.checkers.availability.outages import STABLE_SECONDS
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.maintenance import drained_and_stopped, proxy_stopped
 from pytest_rmqha.faults.vip import haproxy_reloaded, keepalived_reloaded
+from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.model.topology import HAPROXY
 from pytest_rmqha.rollout.control import Release, get_change
 from pytest_rmqha.rollout.rolling_restart import await_quorum_without
+from pytest_rmqha.rollout.step_checks import choose_situation
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start
 from pytest_rmqha.rollout.timers import MAX_HOLD, MIN_HOLD, time_step
 from pytest_rmqha.scenarios.stage import Stage
@@ -83,9 +86,21 @@ def run_step(stage: Stage, load: QueueLoad, step: RolloutStep, release: Release)
             timers = _hold(stage, step)
         stage.stack.steady.wait(within=HEALTHY_WITHIN[step.phase], error=InvariantNotUpheld, what="a healthy stack")
         load.workload.await_progress(within=seconds(30))
+        _await_new_connections(stage, load, step)
     except InvariantNotUpheld as error:
         return StepResult(step=step, window=(began, clock.now()), timers=timers, problem=str(error.args[0]))
     return StepResult(step=step, window=(began, clock.now()), timers=timers)
+
+
+def _await_new_connections(stage: Stage, load: QueueLoad, step: RolloutStep) -> None:
+    """Hold the step until new clients are served, or have waited too long.
+
+    Established sessions survive a reload that keeps all others out, and the next step would cut that outage short.
+    """
+    budget = Budgets(objectives=stage.objectives)
+    situation = choose_situation(step)
+    limit = budget.following(situation, "connecting", budget.of(situation, "publishing"))
+    load.workload.await_new_connections(stable_for=STABLE_SECONDS, within=seconds(limit.stated + STABLE_SECONDS))
 
 
 def _get_member(stage: Stage, step: RolloutStep) -> Balancer | Node:

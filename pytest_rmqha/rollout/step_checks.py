@@ -9,9 +9,9 @@ from pytest_rmqha.checkers.availability.vip import TRANSITION, Window, one_holde
 from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.findings.notes import format_count, format_list
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
-from pytest_rmqha.model.objectives import BALANCER_FAILOVER
+from pytest_rmqha.model.objectives import BALANCER_FAILOVER, BROKER_KILL
 from pytest_rmqha.rollout.runbook import RunbookStep
-from pytest_rmqha.rollout.steps import RolloutStep
+from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.rollout.traffic import Backlog
 from pytest_rmqha.scenarios.checks import check
 from pytest_rmqha.scenarios.oracle import build_availability_checkers
@@ -50,6 +50,11 @@ def describe_missing_backlog(cause: str) -> str:
 def find_worst(verdicts: Sequence[Verdict]) -> Verdict:
     """Return the verdict with the worst outcome and, among those, the longest time."""
     return max(verdicts, key=lambda verdict: (verdict.outcome, verdict.measured or 0))
+
+
+def choose_situation(step: RolloutStep) -> str:
+    """Return the situation whose time limits apply to the step."""
+    return BALANCER_FAILOVER if step.phase == PROXIES else BROKER_KILL
 
 
 def check_service(

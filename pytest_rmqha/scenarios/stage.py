@@ -64,6 +64,8 @@ class Stage:
     workloads: list[Workload] = field(default_factory=list)
     is_broken_off: bool = False
     """Whether the scenario was aborted."""
+    aborted_by: BaseException | None = None
+    """The error or the interrupt that has left the scenario, if any."""
     is_rebuild_requested: bool = False
     """Whether the stack is rebuilt after the scenario, even if it is healthy."""
     demonstrates: bool = True
@@ -107,6 +109,10 @@ class Stage:
     """The clients without timers that can witness the faults. The marker ``rmq_ordinary_clients`` turns them on."""
     agreed_load: Load | None = None
     """The load that the agreement states, whether or not it runs beside this experiment."""
+    report_early: Callable[[Sequence[Verdict]], bool] = lambda _verdicts: False
+    """Saves the failures among these checks before the experiment ends. Returns whether it has one that is new."""
+    check_interrupted: Callable[[History], Sequence[Verdict]] | None = None
+    """Makes the checks that are due if the session ends now."""
 
     def __repr__(self) -> str:
         return f"<Stage {self.name}>"

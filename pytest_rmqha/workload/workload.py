@@ -423,6 +423,30 @@ class Workload:
         dump: Mapping[str, Any] = self.wire.ask("dump", within=60)["dump"]
         return dump
 
+    def read_history(self) -> History:
+        """Return the history so far, without stopping the workload. It lacks the stalls that have not ended."""
+        return History.from_dump(self.ledger())
+
+    def await_new_connections(self, *, stable_for: float, within: Budget) -> None:
+        """Wait until a new probe has connected, and none has failed for ``stable_for`` seconds, or else time runs out.
+
+        The checks judge the latter.
+        """
+        _, began = self.read_history().window
+
+        def are_served(history: History) -> bool:
+            _, read_at = history.window
+            probes = [connect for connect in history.connects if connect.role == PROBER]
+            has_connected = any(probe.ok and probe.at + probe.seconds >= began for probe in probes)
+            has_failed = any(not probe.ok and probe.at + probe.seconds > read_at - stable_for for probe in probes)
+            return has_connected and not has_failed
+
+        what = "new connections to be served"
+        with contextlib.suppress(NoProgress), self.timeline.waiting(what):
+            await_match(
+                lambda: are_served(self.read_history()), bool, what=what, within=within, every=0.5, error=NoProgress
+            )
+
     def progress(self) -> Counters:
         """Return (confirmed, delivered) for each stream."""
         return _read_counters(self.status()["streams"])
@@ -573,7 +597,7 @@ class Workload:
         undrained = self._sweep(outstanding) | self.unrecovered_queues
         self._batch.uncollected_vhost_by_stream.clear()
 
-        history = History.from_dump(self.ledger()).with_more_in(undrained)
+        history = self.read_history().with_more_in(undrained)
         faults = list_faults_since(self._batch.began, self.timeline.events)
         grace_periods = list_grace_periods(self._batch.began, self.timeline.events)
         disturbances = self._list_disturbances(history)

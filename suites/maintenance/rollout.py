@@ -1,6 +1,6 @@
 """Applies a change to the deployed stack under load, one host at a time, then rolls it back.
 
-As an operator would, the rollout stops at the first step that leaves the stack unhealthy, and undoes the steps so far.
+As an operator would, the rollout stops at the first step that fails, and undoes the steps so far.
 
 A *pass* is one direction: the rollout from the deployed files to the tested ones, or the rollback. Between its steps
 the stack is in a *mixed state*, in which some hosts have the old files and others the new ones.
@@ -8,13 +8,12 @@ the stack is in a *mixed state*, in which some hosts have the old files and othe
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.rollout.applying import STEP_FAULTS, StepResult, put_standby_first, run_step
+from pytest_rmqha.rollout.applying import STEP_FAULTS, put_standby_first
 from pytest_rmqha.rollout.comparison import StateComparison, compare_states
-from pytest_rmqha.rollout.control import Release, get_change, get_rollout
-from pytest_rmqha.rollout.state import State, find_temporary, read_state
+from pytest_rmqha.rollout.control import get_change, get_rollout
+from pytest_rmqha.rollout.state import State, find_temporary
 from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, plan_steps
 from pytest_rmqha.rollout.traffic import (
     Backlog,
@@ -34,26 +33,8 @@ from pytest_rmqha.testing import (
     clock,
     experiment,
 )
-from pytest_rmqha.testing.queues import QueueLoad
 
-
-@dataclass(frozen=True)
-class Pass:
-    """The rollout or the rollback. ``state`` is the state at its end, or None if it stopped before."""
-
-    results: tuple[StepResult, ...]
-    state: State | None
-
-    @property
-    def has_stopped_early(self) -> bool:
-        return self.state is None
-
-    def describe_stop(self, name: str) -> str:
-        """Describe the step at which the pass stopped, or return "" if it was completed."""
-        last = self.results[-1]
-        if not last.problem:
-            return ""
-        return f"the {name} stopped at step {len(self.results)}, “{last.step}”: {last.problem}"
+from .rollout_pass import Pass, roll_back, roll_out
 
 
 @dataclass(frozen=True)
@@ -81,10 +62,12 @@ def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
     with run_traffic(stage, "the rollout", lambda kinds: QueueChoice(choose_filled(kinds))) as traffic:
         load = traffic.load
         steps = plan_steps(rollout.deployed.configuration, rollout.tested.configuration)
-        forward = _run_pass(stage, load, put_standby_first(stage, steps), rollout.tested)
+        forward = roll_out(stage, load, put_standby_first(stage, steps), rollout.tested)
         queues_after_rollout = read_queues(stage, traffic.filled, may_fail=forward.has_stopped_early)
 
-        back = _run_pass(stage, load, _plan_rollback(stage, forward), rollout.deployed)
+        # The outage of a failed step lasts into its rollback.
+        judges_outages = not forward.has_stopped_early
+        back = roll_back(stage, load, _plan_rollback(stage, forward), rollout.deployed, judges_outages=judges_outages)
         if back.has_stopped_early and stage.stack.steady.problems():  # the queues cannot be read back
             stops = [forward.describe_stop("rollout"), back.describe_stop("rollback")]
             raise InvariantNotUpheld("; ".join(stop for stop in stops if stop))
@@ -137,14 +120,3 @@ def _compare(run: Pass, *, before: State, wanted: State, opposite: Pass, tempora
         return None
     restarted = [result.step.member for result in run.results if result.step.phase == BROKERS]
     return compare_states(before, wanted, run.state, restarted=restarted, temporary=temporary, restored=opposite.state)
-
-
-def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[RolloutStep], release: Release) -> Pass:
-    """Apply the steps in turn, and stop at the first that leaves the stack unhealthy."""
-    results = []
-    for step in steps:
-        result = run_step(stage, load, step, release)
-        results.append(result)
-        if result.problem:
-            return Pass(tuple(results), state=None)
-    return Pass(tuple(results), state=read_state(stage.stack.cluster, stage.balancers))

@@ -13,7 +13,6 @@ from pytest_rmqha.rollout.state import StateDifference
 from pytest_rmqha.rollout.step_checks import (
     PROBLEMS_SHOWN,
     add_client_costs,
-    check_service,
     find_worst,
     leave_undecided,
     to_runbook,
@@ -21,23 +20,20 @@ from pytest_rmqha.rollout.step_checks import (
 from pytest_rmqha.rollout.steps import BROKERS, PROXIES
 from pytest_rmqha.rollout.timers import MAX_HOLD
 from pytest_rmqha.testing import (
-    BALANCER_FAILOVER,
-    BROKER_KILL,
     CONDITION,
     NOT_TESTED,
     TESTED,
     Budgets,
-    Diagnosis,
     Note,
     Verdict,
-    blame,
     check,
     format_count,
     format_list,
 )
 from pytest_rmqha.testing.run import add_runbook
 
-from .rollout import Pass, RolloutAndRollback
+from .rollout import RolloutAndRollback
+from .rollout_pass import Pass, check_healthy, check_step
 
 BY_HAND = "An import neither deletes anything nor alters an existing queue or exchange, so this needs a step by hand"
 
@@ -96,32 +92,13 @@ def list_compared(run: Pass, comparison: StateComparison) -> list[Note]:
     return [note for note in notes if note.names]
 
 
-def check_healthy(run: Pass, name: str) -> Verdict:
-    """Check that no step stopped the pass. ``name`` is "rollout" or "rollback"."""
-    failure = run.describe_stop(name)
-    steps = format_count(len(run.results), "step")
-    reason = failure or f"the stack was healthy after each step of the {name} ({steps})"
-    diagnosis = Diagnosis(run.results[-1].step.locations)
-    return check("every_step_leaves_the_stack_healthy", not failure, reason, diagnosis, timed=True)
-
-
 def check_steps(rollout: RolloutAndRollback, run: Pass, budget: Budgets, name: str) -> tuple[Verdict, ...]:
     """Judge each step under the limits of its kind, and return the worst verdict of each check."""
-    verdicts_by_step = [check_step(rollout, result, budget) for result in run.results]
+    verdicts_by_step = [check_step(rollout.history, rollout.events, result, budget) for result in run.results]
     # Every step makes the same checks in the same order, so the table can be transposed.
     verdicts_by_check = zip(*verdicts_by_step, strict=True)
     worst_verdicts = [find_worst(verdicts) for verdicts in verdicts_by_check]
     return check_healthy(run, name), *worst_verdicts
-
-
-def check_step(rollout: RolloutAndRollback, result: StepResult, budget: Budgets) -> list[Verdict]:
-    """Check the outages and, if there is a VIP, its holders during one step."""
-    situation = BALANCER_FAILOVER if result.step.phase == PROXIES else BROKER_KILL
-    verdicts = check_service(rollout.history, rollout.events, result.window, budget, situation)
-
-    diagnosis = Diagnosis(result.step.locations)
-    verdicts = [replace(verdict, reason=f"at “{result.step}”, {verdict.reason}") for verdict in verdicts]
-    return [blame(verdict, diagnosis) for verdict in verdicts]
 
 
 def record_runbook(item: pytest.Item, rollout: RolloutAndRollback, run: Pass) -> None:

@@ -22,12 +22,12 @@ from .rollout import roll_out_and_back
 from .rollout_checks import (
     BY_HAND,
     check_applied,
-    check_healthy,
     check_steps,
     list_compared,
     list_short_holds,
     record_runbook,
 )
+from .rollout_pass import check_healthy
 
 pytestmark = [
     pytest.mark.rmq_safety_checks,

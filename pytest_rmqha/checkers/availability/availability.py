@@ -236,6 +236,14 @@ def gaps_under_load(history: History, kind: str) -> tuple[TrafficGap, ...]:
     return tuple(gap for gap in history.gaps if gap.kind == kind and gap.start < load_end - IN_FLIGHT_SECONDS)
 
 
+def measure_longest_outage(history: History) -> float:
+    """Return the longest wait of any client for a confirm, a delivery or a connection, in seconds."""
+    _, end = history.window
+    gaps = gaps_under_load(history, TrafficKind.PUBLISH) + gaps_under_load(history, TrafficKind.DELIVER)
+    stalls = [convert_gap(gap, end) for gap in gaps]
+    return _measure_longest([*stalls, *find_connection_outages(history)])
+
+
 def measure_stall_after(history: History, healed: float) -> float:
     """Return the longest publisher or consumer stall after ``healed``, in seconds, or 0.
 

@@ -9,7 +9,7 @@ from pytest_rmqha.plugin import pytest_internals
 from pytest_rmqha.plugin.stash import RUN, SETTINGS
 from pytest_rmqha.results.model import FAILED, ScenarioRecord
 from pytest_rmqha.results.runs import manifest
-from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.assessment import Assessment, assess
 from pytest_rmqha.results.verdict.problems import collect_test_problems
 
 IS_NEW = "rmqha_is_new"
@@ -20,15 +20,30 @@ IS_KNOWN = "rmqha_is_known"
 
 def mark_report(config: pytest.Config, report: pytest.TestReport, record: ScenarioRecord) -> None:
     """Say on the report how the test compares, given the tests that have run so far."""
-    stash = config.stash
-    if not stash[SETTINGS].fail_on_new or "baseline" not in stash[RUN].facts:
+    if not _is_compared(config):
         return
-    records = [*(other for other in stash[RUN].records if other.nodeid != record.nodeid), record]
-    deselected = stash[RUN].deselected
-    assessment = assess(manifest.build(stash[RUN], stash[SETTINGS], records, deselected, (), exit_status=None))
+    assessment = _assess_with(config, record)
     problems = collect_test_problems(record)
     setattr(report, IS_NEW, any(assessment.is_new(problem) for problem in problems))
     setattr(report, IS_KNOWN, record.outcome == FAILED and all(assessment.is_known(problem) for problem in problems))
+
+
+def has_new_problem(config: pytest.Config, record: ScenarioRecord) -> bool:
+    """Return whether a failed test has a problem that no known failure covers."""
+    if not _is_compared(config):
+        return True
+    assessment = _assess_with(config, record)
+    return any(assessment.is_new(problem) for problem in collect_test_problems(record))
+
+
+def _is_compared(config: pytest.Config) -> bool:
+    return config.stash[SETTINGS].fail_on_new and "baseline" in config.stash[RUN].facts
+
+
+def _assess_with(config: pytest.Config, record: ScenarioRecord) -> Assessment:
+    run = config.stash[RUN]
+    records = [*(other for other in run.records if other.nodeid != record.nodeid), record]
+    return assess(manifest.build(run, config.stash[SETTINGS], records, run.deselected, (), exit_status=None))
 
 
 def take_over_maxfail(config: pytest.Config) -> None:

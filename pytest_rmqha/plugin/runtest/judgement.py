@@ -21,11 +21,13 @@ from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.plugin.inputs import compares_failures
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
 from pytest_rmqha.plugin.lifecycle.stack_fixture import STACK
-from pytest_rmqha.plugin.markers import MARKS
+from pytest_rmqha.plugin.markers import MARKS, is_scenario
 from pytest_rmqha.plugin.output import failure_evidence
 from pytest_rmqha.plugin.runtest.observations import OBSERVED, ORDINARY_VERDICTS, judge_stated_load, report_observation
 from pytest_rmqha.plugin.runtest.recorder import PHASES, Phases, add_divergence, add_verdicts, classify, save_failures
+from pytest_rmqha.plugin.runtest.unfinished import keep_early_failures, save_interrupted
 from pytest_rmqha.plugin.stash import RUN
+from pytest_rmqha.scenarios.catalogue import PROMISE
 from pytest_rmqha.scenarios.stage import Stage
 
 WANTS_LEASE: pytest.StashKey[bool] = pytest.StashKey()
@@ -125,12 +127,12 @@ def judge_safety_afterwards(item: pytest.Item) -> Iterator[None]:
 
     try:
         yield
-    except (*ENDS_THE_SESSION, pytest.exit.Exception):
-        if item.stash[MARKS].safety_checks:
-            _save_safety_failures(item)
+    except (*ENDS_THE_SESSION, pytest.exit.Exception) as interrupt:
+        _save_what_was_seen(item, interrupt)
         raise
     except BaseException as error:  # pytest.fail does not derive from Exception
         _conclude(item, error)
+        keep_early_failures(item)
         raise
     _conclude(item, error=None)
 
@@ -153,12 +155,18 @@ def _list_safety_verdicts(item: pytest.Item) -> list[Verdict]:
     return [*own, *item.stash.get(OBSERVED_SAFETY, ())]
 
 
-def _save_safety_failures(item: pytest.Item) -> None:
-    """Save the failed safety checks of an interrupted test, so that they still count."""
-    verdicts = [*_list_safety_verdicts(item), *item.stash.get(ORDINARY_VERDICTS, ())]
-    if LATEST_STAGE in item.stash:
-        verdicts += [verdict for verdict in item.stash[LATEST_STAGE].safety if verdict not in verdicts]
-    save_failures(item, verdicts)
+def _save_what_was_seen(item: pytest.Item, interrupt: BaseException) -> None:
+    """Save the failures of an interrupted test, so that they still count. A demonstration's outage is intended."""
+    marks = item.stash[MARKS]
+    stage = item.stash.get(LATEST_STAGE, None)
+    safety: list[Verdict] = []
+    if marks.safety_checks:
+        safety = [*_list_safety_verdicts(item), *item.stash.get(ORDINARY_VERDICTS, ())]
+        safety += stage.safety if stage else ()
+    if is_scenario(item) and marks.kind == PROMISE:
+        save_interrupted(item, stage, interrupt, safety)
+    else:
+        save_failures(item, safety)
 
 
 def _save_evidence(item: pytest.Item, error: DiagnosedError) -> None:

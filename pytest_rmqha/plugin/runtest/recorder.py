@@ -55,6 +55,7 @@ from pytest_rmqha.results.runs import manifest, resume
 from pytest_rmqha.results.verdict.repairs import mark_faults, mark_test
 from pytest_rmqha.scenarios.catalogue import PROFILES, PROMISE
 
+SESSION_ENDED = "the session ended during the test"
 MAX_MESSAGE = 2000
 """Characters of an error message that are stored. The first line of an arbitrary exception can be of any length."""
 
@@ -92,6 +93,7 @@ class Phases:
 
 
 PHASES: pytest.StashKey[Phases] = pytest.StashKey()
+SAVED_FAILURES: pytest.StashKey[list[Verdict]] = pytest.StashKey()
 
 
 def to_error(error: BaseException) -> Error:
@@ -253,21 +255,30 @@ def save_record(item: pytest.Item, record: ScenarioRecord) -> None:
     write_progress(item.config, [test.nodeid for test in list_scenario_tests(item.config)])
 
 
-def save_failures(item: pytest.Item, verdicts: Sequence[Verdict], error: BaseException | None = None) -> None:
+def save_failures(
+    item: pytest.Item, verdicts: Sequence[Verdict], error: BaseException | None = None
+) -> ScenarioRecord | None:
     """Record the failures of a test that has not ended, so that they count if the process is killed.
 
-    ``error`` is what its experiment has raised. It counts only if it is a failure of the stack.
+    They are added to those of earlier calls. ``error`` is what its experiment has raised, and counts only if it is a
+    failure of the stack. Return the record, or None if there is no failure.
     """
-    failures = tuple(verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN)
+    failures = item.stash.setdefault(SAVED_FAILURES, [])
+    for verdict in verdicts:
+        if verdict.outcome is Outcome.BROKEN and not verdict.is_accepted and verdict not in failures:
+            failures.append(verdict)
     if failures:
         error = InvariantNotUpheld(str(failures[0]))
-        error.verdicts = failures
+        error.verdicts = tuple(failures)
         if compares_failures(item.config):  # even if these failures are known, a merge must not pass
-            add_further_error(error, UNCHECKED_REST, NoVerdict("the session ended during the test"))
-    if error is not None and classify(error) == FAILED:
-        phases = Phases([FAILED], verdicts=failures)
-        phases.keep_first_error(error)
-        save_record(item, build_record(item, phases))
+            add_further_error(error, UNCHECKED_REST, NoVerdict(SESSION_ENDED))
+    if error is None or classify(error) != FAILED:
+        return None
+    phases = Phases([FAILED], verdicts=tuple(failures))
+    phases.keep_first_error(error)
+    record = build_record(item, phases)
+    save_record(item, record)
+    return record
 
 
 def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRecord:

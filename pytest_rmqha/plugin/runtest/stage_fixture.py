@@ -64,6 +64,7 @@ from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, add_notes, describe_repe
 from pytest_rmqha.plugin.runtest.observations import OBSERVED, judge_stated_load, report_observation
 from pytest_rmqha.plugin.runtest.recorder import add_divergence, save_failures
 from pytest_rmqha.plugin.runtest.repetition import allows_repetition
+from pytest_rmqha.plugin.runtest.unfinished import report_early
 from pytest_rmqha.plugin.stash import (
     INPUTS,
     MEASURED,
@@ -365,6 +366,7 @@ def _open_stage_of(item: pytest.Item, stack: ManagedStack, name: str, *, is_load
     marks = item.stash[MARKS]
     with open_stage(stack, config.stash[SETTINGS], name, marks.allowed_logs, is_loaded=is_loaded) as stage:
         item.stash[LATEST_STAGE] = stage
+        stage.report_early = partial(report_early, item, stage)
         _apply_agreement(config, stage)
         stage.lossy_queues += find_unjudged_queues(stack.configuration, stack.series)
         stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)

@@ -303,13 +303,12 @@ def test_files_of_an_exited_proxy_are_restored_before_it_starts(experiment, monk
         lambda _stack, only: actions.append(f"copy {only[0]}"),
     )
     monkeypatch.setattr("pytest_rmqha.rollout.applying._hold", lambda *_: 0.0)
-    monkeypatch.setattr(experiment, "read_state", Mock())
+    monkeypatch.setattr("suites.maintenance.rollout_pass.read_state", Mock())
     stage = make_stage(world, rollout=Rollout(stack, old, old, {}, {}))
     world.containers.states["lb1"] = state
 
-    run = experiment._run_pass(
-        stage, Mock(), [RolloutStep(PROXIES, "lb1", (), removed=removed, reloads=("haproxy",))], old
-    )
+    step = RolloutStep(PROXIES, "lb1", (), removed=removed, reloads=("haproxy",))
+    run = experiment.roll_back(stage, Mock(), [step], old, judges_outages=False)
 
     assert actions == ["stop lb1", *(["recreate lb1"] if removed else []), "copy lb1", "start lb1"]
     assert stack.config_files["lb1"] == old.configuration.members["lb1"]

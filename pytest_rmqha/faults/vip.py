@@ -207,7 +207,7 @@ def keepalived_reloaded(balancer: Balancer) -> Fault:
 def _signal_parent(balancer: Balancer, processes: Mapping[str, BalancerProcess], signal: str) -> None:
     """Signal those of a program's processes that are not the child of another."""
     parents = [pid for pid, process in processes.items() if process.parent not in processes]
-    balancer.run("sh", "-c", f'kill -{signal} "$@"', "sh", *parents)
+    balancer.signal_processes(parents, signal)
 
 
 def _signal_keepalived(balancer: Balancer, vip: Vip, signal: str, title: str) -> Fault:

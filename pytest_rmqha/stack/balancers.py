@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeVar
 
@@ -29,6 +29,8 @@ START_TIME_FIELD = 21
 ZOMBIE = "Z"
 STOPPED_PROCESS_STATE = "T"
 
+# Runs its arguments through the shipped image's ``delegate``, which says why. Another image runs them directly.
+DELEGATE_SCRIPT = 'if [ -p /run/rmqha/requests ]; then exec delegate "$@"; else exec "$@"; fi'
 # Takes a program, a signal and the program's process ids, the oldest first.
 # 1. Save the command line of the oldest, for BOOT_SCRIPT.
 # 2. Print the host's uptime, which dates the signal, and send the signal. A younger process may have exited meanwhile.
@@ -103,11 +105,19 @@ class Balancer(HostedMember):
             raise ToolFailed(f"{program} is not running on {self.service}, so it cannot be sent SIG{signal}")
         if signal == "KILL":
             # Otherwise keepalived's VRRP process may get a SIGTERM when its parent dies, and release the VIP cleanly.
-            self.run("sh", "-c", SIGNAL_SCRIPT, "sh", program, "STOP", *pids)
-        uptime = self.run("sh", "-c", SIGNAL_SCRIPT, "sh", program, signal, *pids)
+            self._delegate(SIGNAL_SCRIPT, program, "STOP", *pids)
+        uptime = self._delegate(SIGNAL_SCRIPT, program, signal, *pids)
         if not uptime.strip():
             return None
         return self.clock.from_uptime(float(uptime.split()[0]))
+
+    def signal_processes(self, pids: Iterable[str], signal: str) -> None:
+        """Signal the processes with these ids. Raise ToolFailed if one of them has exited."""
+        self._delegate(f'kill -{signal} "$@"', *pids)
+
+    def _delegate(self, script: str, *arguments: str) -> str:
+        """Run a shell script that starts or signals a program, and return its output."""
+        return self.run("sh", "-c", DELEGATE_SCRIPT, "sh", "sh", "-c", script, "sh", *arguments)
 
     def runs(self, program: str) -> bool:
         """Return whether a process named ``program`` exists and is neither stopped nor a zombie."""
@@ -122,7 +132,7 @@ class Balancer(HostedMember):
 
     def boot(self, program: str) -> None:
         """Start ``haproxy`` or ``keepalived`` with the command line that it had when it was last signalled."""
-        self.run("sh", "-c", BOOT_SCRIPT, "sh", program, DEFAULT_COMMANDS[program])
+        self._delegate(BOOT_SCRIPT, program, DEFAULT_COMMANDS[program])
 
     def ensure_running(self, program: str) -> None:
         """End a fault that has stopped the program."""

@@ -7,6 +7,7 @@ a *hard stop*: ``hard-stop-after`` ends them that long after the reload.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 import pytest
@@ -18,6 +19,7 @@ from pytest_rmqha.testing import (
     Balancer,
     Connect,
     Fault,
+    HarnessError,
     History,
     Location,
     Note,
@@ -85,7 +87,8 @@ def _make_reload(balancer: Balancer, hard_stop: float | None) -> Fault:
         workers = set(list_haproxy_workers(balancer))
         has_new_worker = bool(workers - old_workers)
         if has_new_worker and workers & old_workers:
-            balancer.try_run("sh", "-c", 'kill -TERM "$@"', "sh", *(workers & old_workers))
+            with suppress(HarnessError):  # a worker may have exited meanwhile
+                balancer.signal_processes(workers & old_workers, "TERM")
 
     return replace(reload, heal=stop_old_workers)
 

@@ -29,9 +29,9 @@ COPY service /opt/server/usr/sbin/
 COPY init-script /opt/server/etc/init.d/haproxy
 COPY init-script /opt/server/etc/init.d/keepalived
 COPY sudoers /opt/server/etc/sudoers.d/rmqha
-COPY start-balancer supply-server /usr/local/bin/
+COPY delegate start-balancer supply-server /usr/local/bin/
 RUN cd /opt/server && chmod 755 usr/bin/systemctl usr/sbin/service etc/init.d/* \
-      /usr/local/bin/start-balancer /usr/local/bin/supply-server \
+      /usr/local/bin/delegate /usr/local/bin/start-balancer /usr/local/bin/supply-server \
  && chmod 440 etc/sudoers.d/rmqha
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/start-balancer"]

@@ -53,11 +53,11 @@ class RunningBalancers:
 
     def _answer(self, service, command):
         if BOOT_SCRIPT in command:
-            program = command[4]
+            program = command[command.index(BOOT_SCRIPT) + 2]
             self.booted.append((service, program))
             self.world.stopped.discard((service, program))
         elif SIGNAL_SCRIPT in command:
-            self.world.stopped.add((service, command[4]))
+            self.world.stopped.add((service, command[command.index(SIGNAL_SCRIPT) + 2]))
         elif command[-1] in self.absent:
             return Answer(code=1)
         return self._answer_as_world(service, command)

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults import Fault, vip
-from pytest_rmqha.stack.balancers import BOOT_SCRIPT, DEFAULT_COMMANDS, SIGNAL_SCRIPT
+from pytest_rmqha.stack.balancers import BOOT_SCRIPT, DEFAULT_COMMANDS, DELEGATE_SCRIPT, SIGNAL_SCRIPT
 from tests.support.doubles.fakes import PROCESS_IDS, Answer, World
 
 
@@ -56,15 +56,18 @@ def test_balancer_kill_needs_a_silent_page_and_is_healed_once(world: World) -> N
     assert world.containers.done == ["kill lb1", "start lb1"]
 
 
+DELEGATED = f"sh -c {DELEGATE_SCRIPT} sh sh -c"
+
+
 def format_boot(program: str) -> str:
-    return f"sh -c {BOOT_SCRIPT} sh {program} {DEFAULT_COMMANDS[program]}"
+    return f"{DELEGATED} {BOOT_SCRIPT} sh {program} {DEFAULT_COMMANDS[program]}"
 
 
 @pytest.mark.parametrize(
     ("make_fault", "program", "signal", "heal"),
     [
         (vip.haproxy_killed, "haproxy", "KILL", format_boot("haproxy")),
-        (vip.haproxy_frozen, "haproxy", "STOP", f"sh -c {SIGNAL_SCRIPT} sh haproxy CONT 7"),
+        (vip.haproxy_frozen, "haproxy", "STOP", f"{DELEGATED} {SIGNAL_SCRIPT} sh haproxy CONT 7"),
         (vip.keepalived_stopped, "keepalived", "TERM", format_boot("keepalived")),
         (vip.keepalived_killed, "keepalived", "KILL", format_boot("keepalived")),
     ],
@@ -86,10 +89,10 @@ def test_single_balancer_program_is_stopped_and_restarted(
 
     fault.heal()
     pid = PROCESS_IDS[program]
-    stopped_first = [f"lb1: sh -c {SIGNAL_SCRIPT} sh {program} STOP {pid}"] if signal == "KILL" else []
+    stopped_first = [f"lb1: {DELEGATED} {SIGNAL_SCRIPT} sh {program} STOP {pid}"] if signal == "KILL" else []
     assert world.containers.done == [
         *stopped_first,
-        f"lb1: sh -c {SIGNAL_SCRIPT} sh {program} {signal} {pid}",
+        f"lb1: {DELEGATED} {SIGNAL_SCRIPT} sh {program} {signal} {pid}",
         f"lb1: {heal}",
     ]
     affected.clear()

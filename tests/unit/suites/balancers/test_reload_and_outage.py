@@ -100,7 +100,7 @@ def test_a_reload_is_in_effect_only_with_a_new_process():
     fault = haproxy_reloaded(balancer)
 
     fault.inject()
-    assert balancer.run.call_args.args[-2:] == ("sh", "7"), "only the master is signalled"
+    assert balancer.signal_processes.call_args.args == (["7"], "USR2"), "only the master is signalled"
     assert not fault.in_effect()
 
     balancer.service_control.exec_often.return_value.out += format_process(31, "haproxy", parent=7)

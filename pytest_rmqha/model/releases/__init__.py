@@ -55,6 +55,21 @@ class SeriesChange(NamedTuple):
         return bool(parse_version(version)) and not self.is_in(version)
 
 
+class PatchChange(NamedTuple):
+    """A behaviour that came with a patch release of one or more series. Every later series has it too."""
+
+    first_releases: tuple[str, ...]
+    """The oldest first."""
+
+    def is_in(self, version: str) -> bool:
+        """Return whether a version has the change. A series stands for its latest release."""
+        release = parse_release(version)
+        for first in self.first_releases:
+            if parse_version(first) == parse_version(version):
+                return len(release) < 3 or release >= parse_release(first)
+        return release > parse_release(self.first_releases[-1])
+
+
 def parse_version(version: str) -> tuple[int, ...]:
     """Return (major, minor) of a version for comparison, or an empty tuple if it has none."""
     parts = version.split(".")[:2]
@@ -237,3 +252,8 @@ DISCONNECTED_CONSUMER_TIMEOUT = SeriesChange("4.3")
 EXPORT_WITHOUT_INTERNAL_EXCHANGES = SeriesChange("4.3")
 STRICT_PRIORITIES = SeriesChange("4.3")
 """See https://www.rabbitmq.com/docs/quorum-queues#priorities."""
+
+FEWER_CHANNELS = PatchChange(("4.4.1",))
+"""The default of ``channel_max`` is 256 in place of 2047 (deps/rabbit/Makefile)."""
+PERMISSIONS_CLOSE_CONNECTIONS = PatchChange(("4.3.9", "4.4.2"))
+"""Any change of a user's permissions in a vhost closes its connections to that (rabbitmq-server 18443)."""

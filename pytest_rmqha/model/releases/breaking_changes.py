@@ -61,6 +61,7 @@ AMQP_1_0 = "amqp1_0"
 QUORUM = "quorum|ha-mode"
 """Mirrored queues count, because quorum queues will replace them."""
 QUEUE_LOCATION = "https://github.com/rabbitmq/rabbitmq-server/blob/v4.0.1/deps/rabbit/src/rabbit_queue_location.erl"
+DEFAULTS_OF_4_4_1 = "https://github.com/rabbitmq/rabbitmq-server/blob/v4.4.1/deps/rabbit/Makefile"
 
 BREAKING_CHANGES = (
     BreakingChange(
@@ -478,5 +479,69 @@ BREAKING_CHANGES = (
             "source, which then drops or dead-letters it. Check that the source has a dead-letter route."
         ),
         plugin="shovel",
+    ),
+    BreakingChange(
+        key="json_content_type",
+        version="4.3.8",
+        repeated_in=("4.4.1",),
+        text="An HTTP API request with a JSON body needs the content type application/json. Check scripts and probes.",
+    ),
+    BreakingChange(
+        key="parameter_endpoints",
+        version="4.3.8",
+        repeated_in=("4.4.1",),
+        text="Some HTTP API endpoints for runtime parameters need the tag administrator in place of policymaker.",
+    ),
+    BreakingChange(
+        key="http_publish_alarm",
+        version="4.3.8",
+        repeated_in=("4.4.1",),
+        text="The HTTP API refuses to publish a message during a memory or disk alarm.",
+    ),
+    BreakingChange(
+        key="http_get_limit",
+        version="4.3.8",
+        repeated_in=("4.4.1",),
+        text="By default, one request to the HTTP API gets at most 1,000 messages and 64 MiB from a queue.",
+    ),
+    BreakingChange(
+        key="direct_uri_password",
+        version="4.3.8",
+        repeated_in=("4.4.1",),
+        text="A shovel's direct URI needs a password or a token, unless an administrator declares the shovel.",
+        plugin="shovel",
+    ),
+    BreakingChange(
+        key="mqtt_packet_counts",
+        version="4.3.8",
+        repeated_in=("4.4.1",),
+        text="By default, an MQTT packet may have at most 512 topic filters and 512 user properties.",
+        plugin="mqtt",
+    ),
+    BreakingChange(
+        key="stomp_login_headers",
+        version="4.3.8",
+        repeated_in=("4.4.1",),
+        text="A STOMP CONNECT frame without login or passcode is refused early. Test the clients that omit them.",
+        plugin="stomp",
+    ),
+    BreakingChange(
+        key="event_parameter_values",
+        version="4.3.8",
+        repeated_in=("4.4.1",),
+        text="By default, the events of the event exchange omit the values of runtime parameters.",
+        plugin="event_exchange",
+    ),
+    BreakingChange(
+        key="permissions_close_connections",
+        version="4.3.9",
+        repeated_in=("4.4.2",),
+        text="Any change of a user's permissions in a virtual host closes its connections to that virtual host.",
+    ),
+    BreakingChange(
+        key="fewer_channels",
+        version="4.4.1",
+        text="By default, a connection may have 256 channels in place of 2,047. Check channel_max.",
+        source=DEFAULTS_OF_4_4_1,
     ),
 )

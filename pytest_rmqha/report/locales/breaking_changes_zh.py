@@ -84,4 +84,14 @@ TEXTS: Mapping[str, str] = {
     "shovel_rejections": (
         "被 shovel 目标端拒绝的消息会计入源端仲裁队列的投递上限，超限后会被丢弃或转为死信。请确认源队列有死信路由。"
     ),
+    "json_content_type": "带 JSON 请求体的 HTTP API 请求必须使用内容类型 application/json。请检查脚本和探针。",
+    "parameter_endpoints": "部分运行时参数的 HTTP API 端点需要 administrator 标签，policymaker 不再足够。",
+    "http_publish_alarm": "内存或磁盘告警期间，HTTP API 拒绝发布消息。",
+    "http_get_limit": "默认情况下，一次 HTTP API 请求最多从队列获取 1000 条消息和 64 MiB。",
+    "direct_uri_password": "除非由管理员声明，shovel 的直连 URI 必须带有密码或令牌。",
+    "mqtt_packet_counts": "默认情况下，一个 MQTT 报文最多包含 512 个主题过滤器和 512 个用户属性。",
+    "stomp_login_headers": "缺少 login 或 passcode 的 STOMP CONNECT 帧会被提前拒绝。请测试省略它们的客户端。",
+    "event_parameter_values": "默认情况下，事件交换机的事件不再包含运行时参数的值。",
+    "permissions_close_connections": "用户在某个虚拟主机中的权限一旦变更，其到该虚拟主机的连接就会被关闭。",
+    "fewer_channels": "默认情况下，每个连接最多有 256 个通道，而非 2047 个。请检查 channel_max。",
 }

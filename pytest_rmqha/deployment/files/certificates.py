@@ -47,7 +47,7 @@ class _BrokerValue(NamedTuple):
     value: str
 
 
-class _BrokerTlsFile(NamedTuple):
+class BrokerTlsFile(NamedTuple):
     """A file for TLS. A certificate and its key have the same ``owner``, such as ``ssl_options.``."""
 
     reference: PathReference
@@ -150,7 +150,7 @@ def _pair_haproxy_files(
 ) -> Iterator[tuple[PathReference, str]]:
     """Yield each certificate of HAProxy that does not hold its key, with the path at which HAProxy looks for that."""
     haproxy = find_haproxy_paths(files, environment)
-    entries = _list_crt_list_entries(files, haproxy)
+    entries = list_crt_list_entries(files, haproxy)
     listed = [(entry, locate_key(entry.path, haproxy.drops_crt)) for entry in entries]
     for reference, key_path in (*haproxy.presented, *listed):
         file = find_file_at(files, reference.path)
@@ -162,7 +162,7 @@ def _pair_broker_files(
     files: Sequence[ConfigFile], environment: Mapping[str, str]
 ) -> Iterator[tuple[PathReference, str]]:
     """Yield each certificate of a broker with the path of its key, if a setting names one."""
-    tls_files = _list_broker_tls_files(files, environment)
+    tls_files = list_broker_tls_files(files, environment)
     key_by_owner = {file.owner: file.reference.path for file in tls_files if file.role is _Role.KEY}
     for file in tls_files:
         if file.role is _Role.CERTIFICATE and file.owner in key_by_owner:
@@ -176,7 +176,7 @@ def list_trusted_files(files: Sequence[ConfigFile]) -> list[TrustedFile]:
     for argument in find_haproxy_paths(files, environment).trusted:
         if not argument.name.startswith("@") and not _looks_like_folder(argument.name):
             trusted.append(TrustedFile(argument.path, is_crl=argument.keyword == "crl-file"))
-    for file in _list_broker_tls_files(files, environment):
+    for file in list_broker_tls_files(files, environment):
         if file.role is _Role.AUTHORITIES:
             trusted.append(TrustedFile(file.reference.path))
     return list(dict.fromkeys(trusted))
@@ -189,7 +189,7 @@ def list_peer_authorities(files: Sequence[ConfigFile]) -> list[ConfigFile]:
     for argument in find_haproxy_paths(files, environment).trusted:
         if argument.keyword == "ca-file" and argument.line.words[0] in SERVER_KEYWORDS:
             paths.append(argument.path)
-    for file in _list_broker_tls_files(files, environment):
+    for file in list_broker_tls_files(files, environment):
         if file.role is _Role.AUTHORITIES:
             paths.append(file.reference.path)
     authorities = [find_file_at(files, path) for path in dict.fromkeys(paths)]
@@ -215,24 +215,24 @@ def _find_references(
     haproxy = find_haproxy_paths(files, environment)
     for reference in haproxy.certificates:
         yield reference, True
-    for reference in _list_crt_list_entries(files, haproxy):
+    for reference in list_crt_list_entries(files, haproxy):
         yield reference, False
-    for file in _list_broker_tls_files(files, environment):
+    for file in list_broker_tls_files(files, environment):
         yield file.reference, False
 
 
-def _list_crt_list_entries(files: Sequence[ConfigFile], haproxy: HaproxyPaths) -> Iterator[PathReference]:
+def list_crt_list_entries(files: Sequence[ConfigFile], haproxy: HaproxyPaths) -> Iterator[PathReference]:
     for file in files:
         if file.target in haproxy.lists:
             for line, path in read_crt_list(file, haproxy):
                 yield PathReference(file, line, path)
 
 
-def _list_broker_tls_files(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> list[_BrokerTlsFile]:
+def list_broker_tls_files(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> list[BrokerTlsFile]:
     tls_files = []
     for file, line, key, value in _list_broker_values(files, environment):
         if match := _TLS_KEY.fullmatch(key):
-            tls_files.append(_BrokerTlsFile(PathReference(file, line, value), match["owner"], _Role(match["role"])))
+            tls_files.append(BrokerTlsFile(PathReference(file, line, value), match["owner"], _Role(match["role"])))
     return tls_files
 
 

@@ -31,6 +31,8 @@ class HaproxyPaths:
 
     named: tuple[str, ...] = ()
     """Every path that HAProxy may open."""
+    arguments: tuple[PathArgument, ...] = ()
+    """The names from which they follow."""
     lists: frozenset[str] = frozenset()
     """The crt-list files."""
     crt_base: str = "/"
@@ -71,6 +73,7 @@ class PathArgument:
 def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, str] | None = None) -> HaproxyPaths:
     """Resolve the paths in haproxy.cfg. ``environment`` holds the variables that HAProxy is started with."""
     named = []
+    all_arguments = []
     crt_lists = set()
     certificates = []
     trusted = []
@@ -80,6 +83,7 @@ def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, st
         sections = read_sections(config, environment)
         settings = _read_global_settings(config, sections)
         arguments = list(_find_path_arguments(sections, settings))
+        all_arguments += arguments
         for argument in arguments:
             named += _list_opened_paths(argument, settings)
             if certificate := _find_certificate_path(argument):
@@ -94,6 +98,7 @@ def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, st
 
     return HaproxyPaths(
         named=tuple(dict.fromkeys(named)),
+        arguments=tuple(all_arguments),
         lists=frozenset(crt_lists),
         crt_base=settings.crt_base,
         drops_crt=settings.drops_crt,

@@ -10,6 +10,7 @@ from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.rules.changes.connections.access_rules import find_refused_clients
 from pytest_rmqha.rules.changes.connections.broker_limits import find_cut_broker_limits
+from pytest_rmqha.rules.changes.connections.listener_files import find_replaced_broker_files, find_replaced_proxy_files
 from pytest_rmqha.rules.changes.connections.logins import find_lost_logins
 from pytest_rmqha.rules.changes.connections.other_ports import find_closed_other_ports
 from pytest_rmqha.rules.changes.connections.ports import (
@@ -19,8 +20,11 @@ from pytest_rmqha.rules.changes.connections.ports import (
     find_unpublished_ports,
 )
 from pytest_rmqha.rules.changes.connections.proxy_limits import find_cut_node_limits, find_cut_proxy_limits
+from pytest_rmqha.rules.changes.connections.proxy_protocol import find_switched_proxy_protocol
 from pytest_rmqha.rules.changes.connections.resources import find_cut_resources
 from pytest_rmqha.rules.changes.definitions.comparison import compare_definitions
+from pytest_rmqha.rules.changes.definitions.consumers import find_new_consumers
+from pytest_rmqha.rules.changes.definitions.default_types import find_weaker_node_defaults
 from pytest_rmqha.rules.changes.definitions.plugins import find_disabled_plugins
 from pytest_rmqha.rules.changes.revision import Revision
 
@@ -30,10 +34,15 @@ Comparison = Callable[[Revision, Revision], Iterable[Loss]]
 COMPARISONS: tuple[Comparison, ...] = (
     compare_definitions,
     find_disabled_plugins,
+    find_new_consumers,
+    find_weaker_node_defaults,
     find_lost_addresses,
     find_closed_proxy_ports,
     find_unpublished_ports,
     find_closed_listeners,
+    find_switched_proxy_protocol,
+    find_replaced_proxy_files,
+    find_replaced_broker_files,
     find_refused_clients,
     find_lost_logins,
     find_cut_proxy_limits,

@@ -32,6 +32,12 @@ class Revision:
     def stack(self) -> StackContext:
         return self.queues.stack
 
+    @property
+    def version(self) -> str:
+        """The release that the files state, if it is one of the series, or else the series."""
+        stated = self.files.deployment.version
+        return stated if stated.startswith(f"{self.series.name}.") else self.series.version
+
 
 def quote_line(file: ConfigFile, number: int, text: str = "") -> QuotedLine:
     """Cite a line in the user's own file. ``text`` is what it states: a whole line of definitions may hold a secret."""

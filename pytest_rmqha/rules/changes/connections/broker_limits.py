@@ -12,7 +12,6 @@ from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, BrokerS
 from pytest_rmqha.formats.rabbitmq.sizes import parse_size
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.loss import Loss, QuotedLine
-from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.changes.connections.hosts import compare_brokers, quote_setting
 from pytest_rmqha.rules.changes.cuts import format_bytes, format_number, format_time, is_cut
 from pytest_rmqha.rules.changes.revision import Revision
@@ -39,14 +38,22 @@ class ClientLimit:
     """A setting of rabbitmq.conf. The defaults are those of rabbit.schema and of the server's Makefile."""
 
     key: str
+    newer_key: str = ""
+    """Another name for it in rabbitmq.conf."""
     default: float
-    default_before_4: float | None = None
+    later_default: tuple[releases.SeriesChange | releases.PatchChange, float] | None = None
     generous: float
     """The lowest value that may replace "unlimited"."""
     is_zero_unlimited: bool = False
     format: Callable[[float], str] = format_number
     example: str
     """What a client will see, with a place for the new value."""
+
+    def get_default(self, version: str) -> float:
+        if self.later_default is None:
+            return self.default
+        change, later_value = self.later_default
+        return later_value if change.is_in(version) else self.default
 
 
 LIMITS = (
@@ -81,7 +88,9 @@ LIMITS = (
     ),
     ClientLimit(
         key="channel_max",
+        newer_key="max_channels_per_connection",  # since 4.2.7 and 4.3.1
         default=2047,
+        later_default=(releases.FEWER_CHANNELS, 256),
         generous=128,
         is_zero_unlimited=True,
         example="a connection cannot open more than {} channels",
@@ -100,8 +109,8 @@ LIMITS = (
     ),
     ClientLimit(
         key="max_message_size",
-        default=16 * MIB,
-        default_before_4=128 * MIB,
+        default=128 * MIB,
+        later_default=(releases.NEW_DEFAULT_LIMITS, 16 * MIB),
         generous=16 * MIB,
         format=format_bytes,
         example="a message of more than {} is refused, and its publisher loses the channel",
@@ -134,15 +143,11 @@ class _Value(NamedTuple):
 
 class _Broker(NamedTuple):
     settings: BrokerSettings
-    series: Series
-
-    @property
-    def is_before_4(self) -> bool:
-        return releases.NEW_DEFAULT_LIMITS.is_missing_from(self.series.name)
+    version: str
 
     @property
     def default_watermark(self) -> float:
-        return 0.4 if self.is_before_4 else 0.6
+        return 0.4 if releases.NEW_DEFAULT_LIMITS.is_missing_from(self.version) else 0.6
 
     @property
     def stated_memory(self) -> int | None:
@@ -154,8 +159,8 @@ class _Broker(NamedTuple):
 
 def find_cut_broker_limits(deployed: Revision, tested: Revision) -> Iterator[Loss]:
     def compare(old: str, new: str) -> Iterator[Loss]:
-        before = _Broker(read_settings(deployed.files.members[old]), deployed.series)
-        after = _Broker(read_settings(tested.files.members[new]), tested.series)
+        before = _Broker(read_settings(deployed.files.members[old]), deployed.version)
+        after = _Broker(read_settings(tested.files.members[new]), tested.version)
         yield from _compare_limits(before, after)
         yield from _compare_watermarks(before, after)
         yield from _compare_disk_limits(before, after)
@@ -174,9 +179,11 @@ def _compare_limits(before: _Broker, after: _Broker) -> Iterator[Loss]:
 def _read_limit(limit: ClientLimit, broker: _Broker) -> _Value | None:
     """Return None if only the broker can evaluate it."""
     setting = broker.settings.values.get(limit.key)
+    if setting is None or not setting.file.name.endswith(".config"):  # an Erlang term overrides both names
+        setting = broker.settings.values.get(limit.newer_key, setting)
     amount: float | None
     if setting is None:
-        amount = (limit.default_before_4 if broker.is_before_4 else None) or limit.default
+        amount = limit.get_default(broker.version)
     elif setting.value in NO_LIMIT or (setting.value == "0" and limit.is_zero_unlimited):
         amount = math.inf
     else:

@@ -21,15 +21,20 @@ from pytest_rmqha.rules.changes.connections.entrances import (
     map_vips,
 )
 from pytest_rmqha.rules.changes.connections.hosts import compare_brokers, compare_proxies, pair_members
+from pytest_rmqha.rules.changes.connections.proxy_protocol import map_switches
 from pytest_rmqha.rules.changes.revision import Revision, quote_line
 
 
 def find_closed_listeners(deployed: Revision, tested: Revision) -> Iterator[Loss]:
     """Yield the losses of the clients that connect to a broker itself. The files cannot show that there are none."""
+    switched_ports = map_switches(deployed.files, tested.files)
 
     def compare(old: str, new: str) -> Iterator[Loss]:
         remaining = list_broker_entrances(tested.files, new)
         for entrance in list_broker_entrances(deployed.files, old):
+            if entrance.port in switched_ports and Demand.PROXY_HEADER in entrance.demands:
+                # The clients that send the header are the proxies, and they change too.
+                entrance = replace(entrance, demands={**entrance.demands, Demand.NO_PROXY_HEADER: None})
             loss = _compare_entrance(entrance, f"port {entrance.port}", _select_same(entrance, remaining))
             if loss is None:
                 continue
@@ -39,6 +44,8 @@ def find_closed_listeners(deployed: Revision, tested: Revision) -> Iterator[Loss
             )
             before = loss.before or (quote_line(*granting) if granting else None)
             after = loss.after or (quote_line(*closing) if closing else None)
+            if after and any(line and line.text == after.text for line in (before, entrance.line)):
+                after = None  # an unchanged line explains nothing
             yield replace(loss, before=before, after=after)
 
     return compare_brokers(deployed, tested, compare, with_added=False)
@@ -108,11 +115,12 @@ def _compare_entrance(entrance: Entrance, place: str, successors: Sequence[Entra
     if not demands:
         return None
     needs = " and ".join(demands)
+    former_lines = [line for demand, line in entrance.demands.items() if line and demand not in successor.demands]
     return Loss(
         subject=f"{entrance.name} at {place}: needs {needs}",
         text=f"the clients of {entrance.name} at {place} now need {needs}",
         example="a client that connects as it does today fails in the handshake",
-        before=entrance.line,
+        before=former_lines[0] if former_lines else entrance.line,
         after=successor.demands[demands[0]] or successor.line,
     )
 

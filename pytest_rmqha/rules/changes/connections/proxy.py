@@ -39,7 +39,7 @@ class Proxy:
         return [entrance for entrance in on_port if None in (entrance.address, deployed.address)]
 
     def find_frontend(self, route: PortRoute) -> Section | None:
-        return self._sections_by_line.get(route.line)
+        return self.sections_by_line.get(route.line)
 
     def list_paths(self, route: PortRoute) -> list[tuple[Section, ...]]:
         """Return the ways to the route's servers. The same port may also lead to others, such as the management UI."""
@@ -49,7 +49,7 @@ class Proxy:
         paths = list(iter_paths(frontend, self.sections))
         if not route.servers:
             return paths
-        backends = {self._sections_by_line[server.line] for server in route.servers}
+        backends = {self.sections_by_line[server.line] for server in route.servers}
         return [path for path in paths if path[-1] in backends]
 
     def list_sections(self, route: PortRoute) -> list[Section]:
@@ -60,7 +60,7 @@ class Proxy:
         return list(dict.fromkeys(sections))
 
     @cached_property
-    def _sections_by_line(self) -> Mapping[int, Section]:
+    def sections_by_line(self) -> Mapping[int, Section]:
         return {line.number: section for section in self.sections for line in section.lines}
 
 

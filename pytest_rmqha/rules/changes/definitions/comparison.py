@@ -6,12 +6,15 @@ from collections.abc import Iterator
 
 from pytest_rmqha.deployment.origin import LOAD_KEYS
 from pytest_rmqha.model.findings.loss import Loss
+from pytest_rmqha.rules.changes.definitions.dead_letter_loops import compare_dead_letter_loops
+from pytest_rmqha.rules.changes.definitions.default_types import compare_default_types
 from pytest_rmqha.rules.changes.definitions.defined import Defined
+from pytest_rmqha.rules.changes.definitions.exchange_types import compare_exchange_types
 from pytest_rmqha.rules.changes.definitions.limits import compare_limits
 from pytest_rmqha.rules.changes.definitions.links import compare_links
 from pytest_rmqha.rules.changes.definitions.logins import compare_logins
 from pytest_rmqha.rules.changes.definitions.protections import compare_protections
-from pytest_rmqha.rules.changes.definitions.rights import compare_rights, find_renamed_vhosts
+from pytest_rmqha.rules.changes.definitions.rights import compare_rights, find_renamed_vhosts, list_closed_connections
 from pytest_rmqha.rules.changes.definitions.routes import compare_routes
 from pytest_rmqha.rules.changes.definitions.topic_rights import compare_topic_rights
 from pytest_rmqha.rules.changes.revision import Revision, quote_line
@@ -31,10 +34,14 @@ def compare_definitions(deployed: Revision, tested: Revision) -> Iterator[Loss]:
         yield from compare_rights(old, new)
         yield from compare_topic_rights(old, new)
         yield from compare_routes(old, new)
+        yield from compare_exchange_types(old, new)
+        yield from compare_default_types(old, new)
+        yield from list_closed_connections(old, new)
         yield from compare_links(old, new)
         yield from compare_limits(old, new)
     if not is_equal or old.revision.queues.defaults != new.revision.queues.defaults:
         yield from compare_protections(old, new)
+        yield from compare_dead_letter_loops(old, new)
 
 
 def _list_digests(side: Defined) -> list[str]:

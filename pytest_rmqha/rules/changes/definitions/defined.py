@@ -9,7 +9,8 @@ from pytest_rmqha.formats.definitions.declared_queues import EntryName
 from pytest_rmqha.formats.definitions.definitions import Definitions, find_entry_line, read_definitions
 from pytest_rmqha.formats.definitions.published_routes import list_published_routes, resolve_client_routers
 from pytest_rmqha.model.findings.loss import QuotedLine
-from pytest_rmqha.model.queues.routing import Router
+from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE, Route, Router, get_dead_letter_route
 from pytest_rmqha.model.queues.witnesses import Witness
 from pytest_rmqha.rules.changes.revision import Revision, quote_line
 from pytest_rmqha.rules.engine.entries import DefinedEntry, quote_member
@@ -62,8 +63,12 @@ class Defined:
         return self.index_parameters("operator_policy")
 
     @cached_property
+    def vhost_entries(self) -> Mapping[tuple[str, ...], DefinedEntry]:
+        return self.index("vhosts", "name")
+
+    @cached_property
     def vhosts(self) -> set[str]:
-        return {key[0] for key in (*self.index("vhosts", "name"), *self.queues, *self.exchanges)}
+        return {key[0] for key in (*self.vhost_entries, *self.queues, *self.exchanges)}
 
     def get_router(self, vhost: str) -> Router:
         return resolve_client_routers(self.definitions).get(vhost, _EMPTY_ROUTER)
@@ -75,6 +80,24 @@ class Defined:
         for witness in list_published_routes(self.definitions):
             by_exchange.setdefault((witness.vhost, witness.route.exchange), []).append(witness)
         return by_exchange
+
+    def list_traffic(self, vhost: str) -> list[Route]:
+        """Return the routes that stand for all messages in a vhost: those of clients, and those of dead letters."""
+        router = self.get_router(vhost)
+        routes = [witness.route for name in router.exchanges for witness in self.witnesses.get((vhost, name), [])]
+        routes += [Route(DEFAULT_EXCHANGE, name) for name in router.queues]
+        known = set(routes)
+        for route in routes:  # it grows during the loop
+            onward = {find_dead_letter_route(queue, route) for queue in router.reach(route).queues}
+            added = sorted(filter(None, onward - known), key=repr)
+            known.update(added)
+            routes += added
+        return routes
+
+
+def find_dead_letter_route(queue: Queue, route: Route) -> Route | None:
+    """Return how the queue dead-letters a message that has arrived on the route. A stream never does."""
+    return None if queue.type == "stream" else get_dead_letter_route(queue, route)
 
 
 def cite(defined: DefinedEntry, key: str, *, value: object = None, shows_value: bool = True) -> QuotedLine:

@@ -73,8 +73,8 @@ def _name_vhosts(uris: object) -> str:
 
 
 def _compare_federation(old: Defined, new: Defined) -> Iterator[Loss]:
-    old_links = _list_federated(old)
-    new_links = _list_federated(new)
+    old_links = list_federated(old)
+    new_links = list_federated(new)
     old_upstreams = old.index_parameters("federation-upstream")
     new_upstreams = new.index_parameters("federation-upstream")
     new_names = {(vhost, _get_uri(upstream.entry)): name for (vhost, name), upstream in new_upstreams.items()}
@@ -117,7 +117,7 @@ def _has_federation_policy(side: Defined, vhost: str) -> bool:
     return any(key in policy.settings for policy in policies for key in _FEDERATION_KEYS)
 
 
-def _list_federated(side: Defined) -> Mapping[tuple[str, str], Mapping[_Federated, Entry]]:
+def list_federated(side: Defined) -> Mapping[tuple[str, str], Mapping[_Federated, Entry]]:
     """Return for each upstream the queues and exchanges that it feeds, with their policies."""
     policies: dict[_Federated, Entry] = {}
     for declared in resolve_queues(side.definitions):

@@ -14,6 +14,7 @@ from pytest_rmqha.formats.rabbitmq.broker_environment import find_effective_assi
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.findings.loss import Loss, QuotedLine, ReplacedSecret
 from pytest_rmqha.model.queues.queue import quote_name
+from pytest_rmqha.rules.changes.connections.hosts import quote_setting
 from pytest_rmqha.rules.changes.definitions.access import Access
 from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
 from pytest_rmqha.rules.changes.revision import quote_line
@@ -40,6 +41,7 @@ class _Account:
     defined: DefinedEntry | None = None
     name_line: QuotedLine | None = None
     secret_line: QuotedLine | None = None
+    algorithm_line: QuotedLine | None = None
 
     def cite(self, key: str) -> QuotedLine | None:
         return cite(self.defined, key) if self.defined else self.name_line
@@ -69,7 +71,7 @@ def compare_logins(old: Defined, new: Defined) -> Iterator[Loss]:
 
 
 def _list_accounts(side: Defined) -> dict[str, _Account]:
-    accounts = {name: _Account(user.entry, user) for (name,), user in side.index("users", "name").items()}
+    accounts = {name: _read_account(user, side) for (name,), user in side.index("users", "name").items()}
     if any(is_written_by_broker(file) and read_definitions(file).get("users") for file in side.definitions.files):
         return accounts  # an export lists every user
     for files in side.revision.files.brokers.values():
@@ -79,6 +81,16 @@ def _list_accounts(side: Defined) -> dict[str, _Account]:
             fields = {"password": password, "tags": "administrator"}
             accounts.setdefault(name, _Account(fields, name_line=name_line, secret_line=secret_line))
     return accounts
+
+
+def _read_account(user: DefinedEntry, side: Defined) -> _Account:
+    """A hash that names no algorithm gets that of the broker which imports it (rabbit_auth_backend_internal.erl)."""
+    if user.entry.get("hashing_algorithm"):
+        return _Account(user.entry, user, algorithm_line=cite(user, "hashing_algorithm"))
+    settings = [broker.values.get("password_hashing_module") for broker in side.revision.stack.brokers]
+    algorithms = {get_algorithm({"hashing_algorithm": setting and setting.value}) for setting in settings}
+    fields = {**user.entry, "hashing_algorithm": " or ".join(sorted(algorithms))}
+    return _Account(fields, user, algorithm_line=quote_setting(next(filter(None, settings), None)))
 
 
 def _read_default(files: Files, key: str) -> tuple[str, QuotedLine | None]:
@@ -130,7 +142,8 @@ def _compare_secrets(name: str, old: _Account, new: _Account) -> Iterator[Loss]:
     elif old.secret == new.secret:
         change = "credentials read in another way"
         text = f"the stored credentials of user {quote_name(name)} stay the same, but the broker reads them differently"
-        after = new.cite("hashing_algorithm")
+        before = old.algorithm_line or before
+        after = new.algorithm_line
     else:
         yield _describe_replacement(name, old, new)
         return

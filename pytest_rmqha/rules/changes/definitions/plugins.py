@@ -40,7 +40,7 @@ def find_disabled_plugins(deployed: Revision, tested: Revision) -> Iterator[Loss
 
     def compare(old: str, new: str) -> Iterator[Loss]:
         for plugin, user in users.items():
-            if _is_enabled(plugin, deployed, old) and _is_enabled(plugin, tested, new) is False:
+            if is_enabled(plugin, deployed, old) and is_enabled(plugin, tested, new) is False:
                 yield Loss(
                     subject=f"plugin {plugin}: disabled",
                     text=f"the plugin {plugin} is disabled, although the definitions still need it",
@@ -64,7 +64,7 @@ def _map_users(side: Defined) -> dict[str, str]:
     return users
 
 
-def _is_enabled(plugin: str, revision: Revision, service: str) -> bool | None:
+def is_enabled(plugin: str, revision: Revision, service: str) -> bool | None:
     """Return None if the files do not list the plugins."""
     enabled = read_enabled_plugins(revision.files.members[service])
     if enabled is None:

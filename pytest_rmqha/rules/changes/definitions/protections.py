@@ -26,6 +26,7 @@ from pytest_rmqha.model.queues.queue import Queue, quote_name
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.rules.changes.definitions.access import get_pattern
 from pytest_rmqha.rules.changes.definitions.broker_fed import is_delay_queue
+from pytest_rmqha.rules.changes.definitions.default_types import is_weaker, map_default_types
 from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
 from pytest_rmqha.rules.changes.definitions.weakenings import RunningQueue, Weakening, list_weakenings
 from pytest_rmqha.rules.changes.subjects import name_all
@@ -67,7 +68,7 @@ def compare_protections(old: Defined, new: Defined) -> Iterator[Loss]:
             subject=f"{setting} of queue {name_all(by_name)} {place}: {weakening.before} -> {weakening.after}",
             text=f"{queues} {place} {weakening.effect}",
             example=weakening.example,
-            before=_cite_setting(old, first.old, weakening.key),
+            before=cite_setting(old, first.old, weakening.key),
             after=_cite_new_setting(new, first, weakening.key),
         )
 
@@ -121,20 +122,16 @@ def _make_example_queues(old: Defined, new: Defined) -> list[Entry]:
 
 
 def _list_queues_of_default_type(old: Defined, new: Defined) -> Iterator[EntryName]:
-    """Yield names that applications may declare in the vhosts whose default type changes."""
-    old_types = _map_default_types(old)
-    new_types = _map_default_types(new)
+    """Yield names that applications may declare in the vhosts whose default type changes, and is no loss in itself."""
+    old_types = map_default_types(old)
+    new_types = map_default_types(new)
     changed = {vhost for vhost in old_types.keys() & new_types.keys() if old_types[vhost] != new_types[vhost]}
+    changed = {vhost for vhost in changed if not is_weaker(old_types[vhost], new_types[vhost])}
     populated = {vhost for vhost, _name in old.queues}
     administrators = {name for (name,), user in old.index("users", "name").items() if _is_administrator(user.entry)}
     for (user, vhost), permission in old.index("permissions", "user", "vhost").items():
         if vhost in changed and (user not in administrators or vhost not in populated):
             yield from ((vhost, name) for name in list_examples(get_pattern(permission.entry, "configure")))
-
-
-def _map_default_types(side: Defined) -> dict[str, str | None]:
-    fallback = side.definitions.default_queue_type
-    return {name: get_default_type(vhost.entry) or fallback for (name,), vhost in side.index("vhosts", "name").items()}
 
 
 def _is_administrator(user: Entry) -> bool:
@@ -177,7 +174,7 @@ def _list_weakenings(change: _Change, old: Defined, new: Defined) -> Iterator[We
     yield from list_weakenings(before, after, is_delay_queue=is_delaying)
 
 
-def _cite_setting(side: Defined, declared: DeclaredQueue, key: str) -> QuotedLine | None:
+def cite_setting(side: Defined, declared: DeclaredQueue, key: str) -> QuotedLine | None:
     """Cite the field, the argument, the policy or the operator policy that decides a setting of the queue."""
     queue = declared.queue
     entry = side.queues.get((queue.vhost, queue.name))
@@ -202,16 +199,16 @@ def _cite_new_setting(new: Defined, change: _Change, key: str) -> QuotedLine | N
     if change.new is None:
         entry = new.queues[name]
         return cite(entry, "exclusive" if entry.entry.get("exclusive") else "durable")
-    if line := _cite_setting(new, change.new, key):
+    if line := cite_setting(new, change.new, key):
         return line
     queue = change.new.queue
     if queue.type != change.old.queue.type:
-        return _cite_setting(new, change.new, "queue-type") or _cite_default_type(new, queue.vhost)
+        return cite_setting(new, change.new, "queue-type") or _cite_default_type(new, queue.vhost)
     if queue.policy and queue.policy != change.old.queue.policy:
         return cite(new.policies[queue.vhost, queue.policy], "name")
     return None
 
 
 def _cite_default_type(side: Defined, vhost: str) -> QuotedLine | None:
-    entry = side.index("vhosts", "name").get((vhost,))
+    entry = side.vhost_entries.get((vhost,))
     return cite(entry, "default_queue_type") if entry and get_default_type(entry.entry) else None

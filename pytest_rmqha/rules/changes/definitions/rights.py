@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_rmqha.base.user_patterns import match_name, select_names
+from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.example_names import list_alternatives, list_examples
@@ -65,6 +66,39 @@ def find_renamed_vhosts(old: Defined, new: Defined) -> Iterator[Loss]:
                 example="their next connection is refused with NOT_ALLOWED",
                 before=cite(entry, "name") if entry else None,
             )
+
+
+def list_closed_connections(old: Defined, new: Defined) -> Iterator[Loss]:
+    """Yield the users whose permissions change, even to wider ones, if the broker then disconnects them.
+
+    They can connect again at once, as after any failover, so that needs no confirmation.
+    """
+    if not releases.PERMISSIONS_CLOSE_CONNECTIONS.is_in(new.revision.version):
+        return
+    connected = old.index("permissions", "user", "vhost").keys() & new.index("permissions", "user", "vhost").keys()
+    for section in ("permissions", "topic_permissions"):
+        old_entries = old.index(section, "user", "vhost", "exchange")
+        new_entries = new.index(section, "user", "vhost", "exchange")
+        for key in old_entries | new_entries:
+            user, vhost, _exchange = key
+            before = old_entries.get(key)
+            after = new_entries.get(key)
+            changed = [right for right in RIGHTS if _get_stated(before, right) != _get_stated(after, right)]
+            if changed and (user, vhost) in connected:
+                connections = f"connections of user {quote_name(user)} to vhost {quote_name(vhost)}"
+                first_releases = " and ".join(releases.PERMISSIONS_CLOSE_CONNECTIONS.first_releases)
+                yield Loss(
+                    subject=f"{connections}: closed once",
+                    text=f"since RabbitMQ {first_releases}, this change of its permissions closes the {connections}",
+                    example="a client that does not connect again by itself stops working",
+                    before=cite(before, changed[0]) if before else None,
+                    after=cite(after, changed[0]) if after else None,
+                    needs_confirmation=False,
+                )
+
+
+def _get_stated(permission: DefinedEntry | None, right: str) -> object:
+    return permission.entry.get(right) if permission else None
 
 
 def _compare_patterns(right: str, before: DefinedEntry, after: DefinedEntry, access: Access) -> Iterator[Loss]:

@@ -204,7 +204,7 @@ class _Wording:
             return self._describe_closed_exchange(step, cut, queues)
 
         outcome = "is confirmed, and reaches no queue" if cut.is_dropped else "no longer arrives there"
-        example = f"{_describe_message(cut.example)} {outcome}"
+        example = f"{describe_message(cut.example)} {outcome}"
         if self._old.get_router(step.vhost).get_routing_type(step.source) not in BUILT_IN or self._becomes_plugin(step):
             example = ""  # the files do not show which messages a plugin's exchange sends where
         if step.kind == ALTERNATE:
@@ -242,7 +242,7 @@ class _Wording:
         return Loss(
             subject=f"routes from {source} to {name_all(cut.queues)}: exchange {change}",
             text=f"{source} is {state}, so its publishers no longer reach {queues}",
-            example=f"{_describe_message(cut.example)} fails with {error}",
+            example=f"{describe_message(cut.example)} fails with {error}",
             before=cite(before, "name") if before else None,
             after=cite(after, "internal") if after else None,
         )
@@ -285,7 +285,7 @@ def _cite_alternate(side: Defined, step: _Step) -> QuotedLine | None:
     return cite(policy, ALTERNATE if ALTERNATE in policy.settings else "name")
 
 
-def _describe_message(route: Route) -> str:
+def describe_message(route: Route) -> str:
     parts = []
     if route.key != UNBOUND_KEY:
         parts.append(f"the key {quote_name(route.key)}")

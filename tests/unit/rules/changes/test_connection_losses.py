@@ -19,6 +19,7 @@ BALANCERS = ", on every balancer"
 TLS_BIND = "bind :5671 ssl crt /etc/haproxy/mq.pem"
 MQTT_PROXY = (HAPROXY, "", "listen mqtt\n    bind :1883\n    server mq1 mq1:1883\n")
 BROKER_TLS = "listeners.ssl.default = 5671"
+SENDS_HEADER = [(HAPROXY, "default-server", "default-server send-proxy-v2"), (CONF, "", "proxy_protocol = true\n")]
 
 
 def read_revision(folder):
@@ -410,3 +411,101 @@ def test_network_that_leaves_a_list_in_a_file_is_refused(compare, flags, first_l
     losses = compare(admit_from_file("198.18.5.0/24", "198.19.0.0/24"), admit_from_file("198.18.5.0/24"))
 
     assert name(losses) == [f"clients of port 5672 from 198.19.0.0 to 198.19.0.255: {outcome}{BALANCERS}"]
+
+
+def with_certificate(options="crt /etc/certs/mq.pem", port=5671):
+    return add_to_listener(f"bind :{port} ssl {options}")
+
+
+def broker_files(owner="ssl_options", key="keyfile", path="/etc/certs/mq.pem"):
+    return conf(f"{owner}.{key} = {path}")
+
+
+CRT_LIST = with_certificate("crt-list /etc/haproxy/certs.lst")
+BROKER_LISTENER = conf(BROKER_TLS)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "build",
+    [
+        lambda path: with_certificate(f"crt {path}"),
+        lambda path: with_certificate(f"crt /etc/certs/own.pem ca-file {path} verify optional"),
+        lambda path: [*CRT_LIST, ("certs.lst", "", f"{path}\n")],
+        lambda path: with_certificate("crt mq.pem") + edit("global", f"global\n    crt-base {path[:-7]}"),
+        lambda path: edit("default-server", f"default-server ca-file {path}"),
+        lambda path: BROKER_LISTENER + broker_files(path=path),
+        lambda path: BROKER_LISTENER + terms(f'{{ssl_options, [{{cacertfile, "{path}"}}]}}'),
+        lambda path: conf("management.ssl.port = 15671") + broker_files("management.ssl", "certfile", path),
+    ],
+)
+def test_file_of_a_listener_is_replaced_by_one_that_only_the_change_names(compare, build):
+    (loss,) = compare(build("/etc/certs/mq.pem"), build("/etc/cetrs/mq.pem"))
+
+    assert loss.subject.startswith("file of a listener: /etc/certs/mq.pem -> /etc/cetrs/mq.pem, on every")
+    assert loss.before.line and loss.after.line
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("deployed", "tested"),
+    [
+        (with_certificate(), with_certificate() + with_certificate("crt /etc/certs/new.pem", 5673)),
+        (with_certificate(), with_certificate("crt /etc/certs/")),
+        (with_certificate(), [*with_certificate("crt /etc/haproxy/new.pem"), ("new.pem", "", "text")]),
+        (with_certificate(), with_certificate("crt mq.pem") + edit("global", "global\n    crt-base /etc/certs")),
+        (
+            with_certificate() + with_certificate("crt /etc/certs/other.pem", 5673),
+            with_certificate() + with_certificate(port=5673),
+        ),
+        (broker_files(), BROKER_LISTENER + broker_files(path="/etc/certs/new.pem")),
+    ],
+)
+def test_file_of_a_new_listener_or_one_that_the_host_has_is_no_loss(compare, deployed, tested):
+    assert name(compare(deployed, tested)) == []
+
+
+def test_proxy_protocol_that_both_sides_drop_endangers_only_the_rollout(compare):
+    (loss,) = compare(SENDS_HEADER, [])
+
+    assert loss.subject == "PROXY protocol from the balancers to port 5672: on -> off"
+    assert (loss.before.text, loss.after) == ("proxy_protocol = true", None)
+
+
+def test_proxy_protocol_that_both_sides_add_also_locks_out_direct_clients(compare):
+    assert name(compare([], SENDS_HEADER)) == [
+        f"AMQP at port 5672: needs a PROXY header{BROKERS}",
+        "PROXY protocol from the balancers to port 5672: off -> on",
+    ]
+
+
+def test_proxy_protocol_that_only_the_brokers_drop_cites_the_removed_line(compare):
+    listener = conf("listeners.tcp.default = 5672")
+
+    (loss,) = compare(SENDS_HEADER + listener, SENDS_HEADER[:1] + listener)
+
+    assert loss.subject == f"AMQP at port 5672: needs a connection without a PROXY header{BROKERS}"
+    assert (loss.before.text, loss.after) == ("proxy_protocol = true", None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("version", "deployed", "tested", "change"),
+    [
+        ("4.3", [], conf("max_channels_per_connection = 4"), "2047 -> 4"),
+        ("4.3", conf("channel_max = 4"), conf("max_channels_per_connection = 4"), ""),
+        ("4.3", conf("max_channels_per_connection = 30000"), [], "30000 -> 2047"),
+        ("4.3", [], conf("max_channels_per_connection = 2047") + terms("{channel_max, 4}"), "2047 -> 4"),
+        ("4.4", [], conf("channel_max = 200"), ""),
+        ("4.4.0", [], conf("channel_max = 200"), "2047 -> 200"),
+        ("4.4.1", conf("channel_max = 4096"), [], "4096 -> 256"),
+    ],
+)
+def test_channel_limit_has_the_names_and_the_default_of_its_release(tmp_path, version, deployed, tested, change):
+    def read(folder, changes):
+        files = read_revision(write_pair(tmp_path / folder, [*changes, ("rmqha.yaml", "3.13", version)])).files
+        return Revision(files, Series(version[:3]))
+
+    losses = list_losses(read("deployed", deployed), read("tested", tested))
+
+    assert name(losses) == ([f"channel_max: {change}{BROKERS}"] if change else [])

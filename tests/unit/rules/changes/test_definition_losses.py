@@ -360,7 +360,7 @@ def test_policy_is_compared_for_queues_that_clients_declare(tmp_path):
 
 
 @pytest.mark.parametrize(("configure", "count"), [("^tmp[.]", 1), ("^$", 0)])
-def test_default_type_matters_to_clients_that_may_declare_queues(tmp_path, configure, count):
+def test_stronger_default_type_matters_to_clients_that_may_declare_queues(tmp_path, configure, count):
     def build(default_type):
         return apply(
             {
@@ -369,9 +369,9 @@ def test_default_type_matters_to_clients_that_may_declare_queues(tmp_path, confi
             }
         )
 
-    found = list_losses(read(tmp_path / "old", build("quorum")), read(tmp_path / "new", build("classic")))
+    found = list_losses(read(tmp_path / "old", build("classic")), read(tmp_path / "new", build("quorum")))
 
-    assert [loss.subject for loss in found] == ["replicas of queue tmp.rmqha in vhost /: 3 -> 1"] * count
+    assert [loss.subject for loss in found] == ["delivery-limit of queue tmp.rmqha in vhost /: none -> 20"] * count
 
 
 def test_definitions_that_are_gone_are_one_loss(deployed, tmp_path):

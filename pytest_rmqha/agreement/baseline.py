@@ -9,6 +9,7 @@ from datetime import date
 from itertools import product
 from typing import NamedTuple
 
+from pytest_rmqha.agreement.former_masking import restore_entries
 from pytest_rmqha.agreement.stack_size import count_stack, follow_moved_ports
 from pytest_rmqha.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.base.text.short_paths import shorten_paths
@@ -57,21 +58,25 @@ def build_baseline(
     balancers = _read_balancers(files, series)
     occurrences = []
     routes = []
+    matches = []
     if files.own:
-        matches = list_stated_matches(files, series, lossy=terms.lossy_queues, formerly_bound=formerly_bound)
+        matches = list(list_stated_matches(files, series, lossy=terms.lossy_queues, formerly_bound=formerly_bound))
         occurrences = list(dict.fromkeys(_list_occurrences(files, matches, findings)))
         routes = list_bound_routes(files)
     has_open_entries = bool(terms.deviations) or not all(entry.cause for entry in terms.known_failures)
+    parts = list_parts(files, balancers)
+    subjects = {*parts, *(name for defect, _ in occurrences for name in (defect.part, defect.subject))}
+    entries = restore_entries(terms.known_failures, subjects, [match for match, _kind in matches])
     return Baseline(
         day=day.isoformat(),
-        entries=terms.known_failures,
+        entries=tuple(entries),
         made_for=follow_moved_ports(terms.made_for, files),
         deviations=tuple(map(_to_entry, terms.deviations)),
         defects=tuple(dict.fromkeys(_count_hosts(occurrences, files))),
         size=count_stack(files, balancers),
         unlisted_routes=tuple(name for name in routes if name not in terms.bound_routes),
         has_confirmations=bool(terms.confirmations or terms.confirmed_losses),
-        parts=tuple(sorted(list_parts(files, balancers))),
+        parts=tuple(sorted(parts)),
         members=tuple(_name_members(files)),
         longest_timer=_find_longest_timer(balancers),
         deployed_timer=_find_longest_timer(_read_balancers(deployed, series)) if deployed else None,

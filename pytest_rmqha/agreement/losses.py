@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from datetime import date, timedelta
 
+from pytest_rmqha.agreement.former_masking import restore_subject
 from pytest_rmqha.agreement.stack_size import BALANCERS_WITH_PORT, SERVERS_BEHIND_PORT
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.base.masking.words import mask_digests
@@ -29,9 +30,9 @@ def confirm_losses(losses: Iterable[Loss], terms: AgreementTerms, day: date) -> 
 
 def _confirm(loss: Loss, subjects: Sequence[str], terms: AgreementTerms, day: date) -> Loss:
     """Look for an entry with one of the subjects. A confirmed loss is named as its entry is."""
-    for subject in subjects:
-        expires = terms.confirmed_losses.get(subject)
-        if expires is not None and day <= expires:
+    for stored, expires in terms.confirmed_losses.items():
+        subject = restore_subject(stored, subjects)
+        if subject in subjects and day <= expires:
             return replace(loss, subject=mask_digests(subject), is_confirmed=True, expires=expires.isoformat())
     return replace(loss, expires=(day + CONFIRMATION_LIFETIME).isoformat())
 
@@ -46,7 +47,8 @@ def list_unused_confirmations(losses: Sequence[Loss], terms: AgreementTerms) -> 
     for subject, port in terms.closed_ports.items():
         if BALANCERS_WITH_PORT.format(port) in terms.made_for:
             needed.add(subject)
-    unused = [subject for subject in map(mask_digests, terms.confirmed_losses) if subject not in needed]
+    subjects = [restore_subject(mask_digests(stored), needed) for stored in terms.confirmed_losses]
+    unused = [subject for subject in subjects if subject not in needed]
     return tuple(subject for subject in unused if not subject.startswith(ON_BROKER))
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.base import dialling
-from pytest_rmqha.base.masking import known
+from pytest_rmqha.base.masking import known, public
 from pytest_rmqha.base.masking.values import Values
 
 
@@ -15,6 +15,7 @@ def no_secret_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(known, "_opaque", Values(()))
     monkeypatch.setattr(known, "_phrases", {})
     monkeypatch.setattr(known, "_exempt", set())
+    monkeypatch.setattr(public, "_names", frozenset())
 
 
 @pytest.fixture(autouse=True)

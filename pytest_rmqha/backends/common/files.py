@@ -7,7 +7,6 @@ from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 
-from pytest_rmqha.base.masking.known import exempt_name
 from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.text.advice import (
     Draft,
@@ -71,8 +70,6 @@ def load_configuration(settings: Settings, topology: Topology, *, checks_layout:
         if arguments := read_compose_arguments(broker_files):  # findings quote them like the lines of a file
             files.append(arguments)
     register_secrets(files, names=[topology.format_fields(), *(file.target for file in files)])
-    for kind, name in configuration.names:
-        exempt_name(kind, name)
     return configuration
 
 
@@ -201,5 +198,5 @@ def _find_named_path(deployment: Deployment) -> Path:
 def _raise_with_later_problems(deployment: Deployment, problems: Problems, validate: FileValidator) -> None:
     """Raise the problems together with those of the later checks, so that one round of corrections is enough."""
     files = Configuration.of_deployment(deployment)
-    register_secrets(chain.from_iterable(files.members.values()), names=[deployment.topology.format_fields()])
+    register_secrets(list(chain.from_iterable(files.members.values())), names=[deployment.topology.format_fields()])
     validate(files, problems)

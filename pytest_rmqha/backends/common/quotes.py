@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.known import clean_log
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.checkers.audit.crashes import find_crash_reason
 from pytest_rmqha.checkers.audit.logs import ENDED, find_failed_boots
@@ -233,7 +233,7 @@ def pick_last_message(log: str) -> str:
 
 def format_message(text: str) -> str:
     """Return a program's output on one short line. It is masked first, because a part of a secret would be missed."""
-    return truncate(" ".join(clean(text).split()), MAX_MESSAGE)
+    return truncate(" ".join(clean_log(text).split()), MAX_MESSAGE)
 
 
 def quote_broker(log: str, healthy_log: str) -> Sequence[Quote]:

@@ -14,7 +14,7 @@ from pytest_rmqha.backends.common.accounts import ADMIN, Secrets
 from pytest_rmqha.backends.common.diagnosis import diagnose
 from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.watchers import Watchers
-from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.known import clean, clean_log
 from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.checkers.audit.logs import BrokerBugs
@@ -152,7 +152,7 @@ class RunningStack:
         """Save the configuration under test in the run's folder, for comparison with later runs."""
         if self.dump_policy != "never":
             imported = {saved_config.IMPORTED: [self.imported]} if self.imported is not None else {}
-            saved_config.keep(self.reports, {**self.config_files, **imported}, self._build_mask())
+            saved_config.keep(self.reports, {**self.config_files, **imported}, self._build_mask(clean))
 
     def replace_stalled_watchers(self) -> tuple[str, ...]:
         return self.watchers.replace_stalled()
@@ -189,7 +189,7 @@ class RunningStack:
     def _make_api(self, address: str, way: ServiceEndpoint, amqp: ServiceEndpoint) -> Management:
         return Management(address, ADMIN, self.secrets.admin, way=way, amqp=amqp)
 
-    def _build_mask(self) -> Callable[[str], str]:
+    def _build_mask(self, mask_known: Callable[[str], str] = clean_log) -> Callable[[str], str]:
         """Return a function that masks the run's secrets, the files' passwords and all other known secrets."""
         stated = extract_secrets(chain.from_iterable(self.config_files.values()))
-        return lambda text: clean(self.secrets.mask(text, stated))
+        return lambda text: mask_known(self.secrets.mask(text, stated))

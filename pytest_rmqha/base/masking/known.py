@@ -1,4 +1,4 @@
-"""Holds the secrets that this process has seen. All output passes through ``masked`` or ``clean``.
+"""Holds the secrets that this process has seen. All output passes through ``masked``, ``clean`` or ``clean_log``.
 
 The set is global because messages are created in places that have no access to the configuration.
 """
@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.base.masking.echoes import mask_echoes
 from pytest_rmqha.base.masking.values import Values, join_alternatives
 from pytest_rmqha.base.masking.words import MASKED, find_secrets_in_data, redact
 
@@ -26,6 +27,7 @@ _PRIVATE_KEY = re.compile(
     re.VERBOSE,
 )
 _WHITE_SPACE = re.compile(r"\s")
+_MAX_READINGS = 1000
 
 _known = Values(())
 _opaque = Values(())
@@ -33,14 +35,14 @@ _opaque = Values(())
 _phrases: dict[str, str] = {}
 """The masked form of each command or statement with opaque text. A plain word is masked only within its phrase."""
 _exempt: set[str] = set()
-"""Paths, and names with the word that introduces them, which are not masked by value."""
+"""Paths, which are not masked by value."""
 
 
 def learn(values: Iterable[str]) -> None:
     """Add values to the set of masked secrets."""
     global _known  # noqa: PLW0603
-    combined = Values(_known.known | set(values))
-    if combined.known != _known.known:
+    combined = Values(_known.given | set(values))
+    if combined.given != _known.given:
         _known = combined
 
 
@@ -61,21 +63,9 @@ def mask_opaque(text: str) -> str:
     return _mask_outside_exempt(text, _opaque.masked)
 
 
-def exempt_name(kind: str, name: str) -> None:
-    """Show a secret's text where it is the name of a vhost, a user or the like: in our messages and in definitions.
-
-    Masking a name that the reader knows would reveal that it is a password. Elsewhere, as in logs, it stays masked.
-    """
-    if _known.masked(name) == name:
-        return
-    _exempt.add(f"{kind} {name}")
-    for key in ("name", kind):
-        _exempt.update((f'"{key}": "{name}"', f'"{key}":"{name}"'))
-
-
 def list_exempt(text: str) -> list[str]:
-    """Return the exempt phrases in a text. A line break within one would end its exemption."""
-    return [phrase for phrase in tuple(_exempt) if phrase in text]
+    """Return the exempt paths in a text. A line break within one would end its exemption."""
+    return [path for path in tuple(_exempt) if path in text]
 
 
 def exempt_path(path: str | Path) -> None:
@@ -113,8 +103,25 @@ def _is_part_of_secret(phrase: str) -> bool:
 
 
 def list_known() -> list[str]:
-    """Return the secrets, for another process that prints or saves this one's output."""
-    return list(_known.known | _opaque.known)
+    """Return the secrets, for another process that prints or saves this one's output, and may not know the names."""
+    return list(_known.known.difference(_known.list_public()) | _opaque.known)
+
+
+def list_public_secrets(text: str | None = None) -> list[str]:
+    """Return the secrets that are also names or words of ours: those that the text has, or else all."""
+    return _known.list_public(text)
+
+
+def list_readings(stored: str) -> list[str]:
+    """Return a stored text, and what it may have been if a name or a word in it was masked as a password."""
+    first, *later_parts = stored.split(MASKED)
+    if not later_parts:
+        return [stored]
+    choices = itertools.product([MASKED, *list_public_secrets()], repeat=len(later_parts))
+    readings = []
+    for words in itertools.islice(choices, _MAX_READINGS):
+        readings.append(first + "".join(word + part for word, part in zip(words, later_parts, strict=True)))
+    return readings
 
 
 def learn_environment(environment: Mapping[str, str], arguments: Sequence[str] = ()) -> None:
@@ -141,8 +148,14 @@ def mask_known(text: str) -> str:
 
 
 def clean(text: str) -> str:
-    """Mask all known secrets and opaque text in a message, and every value after a keyword such as "password"."""
+    """Mask the known secrets and opaque text in a message, and every value after a keyword such as "password"."""
     return _mask_secrets(mask_opaque(_redact_lines(text)))
+
+
+def clean_log(text: str) -> str:
+    """Mask a program's output. Unlike a message of ours, it may echo a password that is also a name or a word."""
+    cleaned = clean(text)
+    return mask_echoes(cleaned, _known.list_public(cleaned))
 
 
 def has_secret(text: str) -> bool:

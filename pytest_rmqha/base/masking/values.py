@@ -12,6 +12,7 @@ import string
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import cached_property
 
+from pytest_rmqha.base.masking.public import is_public
 from pytest_rmqha.base.masking.words import MASKED
 
 MIN_LENGTH = 4  # a shorter password would match everywhere, so it is not masked
@@ -20,6 +21,7 @@ MIN_DISTINCTIVE_LENGTH = 6  # a shorter one is masked only as a whole word
 _DEFAULTS = {"admin", "bitnami", "guest", "haproxy", "monitor", "password", "rabbit", "rabbitmq", "secret", "test"}
 COMMON = frozenset(_DEFAULTS | {"default", "disabled", "enabled", "false", "none", "null", "true"})
 
+_VARIABLE = re.compile(r"\$\{?(\w+)\}?")  # ${PW}, which a file has in place of a secret
 _PERCENT_ESCAPE = re.compile("%..")  # %2F
 _BASE64_TAIL = r"[\w+/-]*=*"  # the rest of an encoded text, such as "dA=="
 _TO_URL_SAFE_BASE64 = str.maketrans("+/", "-_")
@@ -53,14 +55,18 @@ class Values:
     """A set of secrets. ``masked`` is for messages; ``mask_distinctive`` is also safe for names and code.
 
     A plain word is masked only in messages and as a whole word, so the password ``gate`` does not damage a manifest.
+    A secret that is also a name or a word of ours is masked only as the value of the variable that holds it.
     """
 
     def __init__(self, values: Collection[str]) -> None:
+        self.given = frozenset(values)
         self.known = frozenset(value for value in values if len(value) >= MIN_LENGTH and value.lower() not in COMMON)
 
     def masked(self, text: str) -> str:
         text = self.mask_distinctive(text)
-        words = [word for word in self._word_encodings if word in text]
+        if self._assignment:
+            text = self._assignment.sub(self._mask_assigned, text)
+        words = [word for word in self._word_encodings if word in text and not is_public(word, as_whole_word=True)]
         if not words:
             return text
         whole_word = rf"(?<!\w)(?:{join_alternatives(words)})(?!\w)"  # "gate", but not in "gateway"
@@ -68,12 +74,32 @@ class Values:
 
     def mask_distinctive(self, text: str) -> str:
         for encoding in self._distinctive_encodings.list_candidates(text):
-            if encoding in text:
+            if encoding in text and not is_public(encoding, as_whole_word=False):
                 text = text.replace(encoding, MASKED)
         for fragment in self._distinctive_fragments.list_candidates(text):
             if fragment in text:
                 text = re.sub(re.escape(fragment) + _BASE64_TAIL, MASKED, text)
         return text
+
+    def list_public(self, text: str | None = None) -> list[str]:
+        """Return the secrets that are also names or words of ours: those that the text has, or else all."""
+        values: Iterable[str] = self.known
+        if text is not None:
+            candidates = [*self._distinctive_encodings.list_candidates(text), *self._word_encodings]
+            values = [value for value in candidates if value in text and value in self.known]
+        return sorted(value for value in values if is_public(value, as_whole_word=not is_distinctive(value)))
+
+    def _mask_assigned(self, assignment: re.Match[str]) -> str:
+        return assignment["start"] + MASKED if assignment["value"] in self.given else assignment[0]
+
+    @cached_property
+    def _assignment(self) -> re.Pattern[str] | None:
+        """Matches ``$PW=VALUE`` and ``setenv PW VALUE``, if a file has ``$PW`` in the place of a secret."""
+        variables = [reference[1] for reference in map(_VARIABLE.fullmatch, self.given) if reference]
+        if not variables:
+            return None
+        name = f"(?:{join_alternatives(variables)})"
+        return re.compile(rf"""(?P<start>(?:\b{name}\s*=\s*|setenv\s+{name}\s+)["']?)(?P<value>[^\s"']+)""")
 
     @cached_property
     def _distinctive_encodings(self) -> _Index:

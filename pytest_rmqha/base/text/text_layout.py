@@ -27,8 +27,8 @@ def wrap(text: str, width: int, first: str = "", rest: str = "  ") -> list[str]:
     # Secrets are masked first, because a line break could split one.
     words = clean(text).split()
     paragraph = sanitise(" ".join(words))
-    for phrase in list_exempt(paragraph):
-        paragraph = paragraph.replace(phrase, phrase.replace(" ", NO_BREAK_SPACE))
+    for path in list_exempt(paragraph):
+        paragraph = paragraph.replace(path, path.replace(" ", NO_BREAK_SPACE))
     # At the start of a line, this word would read as a directive, and the next word would be masked as its value.
     paragraph = paragraph.replace(" password", f"{NO_BREAK_SPACE}password")
     paragraph = _disarm_commands(paragraph, is_line_start=not first.strip())

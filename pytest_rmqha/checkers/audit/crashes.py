@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.known import clean_log
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.checkers.audit.logs import ENDED, MAX_LINE_LENGTH
 
@@ -38,5 +38,5 @@ def find_crash_reason(log: str) -> str:
     for pattern in _REASONS:
         if reasons := pattern.findall(last_life):
             reason = " ".join(reasons[-1].split())
-            return truncate(clean(reason), MAX_LINE_LENGTH)
+            return truncate(clean_log(reason), MAX_LINE_LENGTH)
     return ""

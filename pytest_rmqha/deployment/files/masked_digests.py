@@ -10,6 +10,7 @@ from functools import lru_cache
 from pathlib import Path
 
 from pytest_rmqha.base.masking.harmless import Span, is_harmless
+from pytest_rmqha.base.masking.public import is_public
 from pytest_rmqha.base.masking.values import Values
 from pytest_rmqha.base.masking.words import MASKED, find_secrets_in_data
 from pytest_rmqha.deployment.files.folder import compute_digests
@@ -68,7 +69,7 @@ def _mask_tree(value: object, secrets: frozenset[str], *, is_free_text: bool) ->
         return [_mask_tree(child, secrets, is_free_text=is_free_text) for child in value]
     if not isinstance(value, str | int):
         return value
-    if str(value) in secrets:
+    if str(value) in secrets and (is_free_text or not is_public(str(value), as_whole_word=True)):
         return MASKED
     if is_free_text:
         return mask_line(str(value), find_in_text)

@@ -5,15 +5,17 @@ from __future__ import annotations
 import contextlib
 import json
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from pytest_rmqha.base.masking.harmless import Span, find_in_urls
-from pytest_rmqha.base.masking.known import learn, learn_opaque
-from pytest_rmqha.base.masking.words import find_secrets, find_secrets_in_data, redact
+from pytest_rmqha.base.masking.known import clean_log, learn, learn_opaque
+from pytest_rmqha.base.masking.public import is_public, learn_names
+from pytest_rmqha.base.masking.values import MIN_LENGTH
+from pytest_rmqha.base.masking.words import MASKED, find_secrets, find_secrets_in_data, redact
 from pytest_rmqha.deployment.files import opaque
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.erlang.erlang_settings import parse_erlang_settings
@@ -29,7 +31,21 @@ _TOKEN = re.compile(r"(?=[\w+-]*\d)(?=[\w+-]*[A-Za-z])[\w+-]{8,}|[A-Za-z]{16,}")
 """Matches what is unlikely to be a word of our own messages, such as ``T04x9Qe7Lp``."""
 _WORD = re.compile(r"""[^\s"'{,]+""")
 """Matches a word without its quotes. A message may quote a line from any word on."""
+_PIECE = re.compile(r"""[^\s"'`{}()<>,:;=]+""")
+"""Matches a part of a line that a program may echo alone, such as both halves of ``admin:word``."""
 _PLAIN_WORD = re.compile(r"[A-Za-z_-]+\W?")  # failover
+_NAME_IN_STATEMENT = re.compile(
+    r"""
+    ^ [ \t]* (?: (?: frontend | backend | listen | server | upstream | userlist | resolvers | peers | acl | user
+                  | vrrp_(?:instance|script|sync_group|track_\w+) | router_id | interface | stats [ \t]+ auth ) [ \t]+
+              | (?: cluster_name | default_user | default_vhost ) [ \t]* = [ \t]* )
+    ([\w./@-]+)
+    """,
+    re.VERBOSE | re.MULTILINE,
+)
+"""Captures the name in ``backend brokers`` and in ``cluster_name = shop``."""
+_NAME_IN_JSON = re.compile(r'"(?:name|vhost|pattern|[\w-]*(?:routing.key|exchange|queue))"\s*:\s*"([^"]+)"')
+"""Captures the name in ``"routing_key": "order.paid"``."""
 _MAX_CONTEXT = 200  # characters before opaque text; a whole export can be on one line
 
 
@@ -37,20 +53,40 @@ class _OpaqueText(NamedTuple):
     phrases: dict[str, str]
     tokens: set[str]
     shown: str
+    names: frozenset[str] = frozenset()
 
 
-def register_secrets(files: Iterable[ConfigFile], names: Iterable[str] = ()) -> None:
+def register_secrets(files: Collection[ConfigFile], names: Collection[str] = ()) -> None:
     """Have the secrets and the opaque text of the files masked in all output.
 
     An opaque word that is among the ``names``, or that the files show elsewhere, is masked only where it is opaque.
+    A secret stays readable only as a name: one of the ``names``, of a file, or of something that the files define.
     """
     distinct_files = {replace(file, origin=Path()) for file in files}
     learn(extract_secrets(distinct_files))
 
     found = [_find_opaque_text(file) for file in distinct_files]
+    learn_names([*names, *(file.shown_path for file in files)])
+    learn_names(name for text in found for name in text.names)
     shown = "\n".join([*names, *(text.shown for text in found)])
     for text in found:
         learn_opaque(text.phrases, (token for token in text.tokens if token not in shown))
+
+
+def mask_complaint(complaint: str, file: ConfigFile, number: int) -> str:
+    """Mask what a program says about a line. It may echo any word that a quote of the line would hide.
+
+    In a damaged line, no keyword announces the secret, so the word need not be known as one.
+    """
+    if 0 < number <= len(file.lines):
+        line = file.lines[number - 1]
+        shown = opaque.mask_line(line, opaque.choose_syntax(file))
+        for word in sorted(set(_PIECE.findall(line)).difference(_PIECE.findall(shown)), key=len, reverse=True):
+            # A word of ours may be one of the program's own sentence too, unless it is in quotes.
+            is_ordinary = len(word) < MIN_LENGTH or is_public(word, as_whole_word=True)
+            before, after = (r"(?<=['\"`(:])", r"(?=['\"`)])") if is_ordinary else (r"(?<!\w)", r"(?!\w)")
+            complaint = re.sub(before + re.escape(word) + after, MASKED, complaint)
+    return clean_log(complaint)
 
 
 @lru_cache(maxsize=256)
@@ -76,7 +112,14 @@ def _find_opaque_text(file: ConfigFile) -> _OpaqueText:
         for start, end in find_in_urls(redacted) if syntax is opaque.find_in_json else spans:
             tokens.update(_TOKEN.findall(redacted, start, end))
         shown.append(opaque.replace_spans(redacted, spans))
-    return _OpaqueText(phrases, tokens, "\n".join(shown))
+    shown_text = "\n".join(shown)
+    return _OpaqueText(phrases, tokens, shown_text, frozenset(_list_names(shown_text, syntax)))
+
+
+def _list_names(masked_text: str, syntax: opaque.Syntax) -> list[str]:
+    if syntax is opaque.find_in_json:
+        return _NAME_IN_JSON.findall(masked_text)
+    return _NAME_IN_STATEMENT.findall(masked_text) if syntax is opaque.find_in_setting else []
 
 
 def _list_phrases(line: str, spans: Sequence[Span]) -> Iterator[tuple[str, str]]:

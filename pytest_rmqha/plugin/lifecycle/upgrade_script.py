@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.base.masking.known import clean, mask_known
+from pytest_rmqha.base.masking.known import clean_log, mask_known
 from pytest_rmqha.base.masking.words import MASKED
 from pytest_rmqha.plugin.stash import RUN
 from pytest_rmqha.results.verdict.assessment import Assessment
@@ -29,7 +29,7 @@ def save_script(config: pytest.Config, script: str, output: str) -> None:
     if script:
         folder = config.stash[RUN].folder
         (folder / FILE_NAME).write_text(mask_known(script), encoding="utf-8")
-        (folder / OUTPUT).write_text(clean(output), encoding="utf-8")
+        (folder / OUTPUT).write_text(clean_log(output), encoding="utf-8")
 
 
 def complete_script(folder: Path, assessment: Assessment) -> None:

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 import pytest
 
-from pytest_rmqha.base.masking.known import clean, learn_environment, mask_within, masked
+from pytest_rmqha.base.masking.known import clean_log, learn_environment, mask_within, masked
 from pytest_rmqha.base.text.plain_text import to_plain
 from pytest_rmqha.report.allure import allure
 
@@ -69,4 +69,4 @@ def _mask_report(report: Report) -> Report:
 
 def _mask_section(name: str, text: str) -> str:
     """A log has messages and no code, so a library's own secrets are found by their keywords too."""
-    return clean(masked(text)) if name.startswith("Captured log") else masked(text)
+    return clean_log(masked(text)) if name.startswith("Captured log") else masked(text)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.known import clean, list_readings
 from pytest_rmqha.model.findings.difference import Difference, DifferenceKind
 from pytest_rmqha.model.topology import BalancerSpec, Topology
 
@@ -55,7 +55,7 @@ def _vouches_for(old: Difference, new: Difference) -> bool:
 
 def apply_confirmations(assumptions: Sequence[Difference], owners: Mapping[str, str]) -> Iterator[Difference]:
     """Yield each assumption with the owner of the entry that confirms it, if there is one."""
+    owners_by_name = {name: owner for stored, owner in owners.items() for name in list_readings(stored)}
     for assumption in assumptions:
-        # A draft has a name masked if it equals one of the stack's passwords.
-        owner = owners.get(assumption.name) or owners.get(clean(assumption.name), "")
+        owner = owners.get(assumption.name) or owners_by_name.get(clean(assumption.name), "")  # a draft is masked
         yield assumption if assumption.remedy else replace(assumption, confirmed_by=owner)

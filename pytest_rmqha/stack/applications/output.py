@@ -13,7 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.known import clean, clean_log
 from pytest_rmqha.base.user_patterns import PatternTimeout, UserPattern
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.checkers.messages.delivery import APPLICATION_LOSS, nothing_confirmed_is_lost
@@ -131,7 +131,7 @@ class OutputLedger:
         """Return the last lines of a service, with secrets masked."""
         with self._lock:
             lines = list(self._lines[service])
-        return [clean(line)[:SHOWN_LENGTH] for line in lines]
+        return [clean_log(line)[:SHOWN_LENGTH] for line in lines]
 
     def format_log(self, service: str) -> str:
         """Return a sentence that quotes the last few lines of a service."""

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.known import clean_log
 from pytest_rmqha.base.waiting import truncate
 
 MAX_SUMMARY_LENGTH = 200
@@ -59,7 +59,7 @@ class LoggedError:
     @property
     def summary(self) -> str:
         """The beginning of its reason. It is masked first, because a secret that is cut off is not recognised."""
-        return truncate(_find_reason(clean(self.text)), MAX_SUMMARY_LENGTH)
+        return truncate(_find_reason(clean_log(self.text)), MAX_SUMMARY_LENGTH)
 
 
 def _find_reason(text: str) -> str:

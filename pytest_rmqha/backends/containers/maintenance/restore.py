@@ -14,7 +14,7 @@ from pytest_rmqha.backends.containers.docker.archives import FileToPut
 from pytest_rmqha.backends.containers.docker.engine import ENGINE_ERRORS
 from pytest_rmqha.backends.containers.members.member_setup import PreflightContainer
 from pytest_rmqha.backends.containers.parts import Parts
-from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.known import clean_log
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.rollout.state import NAMES
@@ -137,7 +137,7 @@ def read_rejections(output: str, export: Mapping[str, Any]) -> list[RejectedEntr
     """Return the rejections in the output of ``SCRIPT``. The whole export counts only if no entry is to blame."""
     result = RESULT.search(output)
     if result is None:
-        words = truncate(" ".join(clean(output).split()), MAX_OUTPUT_LENGTH) or "no output"
+        words = truncate(" ".join(clean_log(output).split()), MAX_OUTPUT_LENGTH) or "no output"
         raise NoVerdict(
             f"a new broker did not start, or did not finish importing the brokers' export ({words}). "
             "Repeat the run on a less busy machine"

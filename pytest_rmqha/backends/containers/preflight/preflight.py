@@ -29,6 +29,7 @@ from pytest_rmqha.backends.containers.preflight.scripts import (
     SUPPLY_SERVER,
 )
 from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.deployment.files.passwords import mask_complaint
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import BALANCER_TARGETS, ConfigFile, build_drop_in_options, find_file
 from pytest_rmqha.formats.keepalived.parser import read as read_keepalived
@@ -274,7 +275,7 @@ def _move_to_origin(finding: Finding, file: ConfigFile) -> Finding:
     line = finding.line
     if isinstance(file, ChangedFile):
         _original, line = file.find_part(line)
-    return replace(finding, file=str(file.origin), line=line)
+    return replace(finding, file=str(file.origin), line=line, text=mask_complaint(finding.text, file, finding.line))
 
 
 def script(role: str, files: Files) -> str:

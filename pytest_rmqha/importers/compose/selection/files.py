@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.base.masking.public import learn_names
 from pytest_rmqha.base.masking.words import find_secrets_in_data
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.compose.env_files import (
@@ -81,6 +82,7 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str] = {}, *, st
 
     project["services"] = _select_active_services(all_services, main_file, all_variables)
     learn(find_secrets_in_data(project))
+    learn_names(all_services)
 
     inactive_services = {name: body for name, body in all_services.items() if name not in project["services"]}
     inherited_variables = merger.used_variables.intersection(os.environ) - {"PWD"}

@@ -1,8 +1,10 @@
-"""A password that is also the name of a virtual host is shown as that name, and masked everywhere else."""
+"""A password that is also the name of a virtual host is shown as that name, and masked as a password."""
+
+import base64
 
 import pytest
 
-from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.masking.known import clean, clean_log
 from pytest_rmqha.base.text.text_layout import wrap
 from tests.support.inputs.fix_folders import PRINTED, copy_example, replace_text
 from tests.support.inputs.read_folders import format_findings, read
@@ -17,25 +19,39 @@ def password(request, tmp_path):
     return request.param
 
 
-@pytest.mark.parametrize("text", ["queue jobs in vhost {}", '"name": "jobs", "vhost": "{}"', '"name":"{}"'])
-def test_name_is_shown(password, text):
-    assert clean(text.format(password)) == text.format(password)
-
-
 @pytest.mark.parametrize(
-    "text", ["auth_pass {}", '"password": "{}"', "login with {} was refused", "access to vhost '{}'", "user {}"]
+    "text",
+    [
+        "queue jobs in vhost {}",
+        '"name": "jobs", "vhost": "{}"',
+        "user 'shop' authenticated and granted access to vhost '{}'",
+        "no route from {} to jobs",
+        "login refused, see /var/log/{}/auth.log",
+    ],
 )
-def test_password_is_masked_in_logs_and_free_text(password, text):
+def test_name_is_shown(password, text):
+    assert clean_log(text.format(password)) == text.format(password)
+
+
+@pytest.mark.parametrize("text", ["auth_pass {}", '"password": "{}"', "amqp://shop:{}@mq1"])
+def test_password_is_masked_where_it_stands(password, text):
     assert clean(text.format(password)) == text.format("***")
 
 
+@pytest.mark.parametrize(
+    "text", ["login with {} was refused", "invalid password '{}'", "auth failed for shop:{}", 'bad cookie <<"{}">>']
+)
+def test_password_is_masked_where_a_program_echoes_it(password, text):
+    assert clean_log(text.format(password)) == text.format("***")
+
+
 def test_one_line_shows_the_name_and_masks_the_password(password):
-    assert clean(f"vhost {password} refused {password}") == f"vhost {password} refused ***"
+    line = "login to vhost '{}' with '{}' failed"
+    assert clean_log(line.format(password, password)) == line.format(password, "***")
 
 
-def test_name_is_shown_at_the_end_of_a_wrapped_line(password):
-    lines = wrap(f"queue jobs in vhost {password}", width=len("queue jobs in vhost"))
-    assert [clean(line) for line in lines] == ["queue jobs in", f"  vhost {password}"]
+def test_encoded_password_is_masked_everywhere(password):
+    assert clean(f"sent {base64.b64encode(password.encode()).decode()}") == "sent ***"
 
 
 def test_findings_do_not_quote_the_password():

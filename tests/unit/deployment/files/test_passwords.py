@@ -11,9 +11,10 @@ import pytest
 from pytest_rmqha.backends.common import evidence
 from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import redact
 from pytest_rmqha.deployment.files.member_files import load_member_files
-from pytest_rmqha.deployment.files.passwords import extract_secrets
+from pytest_rmqha.deployment.files.passwords import extract_secrets, mask_complaint, register_secrets
 from pytest_rmqha.formats.config_file import ConfigFile
 from tests.support.rewritten import generate_variants
 
@@ -137,10 +138,10 @@ def test_a_stated_password_is_masked_as_a_whole_word() -> None:
     mask = Secrets().mask
 
     assert mask("curl -u monitor:hunter2x http", ["hunter2x"]) == "curl -u monitor:*** http"
-    assert mask("amqps and amqp", ["amqp"]) == "amqps and ***"
+    assert mask("zebras and zebra", ["zebra"]) == "zebras and ***"
     assert mask("a $6$x.y+ b", ["$6$x.y+"]) == "a *** b"
     assert mask(r'"my\"pass"', ['my"pass']) == '"***"'
-    assert mask("long-er and long", ["long", "long-er"]) == "*** and ***"
+    assert mask("yaks-er and yaks", ["yaks", "yaks-er"]) == "*** and ***"
 
 
 def test_short_or_common_password_is_not_masked() -> None:
@@ -188,3 +189,30 @@ def test_lines_of_an_encrypted_key_are_secrets(kind):
     key = f"-----BEGIN {kind} PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nqhkiG9w0\n-----END {kind} PRIVATE KEY-----\n"
 
     assert "qhkiG9w0" in extract_secrets([file(key, "key.pem")])
+
+
+def test_variable_that_holds_an_ordinary_word_as_a_password_is_masked() -> None:
+    text = "$PW=keepalived\n$SERVICE=keepalived\nauth_pass $PW\n"
+    conf = file(text, "keepalived.conf")
+
+    assert Secrets().mask(text, extract_secrets([conf])) == text.replace("$PW=keepalived", "$PW=***")
+
+
+@pytest.mark.parametrize("secret", ["Zanzibar77q", "marmalade", "correct-horse-battery", "48213"])
+def test_secret_stays_masked_although_a_damaged_line_shows_it(secret: str) -> None:
+    register_secrets([file(f"auth_pass {secret}\n{secret}\n", "keepalived.conf")])
+
+    assert clean(f"unexpected {secret} here") == "unexpected *** here"
+
+
+@pytest.mark.parametrize(
+    ("line", "complaint", "masked"),
+    [
+        ("user ops insecure-password purple marmalade", "unknown keyword 'marmalade'", "unknown keyword '***'"),
+        ("stats auht ops:Zanzibar", "cannot parse ops:Zanzibar here", "cannot parse ops:*** here"),
+        ("stats auth ops keyword", "unknown keyword 'keyword'", "unknown keyword '***'"),
+        ("blance roundrobin", "unknown keyword 'blance'", "unknown keyword 'blance'"),
+    ],
+)
+def test_complaint_hides_what_a_quote_of_its_line_hides(line: str, complaint: str, masked: str) -> None:
+    assert mask_complaint(complaint, file(f"global\n{line}\n", "haproxy.cfg"), 2) == masked

@@ -1,0 +1,45 @@
+"""Finds a password in a program's output when the same text is also a name or an ordinary word.
+
+Only its context can tell the two apart. In "login of user 'orders' with 'orders' failed", the second is the password.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+
+from pytest_rmqha.base.masking.words import MASKED
+
+_MAX_CONTEXT = 80  # characters before the word
+_ABOUT_CREDENTIALS = re.compile(r"(?i)pass(?!ed|ive)|pwd|secret|cookie|token|credential|log[ -]?in|auth|\bkey\b")
+_BEFORE_VALUE = re.compile(
+    r"""
+    (?: ["'`=] | \S:
+      | \b (?: with | using | is | was | got | pass\w* | pwd | secret | cookie | token | key ) :? \s
+    ) \s* $
+    """,
+    re.IGNORECASE | re.VERBOSE,
+)
+"""Matches what introduces a value, as in ``'WORD'``, ``admin:WORD`` or ``with WORD``."""
+_BEFORE_NAME = re.compile(
+    r"""
+    (?: user | name | login | v?host | queue | exchange | policy | node | server | backend | proxy | section | instance )
+    [\s"'`<=:,]* $
+    """,
+    re.IGNORECASE | re.VERBOSE,
+)
+"""Matches what introduces a name, as in ``user 'WORD'``, ``"vhost": "WORD"`` or ``{username,<<"WORD">>}``."""
+
+
+def mask_echoes(text: str, passwords: Collection[str]) -> str:
+    """Mask each password where a line about credentials gives it as a value."""
+    for password in passwords:
+        # Not a part of a path, an id or an address, such as /etc/WORD/, WORD.conf or rabbit@WORD
+        text = re.sub(rf"(?<![\w./@-]){re.escape(password)}(?![\w/-]|\.\w)", _mask_if_value, text)
+    return text
+
+
+def _mask_if_value(word: re.Match[str]) -> str:
+    context = word.string[max(0, word.start() - _MAX_CONTEXT) : word.start()].rpartition("\n")[2]
+    is_value = _ABOUT_CREDENTIALS.search(context) and _BEFORE_VALUE.search(context)
+    return MASKED if is_value and not _BEFORE_NAME.search(context) else word[0]

@@ -23,7 +23,8 @@ _BEFORE_VALUE = re.compile(
 """Matches what introduces a value, as in ``'WORD'``, ``admin:WORD`` or ``with WORD``."""
 _BEFORE_NAME = re.compile(
     r"""
-    (?: user | name | login | v?host | queue | exchange | policy | node | server | backend | proxy | section | instance )
+    (?: user | name | login | v?host | queue | exchange | policy
+      | node | server | backend | proxy | section | instance )
     [\s"'`<=:,]* $
     """,
     re.IGNORECASE | re.VERBOSE,

@@ -70,7 +70,7 @@ def _map_proxy_needs(files: Configuration, service: str) -> _Needs:
             if line.words[0] == "bind":
                 is_needed = line.number == bind.line
             else:
-                is_needed = proxy.sections_by_line[line.number] in sections
+                is_needed = proxy.sections_by_line.get(line.number) in sections
             if is_needed and not argument.name.startswith("@"):  # which names no file
                 needs[str(bind.port)].append(PathReference(bind.file, line.number, argument.path))
                 needs[str(bind.port)] += [entry for entry in listed if entry.file.target == argument.path]
@@ -102,7 +102,7 @@ def _compare_needs(before: _Needs, after: _Needs, supplied: Sequence[ConfigFile]
         yield Loss(
             subject=f"file of a listener: {old_names} -> {new_names}",
             text=f"a listener needs {new_names} in place of {old_names}, and nothing shows that the host has that",
-            example=f"{harm} if this fails there, as root: {command}",
+            example=f"{harm} if '{command}' fails there for root",
             before=quote_line(*replaced[0]),
             after=quote_line(*unknown[0]),
         )

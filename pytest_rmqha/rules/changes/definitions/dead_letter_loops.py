@@ -122,9 +122,11 @@ def compare_dead_letter_loops(old: Defined, new: Defined) -> Iterator[Loss]:
                 continue
             passed, routes = dead_letters.trace(min(queues, key=str), loop)
             names = f"queue {name_all(queue.name for queue in queues)} in vhost {quote_name(vhost)}"
+            others = [queue.name for queue in passed if queue not in queues]
             yield Loss(
                 subject=f"dead letters of {names}: {loop}",
-                text=f"the dead letters of {names} begin to {loop}, through {name_all(each.name for each in passed)}",
+                text=f"the dead letters of {names} begin to {loop}"
+                + (f", through {name_all(others)}" if others else ""),
                 example=_EXAMPLES[loop],
                 after=_cite_new_setting(passed, old_router, new) or _cite_new_route(passed, routes, old, new),
             )

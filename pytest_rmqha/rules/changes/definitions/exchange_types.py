@@ -33,7 +33,7 @@ def compare_exchange_types(old: Defined, new: Defined) -> Iterator[Loss]:
         key = "x-delayed-type" if before.entry.get("type") == after.entry.get("type") else "type"
         yield Loss(
             subject=f"type of {exchange}: {old_type} -> {new_type}, with more messages for {queues}",
-            text=f"{exchange} routes as {new_type} in place of {old_type}, so {queues} get messages meant for others",
+            text=f"{exchange} routes as {new_type} in place of {old_type}, which sends more messages to {queues}",
             example=f"{describe_message(example)} also arrives in {name_all(gains[example])}",
             before=cite(before, key),
             after=cite(after, key),

@@ -41,7 +41,8 @@ class _Account:
     defined: DefinedEntry | None = None
     name_line: QuotedLine | None = None
     secret_line: QuotedLine | None = None
-    algorithm_line: QuotedLine | None = None
+    module_line: QuotedLine | None = None
+    """The brokers' ``password_hashing_module``, if that decides how its hash is read."""
 
     def cite(self, key: str) -> QuotedLine | None:
         return cite(self.defined, key) if self.defined else self.name_line
@@ -86,11 +87,11 @@ def _list_accounts(side: Defined) -> dict[str, _Account]:
 def _read_account(user: DefinedEntry, side: Defined) -> _Account:
     """A hash that names no algorithm gets that of the broker which imports it (rabbit_auth_backend_internal.erl)."""
     if user.entry.get("hashing_algorithm"):
-        return _Account(user.entry, user, algorithm_line=cite(user, "hashing_algorithm"))
+        return _Account(user.entry, user)
     settings = [broker.values.get("password_hashing_module") for broker in side.revision.stack.brokers]
     algorithms = {get_algorithm({"hashing_algorithm": setting and setting.value}) for setting in settings}
     fields = {**user.entry, "hashing_algorithm": " or ".join(sorted(algorithms))}
-    return _Account(fields, user, algorithm_line=quote_setting(next(filter(None, settings), None)))
+    return _Account(fields, user, module_line=quote_setting(next(filter(None, settings), None)))
 
 
 def _read_default(files: Files, key: str) -> tuple[str, QuotedLine | None]:
@@ -142,8 +143,8 @@ def _compare_secrets(name: str, old: _Account, new: _Account) -> Iterator[Loss]:
     elif old.secret == new.secret:
         change = "credentials read in another way"
         text = f"the stored credentials of user {quote_name(name)} stay the same, but the broker reads them differently"
-        before = old.algorithm_line or before
-        after = new.algorithm_line
+        before = old.module_line or before
+        after = new.module_line or new.cite("hashing_algorithm")
     else:
         yield _describe_replacement(name, old, new)
         return

@@ -1,4 +1,4 @@
-"""Faults of a balancer: its host, HAProxy, keepalived, or its VRRP traffic."""
+"""Faults of a balancer: its host, HAProxy, keepalived, its VRRP traffic, or its way to the brokers."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.waiting import Budget, seconds, to_budget
-from pytest_rmqha.errors import HarnessError, ToolFailed
+from pytest_rmqha.errors import FaultNotInjected, HarnessError, ToolFailed
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.network import packets_dropped
 from pytest_rmqha.faults.node import start_if_stopped
@@ -16,6 +16,7 @@ from pytest_rmqha.model.allowed_logs import BOOT_RACE
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.advertisements import VRRP_PROTOCOL, match_advertisements
 from pytest_rmqha.stack.balancers import Balancer, BalancerProcess, list_processes
+from pytest_rmqha.stack.cluster import Cluster
 from pytest_rmqha.stack.vip import Vip
 
 HAPROXY_START = 10.0  # seconds until a started HAProxy has checked its servers
@@ -265,3 +266,26 @@ def vrrp_dropped(balancer: Balancer, vip: Vip) -> Fault:
 def vrrp_deaf(balancer: Balancer, vip: Vip) -> Fault:
     """Drop incoming VRRP at one balancer, so that it receives no advertisements from its peer."""
     return _drop_vrrp(balancer, vip, f"incoming VRRP dropped at {balancer}", "input")
+
+
+def brokers_unreachable(balancer: Balancer, vip: Vip, cluster: Cluster) -> Fault:
+    """Drop all packets between a balancer and the brokers, as a firewall rule or a lost route does.
+
+    HAProxy and keepalived keep running, and the clients and the other balancers can still reach the host.
+    """
+    addresses = [node.address for node in cluster.nodes]
+    if not {member.address for member in vip.balancers}.isdisjoint(addresses):
+        raise FaultNotInjected(
+            f"{balancer} cannot be cut off from the brokers alone, because a balancer shares its host with a broker; "
+            "mark the test with rmq_requires('separate_balancers')"
+        )
+    rules = [("output", f"ip daddr {address}") for address in addresses]
+    rules += [("input", f"ip saddr {address}") for address in addresses]
+    fault = packets_dropped(
+        balancer.service,
+        balancer.filter,
+        rules,
+        title=f"{balancer} cut off from all brokers",
+        gone=lambda: _is_healthy(balancer, vip),
+    )
+    return replace(fault, gone_within=_allow_for_rise(to_budget(fault.gone_within), vip))

@@ -16,6 +16,7 @@ BROKER_KILL = "broker_killed"
 BROKER_FREEZE = "broker_frozen"
 BALANCER_FAILOVER = "balancer_failover"
 BALANCER_HANDOVER = "balancer_handover"
+BALANCER_CUT_OFF = "balancer_cut_off"
 CLEAN_PARTITION = "clean_partition"
 SILENT_PARTITION = "silent_partition"
 ISOLATED_BROKER = "isolated_broker"
@@ -34,6 +35,10 @@ SITUATIONS: Mapping[str, str] = {
     ),
     BALANCER_FAILOVER: "the balancer that holds the VIP fails",
     BALANCER_HANDOVER: "keepalived is stopped gracefully on the balancer that holds the VIP",
+    BALANCER_CUT_OFF: (
+        "the balancer that holds the VIP can reach no broker; by default, the limit of balancer_failover "
+        "plus the time to notice a frozen broker"
+    ),
     CLEAN_PARTITION: "links between brokers are cut, and both ends see the connection close",
     SILENT_PARTITION: "links between brokers drop all traffic, which is detected only after the tick time",
     ISOLATED_BROKER: "an isolated broker does not pause (Khepri), so the balancers must take it out of rotation",
@@ -86,6 +91,7 @@ TABLE: tuple[DefaultLimit, ...] = (
     _row(BALANCER_FAILOVER, "recovery", 10),
     # VRRP takes 0.4 to 0.6 s (skew time); the rest covers the stop command and the probe
     _row(BALANCER_HANDOVER, "failover", 10, reference=2),
+    _row(BALANCER_CUT_OFF, "publishing", 25, reference=18),  # the sum follows an agreement on either of its parts
     _row(CLEAN_PARTITION, "publishing", 15),
     _row(CLEAN_PARTITION, "noticed", 10),
     _row(CLEAN_PARTITION, "recovery", 15),
@@ -155,6 +161,9 @@ class Objectives:
         if row is None:
             publishing = self(situation, "publishing")
             return delivery_after(publishing) if measure == "delivery" else connecting_after(publishing)
+
+        if situation == BALANCER_CUT_OFF:  # the health checks must give up on every broker before the VIP can move
+            return self(BROKER_FREEZE, "noticed") + self(BALANCER_FAILOVER, "publishing")
 
         limit = row.reference if self.is_reference else row.seconds
         if situation == COLD_START:

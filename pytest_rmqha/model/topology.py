@@ -120,6 +120,8 @@ class BalancerSpec:
     haproxy_version: str = field(default="", repr=False, compare=False)
     """The version of the user's own HAProxy, if the files state it."""
     system: BalancerSystem = field(default_factory=BalancerSystem, repr=False, compare=False)
+    is_address_stated: bool = field(default=True, repr=False, compare=False)
+    """False if the copy has chosen its address, which the real host or container therefore does not have."""
 
     @property
     def own_name(self) -> str:

@@ -38,6 +38,7 @@ STALL_SYMPTOMS: Mapping[str, tuple[Symptom, ...]] = {
     objectives.BROKER_FREEZE: (Symptom.FROZEN_BROKER, Symptom.KEPT_SESSIONS),
     objectives.BALANCER_FAILOVER: (Symptom.TAKE_OVER,),
     objectives.BALANCER_HANDOVER: (Symptom.TAKE_OVER,),
+    objectives.BALANCER_CUT_OFF: (Symptom.CUT_OFF_PROXY, Symptom.DEAD_PROXY, Symptom.DEAD_BROKER),
     objectives.CLEAN_PARTITION: (Symptom.WRONG_PAUSE, Symptom.SLOW_PAUSE, *_STOPPED_BROKER),
     objectives.SILENT_PARTITION: (Symptom.PARTITION, *_STOPPED_BROKER),
     objectives.ISOLATED_BROKER: (Symptom.ISOLATED_BROKER, Symptom.KEPT_SESSIONS, Symptom.DEAD_BROKER),

@@ -49,6 +49,7 @@ from pytest_rmqha.faults.resource import disk_alarm, memory_alarm
 from pytest_rmqha.faults.service import crashed, rebooted
 from pytest_rmqha.faults.upgrade import upgraded
 from pytest_rmqha.faults.vip import (
+    brokers_unreachable,
     haproxy_frozen,
     haproxy_killed,
     haproxy_reloaded,
@@ -75,6 +76,7 @@ from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import (
+    BALANCER_CUT_OFF,
     BALANCER_FAILOVER,
     BALANCER_HANDOVER,
     BROKER_FREEZE,
@@ -146,6 +148,7 @@ ALLOW_FAILED_BOOT = pytest.mark.rmq_allows_log(BOOT_RACE.pattern.pattern, reason
 __all__ = [
     "ALLOW_FAILED_BOOT",
     "ASSUMPTION",
+    "BALANCER_CUT_OFF",
     "BALANCER_FAILOVER",
     "BALANCER_HANDOVER",
     "BROKER_FREEZE",
@@ -221,6 +224,7 @@ __all__ = [
     "await_match",
     "balancer_host_killed",
     "blame",
+    "brokers_unreachable",
     "build_checkers",
     "build_connection_checker",
     "build_safety_checkers",

@@ -58,10 +58,11 @@ def read_notices(balancer: Balancer, since: float) -> tuple[Notice, ...]:
 
 
 def logged_transitions(balancer: Balancer, since: float) -> dict[str, tuple[str, ...]]:
-    """Return the UP and DOWN transitions that HAProxy logged for each server, ignoring its console copies."""
+    """Return the UP and DOWN transitions that HAProxy logged for the brokers, ignoring its console copies."""
     transitions = []
     for line in balancer.read_log(since):
-        if match := TRANSITION.match(line):
+        match = TRANSITION.match(line)
+        if match and match["server"] not in balancer.elsewhere:
             transitions.append((match["server"], match["state"]))
     return _group_by_server(transitions)
 
@@ -76,6 +77,8 @@ def observed_transitions(balancer: Balancer, events: tuple[Event, ...]) -> dict[
             continue
         server = event.subject.removeprefix(prefix)
         state = str(event.data.get("state"))
+        if server in balancer.elsewhere:
+            continue
         if state in ("UP", "DOWN") and state != last_states.get(server, "UP"):
             last_states[server] = state
             transitions.append((server, state))

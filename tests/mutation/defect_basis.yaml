@@ -344,6 +344,10 @@ keepalived.garp-refresh-off:
   source: keepalived.conf(5), vrrp_garp_master_refresh
   note: The run had the default, which is 0.
 
+keepalived.holder-without-brokers:
+  source: HAProxy manual, monitor-uri
+  note: The page answers whatever the state of the servers. It is only a suspect if a check may depend on more than the local HAProxy, or if HAProxy has another way to a broker.
+
 keepalived.instance-without-check:
   mutants: [K09]
   note: The run had one instance, which tracked nothing.

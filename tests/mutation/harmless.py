@@ -47,7 +47,7 @@ HARMLESS: tuple[Harmless, ...] = (
     Harmless(
         id="rename-backend",
         description="a backend renamed consistently",
-        edits=(Replaced(CFG, "amqp_brokers", "rabbits", times=2),),
+        edits=(Replaced(CFG, "amqp_brokers", "rabbits", times=4),),
         scenarios=(*BALANCERS, "V11", "V12"),
     ),
     Harmless(

@@ -319,9 +319,7 @@ def _build_haproxy_files(shape: Shape, haproxy: Haproxy) -> dict[str, str]:
     if haproxy.management_bind:
         sections["management"] = _format_management(shape, haproxy)
     if shape.keepalived:
-        sections["alive"] = _format_section(
-            "frontend alive", ["mode http", "bind 127.0.0.1:8405", "monitor-uri /alive"]
-        )
+        sections["alive"] = _format_pages(shape)
 
     if haproxy.has_split_files:
         files = {f"haproxy/conf.d/{name}.cfg": text for name, text in sections.items()}
@@ -331,6 +329,22 @@ def _build_haproxy_files(shape: Shape, haproxy: Haproxy) -> dict[str, str]:
     if haproxy.bind.startswith(AMQP_VIP):
         files["sysctl.d/60-vip.conf"] = "net.ipv4.ip_nonlocal_bind = 1\n"
     return files
+
+
+def _format_pages(shape: Shape) -> str:
+    """Return the sections for keepalived's check. A balancer on a broker's host cannot lose all brokers alone."""
+    page = ["mode http", "bind 127.0.0.1:8405", "monitor-uri /alive"]
+    if not set(shape.balancers).isdisjoint(shape.brokers):
+        return _format_section("frontend alive", page)
+
+    without_brokers = "monitor fail if { nbsrv(amqp) eq 0 }"
+    page.append(without_brokers + " { nbsrv(balancers) gt 0 }")
+    report = ["mode http", "bind :8406", "monitor-uri /brokers", without_brokers]
+    balancers = ["mode http", "option httpchk GET /brokers"]
+    for host in shape.balancers:
+        balancers.append(f"server {host} {shape.addresses[host]}:8406 check inter 500ms fall 1 rise 6")
+    sections = {"frontend alive": page, "frontend has_brokers": report, "backend balancers": balancers}
+    return "\n".join(_format_section(heading, lines) for heading, lines in sections.items())
 
 
 def _format_amqp(shape: Shape, haproxy: Haproxy) -> str:

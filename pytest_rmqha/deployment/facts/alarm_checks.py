@@ -17,6 +17,7 @@ from pytest_rmqha.deployment.copy.site_settings import locate_line
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import ConfigFile, find_file_at, find_haproxy_config
 from pytest_rmqha.formats.haproxy.check_timers import read_check_timers
+from pytest_rmqha.formats.haproxy.monitor_pages import find_compared_balancers
 from pytest_rmqha.formats.haproxy.parser import BackendServer, Section, find_amqp_sections, get_word, read_sections
 from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.parser import read as read_keepalived
@@ -104,7 +105,10 @@ def _find_deciding_backends(sections: Sequence[Section], amqp_sections: Sequence
         new_names = _list_tracked_backends(pending.pop()) - deciding_names
         deciding_names |= new_names
         pending += [backend for backend in backends if backend.name in new_names]
-    return [backend for backend in backends if backend.name in deciding_names and backend not in amqp_sections]
+
+    # The balancers only tell each other what the checks of their AMQP backends have found.
+    passive = {*amqp_sections, *(find_compared_balancers(section, sections) for section in sections)}
+    return [backend for backend in backends if backend.name in deciding_names and backend not in passive]
 
 
 def _list_consulted_backends(section: Section, backends: Sequence[Section]) -> Iterator[str]:

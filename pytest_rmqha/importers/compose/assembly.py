@@ -161,6 +161,7 @@ def _build_balancer_spec(proxy: ProxyCopy, stack: ImportedStack) -> BalancerSpec
         environment=_list_variables(proxy.candidate, proxy.service),
         program=proxy.program,
         publishes_ports=bool(proxy.candidate.body.get("ports")),
+        is_address_stated=host.address in proxy.candidate.addresses.values(),
     )
 
 

@@ -292,6 +292,7 @@ def _build_topology(
             program="nginx" if uses_nginx else HAPROXY,
             has_script_account=proxy.tree.has_account(SCRIPT_ACCOUNT) if proxy.vrrp_statements else None,
             server=None if uses_nginx else _describe_server(proxy, network.vip),
+            is_address_stated=not proxy.has_chosen_address,
         )
         for proxy in members.proxies
     )

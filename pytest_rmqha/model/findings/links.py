@@ -21,6 +21,7 @@ class FailureMode(StrEnum):
 
     VIP_UNHELD = auto()
     VIP_NOT_MOVED = auto()
+    VIP_CUT_OFF = auto()
     VIP_SHARED = auto()
     VIP_MOVED_AGAIN = auto()
     VIP_NOT_FOUND = auto()

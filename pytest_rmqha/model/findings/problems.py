@@ -63,6 +63,7 @@ class Symptom(StrEnum):
     DEAD_PROXY = "dead proxy"  # keepalived keeps the VIP although HAProxy has exited
     FAILING_CHECK = "failing check"  # no balancer takes the VIP, because a check fails although HAProxy works
     FROZEN_PROXY = "frozen proxy"  # keepalived's check notices an HAProxy that has exited, but not one that hangs
+    CUT_OFF_PROXY = "cut-off proxy"  # keepalived keeps the VIP although HAProxy can reach no broker
     SILENT_HOLDER = "silent holder"  # the standby is late to notice a holder that has stopped advertising
     PREEMPTION = "preemption"  # a former holder takes the VIP back
     RIVAL_STANDBYS = "rival standbys"  # several standbys take the VIP in one failover

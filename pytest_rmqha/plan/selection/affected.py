@@ -23,9 +23,9 @@ _BROKER_FAULTS = {
     *_USER_QUEUES,
     *_IDLE_CLIENTS,
     *_EACH_PORT,
-    *("N1", "N2", "N5", "C9", "K1", "K12", "V11", "V12", "P7", "B1", "B13", "C14", "C17", "L1", "G23"),
+    *("N1", "N2", "N5", "C9", "K1", "K12", "V11", "V12", "P7", "B1", "B13", "C14", "C17", "L1", "G23", "V28"),
 }
-_VIP_FAULTS = {*_EACH_BALANCER, "V1", "V2", "V4", "V6", "G23"}
+_VIP_FAULTS = {*_EACH_BALANCER, "V1", "V2", "V4", "V6", "V28", "G23"}
 
 SCENARIOS: Mapping[Area, Collection[str]] = {
     Area.MONITORING: (),
@@ -40,7 +40,7 @@ SCENARIOS: Mapping[Area, Collection[str]] = {
     Area.CLIENT_TIMEOUTS: {*_IDLE_CLIENTS, "V12"},
     Area.CAPACITY: {"G5"},
     Area.PORTS: {*_EACH_PORT, *_EACH_BALANCER, "G23"},
-    Area.ONE_BALANCER: _EACH_BALANCER,
+    Area.ONE_BALANCER: {*_EACH_BALANCER, "V28"},
     Area.BROKER_FAILOVER: _BROKER_FAULTS,
     Area.PARTITIONS: _BROKER_FAULTS,
     # keepalived boots after a power cut, and may share its host with a broker.

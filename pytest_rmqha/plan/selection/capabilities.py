@@ -107,6 +107,14 @@ def _require_no_vip_pair(topology: Topology, _series: str) -> str:
     return "two balancers share a VIP, so G7 tests their failover instead" if has_pair else ""
 
 
+def _require_separate_balancers(topology: Topology, _series: str) -> str:
+    broker_addresses = {broker.address for broker in topology.brokers}
+    for balancer in topology.balancers:
+        if balancer.address in broker_addresses:
+            return f"requires balancers on hosts without a broker ({balancer.own_name} has one)"
+    return ""
+
+
 def _require_ram(topology: Topology, series: Series) -> str:
     if not series.has_ram_nodes:
         store = "" if series.store_is_by_default else f" on {series.store}"
@@ -184,6 +192,7 @@ CAPABILITIES: Mapping[str, Lack] = {
     "five_nodes": _require(5, CountedMember.BROKER),
     "balancers": _require(1, CountedMember.BALANCER),
     "two_balancers": _require(2, CountedMember.BALANCER),
+    "separate_balancers": _require_separate_balancers,
     "vip": _require_vip,
     "kubernetes": _require_orchestrator,
     "haproxy": _require_haproxy,

@@ -317,6 +317,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "VIP 停留在 HAProxy 已故障的负载均衡器上",
         "跟踪一个向 HAProxy 发送请求的 vrrp_script。",
     ),
+    "keepalived.holder-without-brokers": (
+        "VIP 停留在无法连接任何节点的负载均衡器上",
+        "让健康检查仅在本机 HAProxy 没有可用节点、而另一台负载均衡器有可用节点时失败，见手册中的 'Health checks'。",
+    ),
     "keepalived.instance-without-check": ("某个 VRRP 实例未检查 HAProxy", "在该实例中也跟踪 HAProxy 的健康检查。"),
     "keepalived.tracks-process-only": (
         "keepalived 只跟踪 HAProxy 的进程",

@@ -240,6 +240,8 @@ TEXTS: Mapping[str, str] = {
     "broke_vip_unheld_for": "Nobody held the VIP {subject} for {time}",
     "broke_vip_not_moved": "The VIP did not move to a standby in time",
     "broke_vip_not_moved_for": "The VIP stayed on {hosts} for {time} while its HAProxy did not answer",
+    "broke_vip_cut_off": "The VIP stayed on a balancer that could reach no broker",
+    "broke_vip_cut_off_for": "The VIP stayed on {hosts} for {time} while its HAProxy could reach no broker",
     "broke_vip_shared": "Several balancers held the VIP at once",
     "broke_vip_shared_for": "Several balancers ({hosts}) held the VIP at once for {time}",
     "broke_vip_moved_again": "The VIP did not stay with a holder that was working",

@@ -45,6 +45,7 @@ _BLOCKS_EVERY_CLIENT = (
     FailureMode.PROXY_NO_SERVER,
     FailureMode.VIP_UNHELD,
     FailureMode.VIP_NOT_MOVED,
+    FailureMode.VIP_CUT_OFF,
     FailureMode.PROXY_OTHER_ADDRESS,
     FailureMode.VIP_SHARED,
 )

@@ -214,14 +214,16 @@ class _Stack:
             if self.victims.isdisjoint(holders):
                 yield BrokenLink(FailureMode.VIP_SHARED, tuple(holders), vip)
         elif holders:
-            if holders[0] in self.victims and self._is_silent(holders[0]):
+            states = self._list_states(holders[0]) if holders[0] in self.victims else set()
+            if states == {UNANSWERED}:
                 yield self._add_failing_checks(BrokenLink(FailureMode.VIP_NOT_MOVED, tuple(holders), vip))
+            elif states == {"DOWN"} and any("UP" in self._list_states(standby) for standby in spared):
+                yield self._add_failing_checks(BrokenLink(FailureMode.VIP_CUT_OFF, tuple(holders), vip))
         elif all(self.vip_states[member].text != UNANSWERED for member in spared):
             yield self._add_failing_checks(BrokenLink(FailureMode.VIP_UNHELD, tuple(spared), vip))
 
-    def _is_silent(self, balancer: str) -> bool:
-        states = {server.state for server in self.servers.values() if server.balancer == balancer}
-        return states == {UNANSWERED}
+    def _list_states(self, balancer: str) -> set[str]:
+        return {server.state for server in self.servers.values() if server.balancer == balancer}
 
     def _add_failing_checks(self, failure: BrokenLink) -> BrokenLink:
         lines = {name: line for (host, name), line in sorted(self.failing_checks.items()) if host in failure.hosts}

@@ -111,7 +111,7 @@ def _list_ports(context: Context) -> Iterator[RoutedPort]:
 
 def _name_vips(match: Match) -> list[str]:
     context = match.context
-    block = find_block(match.file, match.number or match.related_line, context)
+    block = find_block(match.file, match.related_line or match.number, context)
     if block is None or block.outer_kind != "vrrp_instance":
         return []
     instances = [instance for instance in context.instances if instance.name == block.outer_name]

@@ -116,7 +116,7 @@ class Place:
     detail: str = ""  # a sentence specific to this place, if the rule has one
     at_most: Certainty = Certainty.FATAL  # the rule's stronger claims do not apply here; by default, all do
     is_duplicate: bool = False  # the warning for another place, such as the other side of a difference, covers this one
-    related_line: int = WHOLE_FILE  # for a missing setting: the line of ``file`` that makes it necessary, if any
+    related_line: int = WHOLE_FILE  # the line of ``file`` that makes a missing setting necessary, or has the defect
     subject: str = ""  # what it is about, such as "queue orders in vhost /"; ``subjects.py`` has the default
     depends_on: str = ""  # what the files do not show about this place, which makes it a risk instead of a defect
     harm: Severity | None = None  # if it is not the rule's usual one

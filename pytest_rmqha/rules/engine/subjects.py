@@ -77,7 +77,7 @@ def _name_section(match: Match) -> str:
 
 
 def _name_block(match: Match) -> str:
-    statement = find_block(match.file, match.number or match.related_line, match.context)
+    statement = find_block(match.file, match.related_line or match.number, match.context)
     return statement.block[0] if statement and statement.block else ""
 
 

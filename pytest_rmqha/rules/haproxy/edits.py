@@ -6,7 +6,7 @@ import base64
 import itertools
 import math
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.base.derived import derived_once
@@ -41,6 +41,7 @@ from pytest_rmqha.formats.haproxy.check_logins import (
     find_login,
 )
 from pytest_rmqha.formats.haproxy.inheritance import select_effective_lines
+from pytest_rmqha.formats.haproxy.monitor_pages import may_fail_on_all_balancers
 from pytest_rmqha.formats.haproxy.parser import (
     DEFAULT_INTER,
     PROXIES,
@@ -519,25 +520,45 @@ def protect_stats_page(match: Match, _: Configuration) -> Iterator[Change]:
 def provide_monitor_page(context: Context) -> tuple[str, list[Change]]:
     """Return the URL of a page that HAProxy itself answers, and the changes that add one if it has none."""
     for section in context.sections:
-        if url := _find_monitor_url(section):
+        if url := _find_monitor_url(section, context):
             return url, []
 
-    config = _get_config(context)
+    port = next(list_free_ports(context))
+    page = format_monitor_page("keepalived_check", port, context)
+    return f"http://127.0.0.1:{port}/alive", [append_sections(page, context)]
+
+
+def list_free_ports(context: Context) -> Iterator[int]:
+    """Yield the ports for new pages, which this balancer's HAProxy does not mention."""
     all_words = [line.words for section in context.sections for line in section.lines]
-    port = next(port for port in itertools.count(FIRST_MONITOR_PORT) if not mentions_port(all_words, [port]))
+    return (port for port in itertools.count(FIRST_MONITOR_PORT) if not mentions_port(all_words, [port]))
+
+
+def format_monitor_page(name: str, port: int, context: Context, *conditions: str) -> list[str]:
+    body = [f"bind 127.0.0.1:{port}", "mode http", "monitor-uri /alive", *conditions]
+    return format_section("keepalived's check asks here.", f"frontend {name}", body, context)
+
+
+def format_section(comment: str, heading: str, body: Sequence[str], context: Context) -> list[str]:
+    """Return the lines of a new section, with the indentation of the file."""
     body_lines = [line for section in context.sections for line in section.lines[1:]]
     statements = [line for line in body_lines if line.words]
-    indent = read_indent(config, statements[-1].number) if statements else DEFAULT_INDENT
-    body = [f"bind 127.0.0.1:{port}", "mode http", "monitor-uri /alive"]
-    lines = ["", "# keepalived's check asks here.", "frontend keepalived_check", *(indent + line for line in body)]
+    indent = read_indent(_get_config(context), statements[-1].number) if statements else DEFAULT_INDENT
+    return ["", f"# {comment}", heading, *(indent + line for line in body)]
+
+
+def append_sections(lines: Sequence[str], context: Context) -> Change:
+    config = _get_config(context)
     last_file, _ = config.place(len(config.lines))
-    return f"http://127.0.0.1:{port}/alive", [append_lines(last_file, lines)]
+    return append_lines(last_file, lines)
 
 
-def _find_monitor_url(section: Section) -> str:
-    """Return the section's ``monitor-uri`` if a plain local request reaches it, and it depends on nothing else."""
+def _find_monitor_url(section: Section, context: Context) -> str:
+    """Return the section's ``monitor-uri`` if a plain local request reaches it, and some balancer always passes it."""
     uri = section.find_last("monitor-uri")
-    if uri is None or not section.is_frontend or not section.is_http or section.find_last("monitor", "fail"):
+    if uri is None or not section.is_frontend or not section.is_http:
+        return ""
+    if may_fail_on_all_balancers(section, context.sections):
         return ""
     path = get_word(uri.words, 1)
     for bind in list_bind_addresses(section):

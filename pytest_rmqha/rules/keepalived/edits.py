@@ -70,7 +70,7 @@ NEEDS_OF_REQUEST = (
 _INVERTS = re.compile(r"\breverse\b")  # weight -30 reverse
 
 
-def _list_balancers(match: Match) -> list[Context]:
+def list_balancers(match: Match) -> list[Context]:
     """Return every balancer, in the order of the topology."""
     stack = match.context.stack
     return [Context(stack, balancer.files) for balancer in stack.balancers]
@@ -103,7 +103,7 @@ def _remove_statement(line: ReadLine) -> Change:
 )
 def stop_preempting(match: Match, _: Configuration) -> Iterator[Change]:
     """Add nopreempt, with the state that it needs, and without the weights that it disables."""
-    for context in _list_balancers(match):
+    for context in list_balancers(match):
         instances = list_serving_instances(context)
         for instance in instances:
             yield from _add_nopreempt(instance, context)
@@ -132,7 +132,7 @@ def remove_weights(match: Match, _: Configuration) -> Iterator[Change]:
     serving = list_serving_instances(match.context)
     if not any(match.is_at(line) for line in _find_weights(serving).values()):
         return
-    for context in _list_balancers(match):
+    for context in list_balancers(match):
         instances = list_serving_instances(context)
         changes = list(_remove_weights(instances, context))
         for instance in instances:
@@ -182,7 +182,7 @@ def _remove_weights(instances: Sequence[VrrpInstance], context: Context) -> Iter
     if needs_new_check and not understood:
         url, page = provide_monitor_page(context)
         yield from page
-        yield from _add_check(url, instances, context)
+        yield from add_check(NEW_CHECK, url, instances, context)
 
 
 def _remove_weight(name: str, line: ReadLine, instance_name: str, context: Context) -> Change:
@@ -205,7 +205,7 @@ def _remove_weight(name: str, line: ReadLine, instance_name: str, context: Conte
 )
 def ask_haproxy(match: Match, _: Configuration) -> Iterator[Change]:
     """Replace a check that only looks for HAProxy's process. Any other may have a purpose, so one is added to it."""
-    for context in _list_balancers(match):
+    for context in list_balancers(match):
         instances = list_serving_instances(context)
         foreign = list_foreign_instances(context)
         checks = list_checks(context)
@@ -224,12 +224,12 @@ def ask_haproxy(match: Match, _: Configuration) -> Iterator[Change]:
         for check in own_checks:
             if replacements := list(_replace_command(check, f"{CURL} {url}")):
                 changes += [*replacements, *_tolerate_one_failure(check, context)]
-        yield from changes or _add_check(url, instances, context)
+        yield from changes or add_check(NEW_CHECK, url, instances, context)
 
 
-def _add_check(url: str, instances: Sequence[VrrpInstance], context: Context) -> Iterator[Change]:
-    yield _define_check(f"{CURL} {url}", instances[0], context)
-    yield from _track(NEW_CHECK, instances, context)
+def add_check(name: str, url: str, instances: Sequence[VrrpInstance], context: Context) -> Iterator[Change]:
+    yield _define_check(name, f"{CURL} {url}", instances[0], context)
+    yield from _track(name, instances, context)
 
 
 def _tolerate_one_failure(check: ScriptCheck, context: Context) -> Iterator[Change]:
@@ -257,15 +257,15 @@ def _replace_command(check: ScriptCheck, command: str) -> Iterator[Change]:
             yield replace_words(script, code[0][0], _WHOLE_SCRIPT.pattern, command)
 
 
-def _define_check(command: str, instance: VrrpInstance, context: Context) -> Change:
+def _define_check(name: str, command: str, instance: VrrpInstance, context: Context) -> Change:
     """Define the new check above the instance, which can track only an earlier one."""
-    if any(check.name == NEW_CHECK for check in list_checks(context)):
-        raise NotEditable(f"a check named {NEW_CHECK} exists")
+    if any(check.name == name for check in list_checks(context)):
+        raise NotEditable(f"a check named {name} exists")
     heading = instance.line
     own_lines = [setting.line for setting in instance.values.values() if setting.line.file == heading.file]
     indent = read_indent(heading.file, own_lines[0].number) if own_lines else DEFAULT_INDENT
     settings = [f'script "{command}"', *(f"{key} {value}" for key, value in CHECK_TIMING.items()), "rise 2"]
-    block = [f"vrrp_script {NEW_CHECK} {{", *(indent + setting for setting in settings), "}", ""]
+    block = [f"vrrp_script {name} {{", *(indent + setting for setting in settings), "}", ""]
     return insert_before(heading.file, heading.number, block)
 
 
@@ -359,7 +359,7 @@ def _pair_with_first(match: Match) -> Iterator[tuple[VrrpInstance, VrrpInstance,
 
     Foreign instances are included: one that its partner ignores is broken, and keeps the whole stack from starting.
     """
-    first, *others = _list_balancers(match)
+    first, *others = list_balancers(match)
     for context in others:
         for instance in context.instances:
             for model in first.instances:
@@ -389,7 +389,7 @@ def align_router_id(match: Match, _: Configuration) -> Iterator[Change]:
     question="Is that the password that you mean? Otherwise give the first balancer that of its partner.",
 )
 def align_password(match: Match, _: Configuration) -> Iterator[Change]:
-    first = _list_balancers(match)[0]
+    first = list_balancers(match)[0]
     for instance, model, _context in _pair_with_first(match):
         if instance.get_value("auth_type") != model.get_value("auth_type"):
             raise NotEditable("the balancers differ in their type of authentication")
@@ -443,7 +443,7 @@ def correct_peer(match: Match, _: Configuration) -> Iterator[Change]:
 
 def _require_stated_address(address: str, replaced: Statement, match: Match) -> None:
     """Raise NeedsChoice unless a keepalived.conf has the address. The copy invents one for a host that has none."""
-    for context in _list_balancers(match):
+    for context in list_balancers(match):
         if any(address == instance.source or address in instance.peers for instance in context.instances):
             return
     place = f"{replaced.line.file.shown_path}:{replaced.line.number}"

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import list_bind_addresses, list_destinations
+from pytest_rmqha.formats.haproxy.monitor_pages import may_fail_on_all_balancers
 from pytest_rmqha.formats.keepalived.fragile_commands import list_checks_that_need_bash, list_pidof_checks
 from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
 from pytest_rmqha.formats.keepalived.processes import read_tracked_processes
@@ -30,7 +31,7 @@ from pytest_rmqha.rules.keepalived.scripts.script_commands import (
     only_observe,
     only_report,
 )
-from pytest_rmqha.rules.keepalived.tracked_checks import get_system
+from pytest_rmqha.rules.keepalived.tracked_checks import get_system, list_requested_pages
 
 Words = tuple[str, ...]
 
@@ -53,6 +54,8 @@ class TrackedCheck:
     scripts: tuple[ScriptState, ...]
     code: tuple[str, ...]
     """The lines of its script, or else its command."""
+    page_conditions: tuple[Words, ...]
+    """The ``monitor fail`` lines of the pages of HAProxy that it requests."""
     weight: int
     """0 if its failure releases the VIP."""
     only_observes: bool
@@ -64,7 +67,7 @@ class TrackedCheck:
 
     @property
     def is_understood(self) -> bool:
-        """Whether it does nothing but fail while the local HAProxy does."""
+        """Whether it does nothing but fail while the local HAProxy does, or while only other balancers have brokers."""
         return self.observes_only_haproxy and self.has_only_known_settings and not self.may_always_fail
 
 
@@ -151,11 +154,13 @@ def _describe_check(
     scripts = tuple(state for command in commands for state in _list_script_states(command, context))
     has_syntax_error = any(find_syntax_problem(script.content) for script in scripts)
     needs_bash = any(find_socket_in_sh(script.content) for script in scripts) and _may_lack_bash(context)
+    conditions = [line for page in list_requested_pages(code, context) for line in page.find_all("monitor", "fail")]
     return TrackedCheck(
         name=name,
         statements=(*settings, *options),
         scripts=scripts,
         code=tuple(code),
+        page_conditions=tuple(tuple(line.words) for line in conditions),
         weight=weight.value if weight else int(is_ignored),
         only_observes=bool(code) and only_observe(code),
         observes_only_haproxy=observe_only_haproxy(code, _read_haproxy_ports(context)),
@@ -227,6 +232,7 @@ def _read_haproxy_ports(context: Context) -> HaproxyPorts:
         numbers = [bind.address.rpartition(":")[2] for bind in list_bind_addresses(section)]
         ports = {int(number) for number in numbers if number.isdecimal()}
         bound |= ports
-        if not list_destinations(section, context.sections) and not section.find_last("monitor", "fail"):
+        depends_on_servers = may_fail_on_all_balancers(section, context.sections)
+        if not depends_on_servers and not list_destinations(section, context.sections):
             own |= ports
     return HaproxyPorts(bound, own)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import list_bind_addresses
-from pytest_rmqha.formats.haproxy.parser import get_word
+from pytest_rmqha.formats.haproxy.parser import Section, get_word
 from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, list_sync_partners
 from pytest_rmqha.model.balancer_system import BalancerSystem
@@ -133,13 +134,19 @@ def _list_checks_of_monitor_page(context: Context) -> list[ScriptCheck]:
 
 def asks_monitor_page(check: ScriptCheck, context: Context) -> bool:
     """Return whether the check requests one of the ``monitor-uri`` of this balancer's HAProxy."""
-    requests = [text for text in check.lines if SENDS_A_REQUEST.search(text)]
+    return bool(list_requested_pages(check.lines, context))
+
+
+def list_requested_pages(code: Sequence[str], context: Context) -> list[Section]:
+    """Return the sections of this balancer's HAProxy whose ``monitor-uri`` these lines of a check request."""
+    requests = [text for text in code if SENDS_A_REQUEST.search(text)]
+    pages = []
     for section in context.sections:
         uri = section.find_last("monitor-uri")
         if uri is None:
             continue
-        for bind in list_bind_addresses(section):
-            end_of_url = f":{bind.address.rpartition(':')[2]}{get_word(uri.words, 1)}"
-            if any(end_of_url in request for request in requests):
-                return True
-    return False
+        ports = [bind.address.rpartition(":")[2] for bind in list_bind_addresses(section)]
+        ends_of_urls = [f":{port}{get_word(uri.words, 1)}" for port in ports]
+        if any(end in request for end in ends_of_urls for request in requests):
+            pages.append(section)
+    return pages

@@ -99,6 +99,11 @@ GOVERNORS: Mapping[FailureMode, tuple[Governor, ...]] = {
         _keepalived(r"^script$"),
         _keepalived(r"^(advert_int|interval|fall|timeout|script_user|enable_script_security)$"),
     ),
+    FailureMode.VIP_CUT_OFF: (
+        _switch(Component.HAPROXY, r"^monitor fail", "monitor fail"),
+        Governor(Component.BALANCER_SCRIPTS, r""),
+        _keepalived(r"^(script|weight|interval|fall)$"),
+    ),
     FailureMode.VIP_SHARED: (_ADVERTS, _keepalived(r"^(advert_int|interface|virtual_ipaddress)$")),
     FailureMode.VIP_MOVED_AGAIN: (
         _keepalived(r"preempt", "nopreempt"),

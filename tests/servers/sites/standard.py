@@ -41,6 +41,17 @@ frontend alive
     mode http
     bind 127.0.0.1:8405
     monitor-uri /alive
+    monitor fail if {{ nbsrv(amqp) eq 0 }} {{ nbsrv(balancers) gt 0 }}
+frontend has_brokers
+    mode http
+    bind *:8406
+    monitor-uri /brokers
+    monitor fail if {{ nbsrv(amqp) eq 0 }}
+backend balancers
+    mode http
+    option httpchk GET /brokers
+    default-server inter 500ms fall 1 rise 6
+{balancers}
 """
 KEEPALIVED_CONF = """\
 global_defs {{
@@ -130,9 +141,10 @@ class Site:
 
     def list_balancer_files(self, servers, host):
         brokers = [f"    server {name} {servers.addresses[name]}:{self.amqp_port} check" for name in BROKERS]
+        balancers = [f"    server {name} {servers.addresses[name]}:8406 check" for name in BALANCERS]
         instance = self.render_vrrp_instance(servers, host)
         return {
-            "/etc/haproxy/haproxy.cfg": HAPROXY_CFG.format(servers="\n".join(brokers)),
+            "/etc/haproxy/haproxy.cfg": HAPROXY_CFG.format(servers="\n".join(brokers), balancers="\n".join(balancers)),
             "/etc/keepalived/keepalived.conf": KEEPALIVED_CONF.format(instance=instance),
             "/usr/local/sbin/check-haproxy.sh": CHECK_HAPROXY,
             # Debian's own unit has no restart policy.

@@ -1,4 +1,4 @@
-"""A sound folder of server files with two balancers, which a test changes to see what the plan says about them."""
+"""A folder of server files with two balancers, which a test changes to see what the plan says about them."""
 
 from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.rules.engine.stack_findings import list_findings
@@ -30,6 +30,19 @@ frontend alive
     bind 127.0.0.1:8405
     monitor-uri /alive
 """
+COMPARISON = """\
+    monitor fail if { nbsrv(amqp) eq 0 } { nbsrv(balancers) gt 0 }
+frontend has_brokers
+    mode http
+    bind :8410
+    monitor-uri /brokers
+    monitor fail if { nbsrv(amqp) eq 0 }
+backend balancers
+    option httpchk GET /brokers
+    server east 198.18.5.21:8410 check
+    server west 198.18.5.22:8410 check
+"""
+"""Follows ``HAPROXY_TEXT``, so that the VIP leaves a balancer which can reach no broker."""
 KEEPALIVED_TEXT = f"""\
 vrrp_script probe {{
     script "{COMMAND}"
@@ -91,8 +104,9 @@ def list_all_findings(folder):
 
 def list_balancer_findings(folder):
     findings = list_all_findings(folder)
-    # This risk concerns a broker that loses its disk, and holds for every variant of the pair.
-    findings = [finding for finding in findings if finding.rule != "haproxy.no-membership-check"]
+    # These hold for nearly every variant of the pair, and have tests of their own.
+    common = ("haproxy.no-membership-check", "keepalived.holder-without-brokers")
+    findings = [finding for finding in findings if finding.rule not in common]
     return [finding for finding in findings if finding.rule.startswith(("haproxy.", "keepalived."))]
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.errors import FaultNotInjected, ToolFailed
 from pytest_rmqha.faults import Fault, vip
 from pytest_rmqha.stack.balancers import BOOT_SCRIPT, DEFAULT_COMMANDS, DELEGATE_SCRIPT, SIGNAL_SCRIPT
 from tests.support.doubles.fakes import PROCESS_IDS, Answer, World
@@ -233,3 +233,27 @@ def test_heal_of_a_freeze_starts_an_haproxy_that_a_script_has_ended(world: World
     fault.heal()
 
     assert BOOT_SCRIPT in world.containers.done[-1]
+
+
+def test_balancer_is_cut_off_from_each_broker_and_from_nothing_else(world: World) -> None:
+    fault = vip.brokers_unreachable(world.balancers[0], world.vip, world.cluster)
+
+    fault.inject()
+    assert not fault.in_effect()
+    world.filters["lb1"].packets = 1
+    assert fault.in_effect()
+    rules = world.filters["lb1"].rules or ()
+    for hook in ("input", "output"):
+        addresses = [match.split()[-1] for rule_hook, match in rules if rule_hook == hook]
+        assert addresses == [node.address for node in world.nodes]
+
+    fault.heal()
+    assert (fault.in_effect(), fault.is_gone()) == (False, True)
+
+
+def test_cut_is_refused_if_it_would_also_stop_vrrp(world: World) -> None:
+    holder, standby = world.balancers
+    on_broker_host = replace(standby, address=world.nodes[0].address)
+
+    with pytest.raises(FaultNotInjected):
+        vip.brokers_unreachable(holder, replace(world.vip, balancers=(holder, on_broker_host)), world.cluster)

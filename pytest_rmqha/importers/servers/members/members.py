@@ -43,6 +43,7 @@ class DraftMember:
     """The further names and addresses by which files refer to it."""
     address: str = ""
     """Its address, which is empty until a file reveals it or one is chosen."""
+    has_chosen_address: bool = False
     variables: dict[str, str] = field(default_factory=dict)
     """The environment variables to set in its container."""
 

@@ -187,6 +187,7 @@ def _allocate_missing_addresses(members: Members, pool: AddressPool) -> None:
             address_by_name[member.name] = pool.take()
             choices.append(f"{member.hostname} {address_by_name[member.name]}")
         member.address = address_by_name[member.name]
+        member.has_chosen_address = True
     if choices:
         members.notes.assume(f"No file states these addresses, so they were chosen: {', '.join(choices)}.")
 

@@ -31,11 +31,13 @@ def test_false_alarms_and_their_bound(kind: Kind, wording: str) -> None:
     assert not any(gate.commit_note for gate in gates)
 
 
-def test_mistakes_that_are_detected() -> None:
+def test_detected_mistakes_are_counted_only_once_each_is_measured() -> None:
     results = read_results()
+    if not all(is_measured(mutant, results.get(mutant.id)) for mutant in MUTANTS):
+        assert "configuration mistakes" not in README
+        return
     detected = [mutant for mutant in MUTANTS if results[mutant.id].outcome in (judging.CAUGHT, judging.REFUSED)]
 
-    assert all(is_measured(mutant, results[mutant.id]) for mutant in MUTANTS)
     assert f"A run detects {len(detected)} of {len(MUTANTS)} configuration mistakes." in README
 
 

@@ -95,6 +95,15 @@ def test_vip_that_stays_with_a_dead_proxy_is_the_link():
     assert find(*fault("lb1", kind="haproxy"), *servers(11, "lb1", "unanswered")).mode is FailureMode.VIP_NOT_MOVED
 
 
+def test_vip_that_stays_with_a_balancer_without_brokers_is_the_link():
+    cut_off = [*fault("lb1", kind="host"), *servers(13, "lb1", "DOWN")]
+
+    broken = find(*cut_off)
+
+    assert (broken.mode, broken.hosts, broken.seconds) == (FailureMode.VIP_CUT_OFF, ("lb1",), 27)
+    assert find(*cut_off, *servers(13, "lb2", "DOWN")).mode is not FailureMode.VIP_CUT_OFF
+
+
 def test_standby_with_another_port_is_the_link_and_the_clients_are_not_blamed():
     check = examine(*HOLDER_KILLED, vip(13, "lb2", "held"), standby_port=5673, check=replace(STALL, fix=HANG_FIX))
 

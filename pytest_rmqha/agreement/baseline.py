@@ -62,7 +62,7 @@ def build_baseline(
     if files.own:
         matches = list(list_stated_matches(files, series, lossy=terms.lossy_queues, formerly_bound=formerly_bound))
         occurrences = list(dict.fromkeys(_list_occurrences(files, matches, findings)))
-        routes = list_bound_routes(files)
+        routes = list_bound_routes(files, series)
     has_open_entries = bool(terms.deviations) or not all(entry.cause for entry in terms.known_failures)
     parts = list_parts(files, balancers)
     subjects = {*parts, *(name for defect, _ in occurrences for name in (defect.part, defect.subject))}

@@ -143,7 +143,7 @@ class DeployedStack:
     def bound_routes(self) -> frozenset[str]:
         """The dead-letter routes that lead to a queue in the deployed files, or did when the agreement was made."""
         routes = self.agreement.bound_routes
-        return routes.union(list_bound_routes(self.files)) if self.files else routes
+        return routes.union(list_bound_routes(self.files, self.settings.series)) if self.files else routes
 
     @cached_property
     def cut_routes(self) -> tuple[Finding, ...]:

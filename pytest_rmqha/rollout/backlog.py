@@ -13,16 +13,5 @@ def get_lifetime(queue: Queue) -> float:
 
 def may_drop(queue: Queue, seconds: float, messages: int) -> bool:
     """Return whether the queue is defined to drop confirmed messages if it receives so many and holds them so long."""
-    overflows = messages > queue.capacity(MESSAGE_BYTES) and not _is_sure_to_reject(queue)
+    overflows = messages > queue.capacity(MESSAGE_BYTES) and not queue.rejects_publishes
     return queue.auto_delete or overflows or get_lifetime(queue) <= seconds
-
-
-def _is_sure_to_reject(queue: Queue) -> bool:
-    """Return whether the queue, when full, rejects new messages instead of dropping old ones."""
-    rejecting = {"reject-publish"}
-    if queue.type == "classic":  # a quorum queue ignores reject-publish-dlx
-        rejecting.add("reject-publish-dlx")
-
-    # Whether the argument or the policy wins depends on the queue's type, so each that is set must reject.
-    stated = {queue.arguments.get("x-overflow"), queue.effective_policy.get("overflow")} - {None}
-    return bool(stated) and stated <= rejecting

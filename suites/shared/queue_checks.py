@@ -78,15 +78,8 @@ def _describe_expiry(target: Target, absence: float) -> str:
 
 
 def _cannot_reject(queue: Queue) -> bool:
-    """Return whether its overflow setting is one that its type lacks. The console log may not have the warning."""
-    return queue.type == "quorum" and queue.stated_overflows == {"reject-publish-dlx"}
-
-
-def _is_downgraded(queue: Queue, has_warning: bool) -> bool:
-    """Return whether it dead-letters at most once against its definition. A warning may be older than its policy."""
-    if queue.stated_overflows == {"reject-publish"}:
-        return False
-    return has_warning or "reject-publish" not in queue.stated_overflows
+    """Return whether it asks in vain to reject publishes. The console log may have no warning about that."""
+    return queue.asks_to_reject_publishes and not queue.rejects_publishes
 
 
 def _has_warning(queue: Queue, warnings: Iterable[IgnoredSetting]) -> bool:
@@ -242,14 +235,13 @@ class QueueChecks:
         This covers the ``bounded`` queues whose limits are too high to reach, and the dead-lettering of all ``queues``.
         """
         replaced = [warning for warning in warnings if warning.replaces_overflow]
-        downgrades = [warning for warning in warnings if warning.downgrades_dead_lettering]
         disabled = [warning for warning in warnings if warning.disables_dead_letter_route]
 
         without_copies = [target.queue for target in bounded if not target.dead_letter_queues]
         dropping = [queue for queue in without_copies if _has_warning(queue, replaced) or _cannot_reject(queue)]
         has_strategies = releases.SAFE_DEAD_LETTERING.is_in(self.stack.series.name)
         asking = [queue for queue in queues if has_strategies and queue.asks_for_safe_dead_lettering]
-        downgraded = [queue for queue in asking if _is_downgraded(queue, _has_warning(queue, downgrades))]
+        downgraded = [queue for queue in asking if not queue.rejects_publishes]
         unrouted = [queue for queue in queues if _has_warning(queue, disabled) and queue.setting(EXCHANGE) is None]
         judged = {*(target.queue for target in bounded), *asking}
 

@@ -6,14 +6,26 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
+from itertools import product
+from typing import NamedTuple
 
 from pytest_rmqha.base.user_patterns import is_checked, select_names
 from pytest_rmqha.formats.definitions.definitions import (
+    DEFAULT_SOURCE,
     Definitions,
     Entry,
     get_default_type,
     get_priority,
     get_queue_type,
+)
+from pytest_rmqha.formats.rabbitmq.default_policies import DefaultPolicy
+from pytest_rmqha.model.queues.effective import (
+    IMPORT_USES_DEFAULT_TYPE,
+    KEYS_CHECKED_AT_DECLARATION,
+    get_unsupported_keys,
+    has_effect,
+    has_reached,
+    merge_policies,
 )
 from pytest_rmqha.model.queues.plan import Inventory, build_routers
 from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue
@@ -46,11 +58,15 @@ class DeclaredQueue:
     """All policies with the highest priority."""
     outranked: tuple[Entry, ...]
     """The other policies that match the queue and suit its type."""
+    voided: tuple[Entry, ...]
+    """The policies that would apply, if they had no key that the queue's type does not support."""
     operator_policy: str
+    default_policy: DefaultPolicy | None
+    """The settings from which the operator policy comes, unless the definitions have it."""
     is_settled: bool
     may_lack_mirror: bool
     possible_queues: tuple[Queue, ...]
-    """The queue under each of the ``candidates``."""
+    """The queue under each choice of a policy and an operator policy that the broker may make."""
 
 
 def get_name(entry: Entry) -> EntryName:
@@ -65,32 +81,32 @@ def get_object(entry: Entry, key: str) -> Entry:
 @lru_cache(maxsize=8)
 def resolve_queues(definitions: Definitions) -> list[DeclaredQueue]:
     """Return the durable queues that are meant to outlive a connection."""
-    return resolve_entries(definitions, definitions.list_entries("queues"))
+    uses_default_type = has_reached(definitions.release, IMPORT_USES_DEFAULT_TYPE)
+    return resolve_entries(definitions, definitions.list_entries("queues"), uses_default_type=uses_default_type)
 
 
-def resolve_entries(definitions: Definitions, queue_entries: Sequence[Entry]) -> list[DeclaredQueue]:
+def resolve_entries(
+    definitions: Definitions, queue_entries: Sequence[Entry], *, uses_default_type: bool = True
+) -> list[DeclaredQueue]:
     """Return the durable ones of these queues, under the definitions' policies and defaults."""
     vhost_types = {str(vhost.get("name")): get_default_type(vhost) for vhost in definitions.list_entries("vhosts")}
     entries = {get_name(entry): entry for entry in queue_entries}
     names_by_vhost = _group_by_vhost(entries)
     policies = match_policies(definitions.policies, names_by_vhost)
-    operator_policies = match_policies(_list_operator_policies(definitions), names_by_vhost)
+    operator_policies = match_policies(definitions.list_operator_policies(names_by_vhost), names_by_vhost)
 
     queues = []
     for (vhost, name), entry in entries.items():
         if entry.get("durable") is False or entry.get("exclusive") or name.startswith("amq."):
             continue
-        if entry.get("auto_delete") is True:  # the broker ignores a default type that does not support this
+        # The broker ignores a default type that does not support auto_delete.
+        if entry.get("auto_delete") is True or not uses_default_type:
             queue_type = _choose_type(get_queue_type(entry))
         else:
             queue_type = _choose_type(get_queue_type(entry), vhost_types.get(vhost), definitions.default_queue_type)
-        queues.append(_resolve_queue(entry, queue_type, policies[vhost, name], operator_policies[vhost, name]))
+        matching = policies[vhost, name]
+        queues.append(_resolve_queue(entry, queue_type, matching, operator_policies[vhost, name], definitions.release))
     return queues
-
-
-def _list_operator_policies(definitions: Definitions) -> list[Entry]:
-    entries = [entry for entry in definitions.list_entries("parameters") if entry.get("component") == "operator_policy"]
-    return [{**entry, **get_object(entry, "value")} for entry in entries]
 
 
 def group_queue_names(definitions: Definitions) -> dict[str, set[str]]:
@@ -125,14 +141,13 @@ def _choose_type(*candidates: object) -> str:
 
 
 def _resolve_queue(
-    entry: Entry, queue_type: str, policies: Sequence[Entry], operator_policies: Sequence[Entry]
+    entry: Entry, queue_type: str, policies: Sequence[Entry], operator_policies: Sequence[Entry], release: str
 ) -> DeclaredQueue:
-    candidates = _select_highest(policies, queue_type)
-    operator_candidates = _select_highest(operator_policies, queue_type)
-    policy = candidates[0] if candidates else {}
-    operator_policy = operator_candidates[0] if operator_candidates else {}
-    operator_keys = get_object(operator_policy, "definition")
-    outcomes = [_merge(get_object(candidate, "definition"), operator_keys) for candidate in candidates or [policy]]
+    choice = _choose_policies(policies, queue_type, release)
+    operator_choice = _choose_policies(operator_policies, queue_type, release)
+    pairs = list(product(choice.possible, operator_choice.possible))
+    outcomes = [_merge(policy, operator_policy) for policy, operator_policy in pairs]
+    policy, operator_policy = pairs[0]
     vhost, name = get_name(entry)
     reported = {
         "vhost": vhost,
@@ -144,18 +159,21 @@ def _resolve_queue(
         "policy": policy.get("name"),
         EFFECTIVE_POLICY: outcomes[0],
     }
-    queue = Queue.from_api(reported)
+    queue = Queue.from_api(reported, release)
     possible_queues = [queue]
-    for rival, outcome in zip(candidates[1:], outcomes[1:], strict=True):
+    for (rival, _), outcome in zip(pairs[1:], outcomes[1:], strict=True):
         possible_queues.append(replace(queue, policy=str(rival.get("name") or ""), effective_policy=outcome))
+    are_matches_certain = all(map(_is_match_certain, (*choice.possible, *operator_choice.possible)))
     return DeclaredQueue(
         queue=queue,
         entry=entry,
         policy=policy,
-        candidates=tuple(candidates),
-        outranked=tuple(other for other in policies if _suits_type(other, queue_type) and other not in candidates),
+        candidates=tuple(filter(None, choice.possible)),
+        outranked=tuple(choice.outranked),
+        voided=tuple(choice.voided),
         operator_policy=str(operator_policy.get("name", "")),
-        is_settled=_is_settled(candidates) and _is_settled(operator_candidates),
+        default_policy=_get_default_source(operator_policy),
+        is_settled=are_matches_certain and _have_same_effect(outcomes, queue),
         may_lack_mirror=not all(map(_gives_mirror, outcomes)),
         possible_queues=tuple(possible_queues),
     )
@@ -166,35 +184,53 @@ def _gives_mirror(keys: Entry) -> bool:
     return mode == "all" or (mode is not None and keys.get("ha-params") != 1)
 
 
-def _select_highest(policies: Sequence[Entry], queue_type: str) -> list[Entry]:
-    """Return the applicable policies with the highest priority. The broker applies any one of them."""
-    applicable = [policy for policy in policies if _suits_type(policy, queue_type)]
-    highest = max(map(get_priority, applicable), default=0)
-    return [policy for policy in applicable if get_priority(policy) == highest]
+class _Choice(NamedTuple):
+    """What becomes of the policies that match a queue. The broker applies one that is ``possible``; {} is none."""
+
+    possible: list[Entry]
+    outranked: list[Entry]
+    voided: list[Entry]
 
 
-def _suits_type(policy: Entry, queue_type: str) -> bool:
-    if queue_type != "classic" and "ha-mode" in get_object(policy, "definition"):
-        return False  # the broker passes over a policy with a key that the type does not support
-    return policy.get("apply-to", "all") in ("all", "queues", _POLICY_TARGETS.get(queue_type))
+def _choose_policies(policies: Sequence[Entry], queue_type: str, release: str) -> _Choice:
+    targets = ("all", "queues", _POLICY_TARGETS.get(queue_type))
+    unsupported_keys = get_unsupported_keys(queue_type, release)
+    covering = [policy for policy in policies if policy.get("apply-to", "all") in targets]
+    supported = [policy for policy in covering if unsupported_keys.isdisjoint(get_object(policy, "definition"))]
+    possible = _select_highest(supported)
+    voided = [policy for policy in _select_highest(covering) if policy not in supported]
+    outranked = [policy for policy in supported if policy not in possible]
+    if has_reached(release, KEYS_CHECKED_AT_DECLARATION):
+        return _Choice(possible or [{}], outranked, voided)
+    return _Choice((possible or [{}]) + voided, outranked, voided)
 
 
-def _is_settled(candidates: Sequence[Entry]) -> bool:
-    if not all(is_checked(str(policy.get("pattern", ""))) for policy in candidates):
+def _select_highest(policies: Sequence[Entry]) -> list[Entry]:
+    highest = max(map(get_priority, policies), default=0)
+    return [policy for policy in policies if get_priority(policy) == highest]
+
+
+def _get_default_source(policy: Entry) -> DefaultPolicy | None:
+    source = policy.get(DEFAULT_SOURCE)
+    return source if isinstance(source, DefaultPolicy) else None
+
+
+def _is_match_certain(policy: Entry) -> bool:
+    default = _get_default_source(policy)
+    if default and not (default.is_on_every_broker and is_checked(default.vhost_pattern)):
         return False
-    return all(policy.get("definition") == candidates[0].get("definition") for policy in candidates)
+    return is_checked(str(policy.get("pattern", "")))
 
 
-def _merge(definition: Entry, operator_definition: Entry) -> Entry:
-    """Return the effective keys. Of two limits the lower one applies, and of two numbers of copies the higher one."""
-    merged = dict(definition)
-    for key, value in operator_definition.items():
-        if isinstance(value, int) and isinstance(merged.get(key), int):
-            has_unlimited = min(value, merged[key]) < 0  # a negative delivery-limit yields (rabbit_policies.erl)
-            choose = max if key == "ha-params" or has_unlimited else min
-            merged[key] = choose(value, merged[key])
-        else:
-            merged[key] = value
+def _have_same_effect(outcomes: Sequence[Entry], queue: Queue) -> bool:
+    effects = []
+    for outcome in outcomes:
+        effects.append({key: value for key, value in outcome.items() if has_effect(key, queue.type, queue.release)})
+    return all(effect == effects[0] for effect in effects)
+
+
+def _merge(policy: Entry, operator_policy: Entry) -> Entry:
+    merged = merge_policies(get_object(policy, "definition"), get_object(operator_policy, "definition"))
     if isinstance(merged.get("ha-params"), list):  # the nodes that hold a copy
         merged["ha-params"] = len(merged["ha-params"])
     return _select_scalars(merged)

@@ -11,7 +11,7 @@ from __future__ import annotations
 import io
 import json
 from bisect import bisect_right
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from itertools import accumulate
@@ -21,11 +21,14 @@ from pytest_rmqha.base.user_patterns import match_name
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.json_text import JsonSpan, locate_values, normalise_like_jsx
 from pytest_rmqha.formats.limits import MAX_DEPTH
+from pytest_rmqha.formats.rabbitmq.default_policies import DefaultPolicy
 
 CLASSIC_QUEUE_TARGETS = ("all", "queues", "classic_queues")
 """The values of a policy's ``apply-to`` that include classic queues."""
 CLASSIC = (None, "undefined", "classic", "rabbit_classic_queue")
 """The names of the classic queue type. The last is used in Erlang terms (rabbit.schema)."""
+DEFAULT_SOURCE = "rmqha default policy"
+"""The field of an operator policy that holds the ``DefaultPolicy`` from which it comes, if any."""
 Entry = Mapping[str, Any]
 """One queue, policy, user or other object in a definitions file."""
 
@@ -134,10 +137,13 @@ def _list_line_starts(file: ConfigFile) -> list[int]:
 
 @dataclass(frozen=True)
 class Definitions:
-    """A stack's definitions."""
+    """A stack's definitions, and what else decides how its brokers apply them."""
 
     files: tuple[ConfigFile, ...]
     default_queue_type: str | None
+    default_policies: tuple[DefaultPolicy, ...] = ()
+    release: str = ""
+    """The brokers' patch release, or else their series. If neither is known, the newest is assumed."""
 
     def list_entries(self, section: str) -> list[Entry]:
         """Return the entries of this section in all files."""
@@ -146,7 +152,25 @@ class Definitions:
     @cached_property
     def policies(self) -> list[Entry]:
         """Return the policies, highest priority first."""
-        return sorted(self.list_entries("policies"), key=get_priority, reverse=True)
+        policies = [policy for file in self.files for policy in _keep_last(read_definitions(file).get("policies", []))]
+        return sorted(policies, key=get_priority, reverse=True)
+
+    def list_operator_policies(self, vhosts: Iterable[str]) -> list[Entry]:
+        """Return the operator policies, with the default ones of these vhosts that no namesake replaces."""
+        policies: list[Entry] = []
+        for file in self.files:
+            policies += _keep_last(found.policy for found in iter_policies(file) if found.section == "parameters")
+        defined = {(str(policy.get("vhost")), str(policy.get("name"))) for policy in policies}
+        for vhost in vhosts:
+            for default in self.default_policies:
+                if (vhost, default.name) not in defined and match_name(default.vhost_pattern, vhost) is not False:
+                    policies.append({**default.build_policy(vhost), DEFAULT_SOURCE: default})
+        return policies
+
+
+def _keep_last(policies: Iterable[Entry]) -> list[Entry]:
+    """Return the policies that remain after an import, in which each replaces an earlier one of its name."""
+    return list({(str(policy.get("vhost")), str(policy.get("name"))): policy for policy in policies}.values())
 
 
 class DefinedPolicy(NamedTuple):

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from pytest_rmqha.formats.erlang.erlang_expressions import parse_expressions
 from pytest_rmqha.formats.erlang.erlang_terms import (
     ATOM,
+    BINARY,
     LIST,
     NUMBER,
     STRING,
@@ -46,6 +47,7 @@ KEY_PREFIXES: Mapping[str, str] = {
 """The key prefix for each path in the terms. The first match is used."""
 NODE_TYPE_KEY = "cluster_formation.node_type"
 PARTITION_HANDLING_PATH = "rabbit.cluster_partition_handling"
+DEFAULT_POLICIES_PATH = "rabbit.default_policies"
 DISCOVERY_MODULE_PREFIX = "rabbit_peer_discovery_"
 DEFAULT_LIMIT_KINDS: Mapping[str, str] = {"vm_memory_high_watermark": "relative", "disk_free_limit": "absolute"}
 """The kind of limit that a bare value sets."""
@@ -155,8 +157,8 @@ def _flatten_list(path: str, items: Sequence[Term], line: int) -> Iterator[Setti
     key = _translate_path(path)
     if not items:
         yield SettingEntry(key, "none", line)
-    elif all(_is_pair(item) for item in items):  # [{port, 15672}] becomes KEY.port
-        for item in items:
+    elif all(_is_pair(item, named_by_text=path.startswith(DEFAULT_POLICIES_PATH)) for item in items):
+        for item in items:  # [{port, 15672}] becomes KEY.port
             name, value = item.parts
             yield from _flatten(f"{path}.{name.text}", value, item.line)
     else:  # [5672, 5673] becomes KEY.1 and KEY.2
@@ -164,8 +166,9 @@ def _flatten_list(path: str, items: Sequence[Term], line: int) -> Iterator[Setti
             yield SettingEntry(f"{key}.{position}", _format_term(item), item.line)
 
 
-def _is_pair(term: Term) -> bool:
-    return term.kind == TUPLE and len(term.parts) == 2 and term.parts[0].kind == ATOM
+def _is_pair(term: Term, *, named_by_text: bool = False) -> bool:
+    name_kinds = (ATOM, BINARY, STRING) if named_by_text else (ATOM,)
+    return term.kind == TUPLE and len(term.parts) == 2 and term.parts[0].kind in name_kinds
 
 
 def _format_term(term: Term) -> str:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_rmqha.base.user_patterns import compile_pattern
+from pytest_rmqha.model.queues.effective import choose_setting, has_effect
 from pytest_rmqha.model.replicas import Replicas
 
 EFFECTIVE_POLICY = "effective_policy_definition"
@@ -28,9 +29,11 @@ class Queue:
     policy: str = field(compare=False)
     effective_policy: Mapping[str, Any] = field(compare=False)
     replicas: Replicas = field(compare=False)
+    release: str = field(default="", compare=False)
+    """That of its brokers. If it is not known, the queue behaves as in the newest one."""
 
     @staticmethod
-    def from_api(entry: Mapping[str, Any]) -> Queue:
+    def from_api(entry: Mapping[str, Any], release: str = "") -> Queue:
         return Queue(
             vhost=entry["vhost"],
             name=entry["name"],
@@ -41,32 +44,45 @@ class Queue:
             policy=str(entry.get("policy") or ""),
             effective_policy=entry.get(EFFECTIVE_POLICY) or {},
             replicas=Replicas.of(entry),
+            release=release,
         )
 
     def setting(self, key: str) -> Any:
-        """Return the value of a policy key such as ``dead-letter-exchange``. An argument wins over the policy."""
-        return self.arguments.get(f"x-{key}", self.effective_policy.get(key))
+        """Return the value that applies for a policy key such as ``dead-letter-exchange``, or None."""
+        argument = self.arguments.get(f"x-{key}")
+        policy_value = self.effective_policy.get(key)
+        if (argument is None and policy_value is None) or not has_effect(key, self.type, self.release):
+            return None
+        if argument is None or policy_value is None:
+            return policy_value if argument is None else argument
+        return choose_setting(key, argument, policy_value, queue_type=self.type, release=self.release)
 
     def limit(self, key: str) -> float:
-        """Return a numeric limit, or infinity. The lower of argument and policy applies, and -1 disables either."""
+        """Return a numeric limit, or infinity."""
         if self.type == "stream":  # its retention deletes whole segments only, which no workload fills
             return math.inf
-        values = (self.arguments.get(f"x-{key}"), self.effective_policy.get(key))
-        return min((value for value in values if isinstance(value, int) and value >= 0), default=math.inf)
+        value = self.setting(key)
+        return value if isinstance(value, int) and value >= 0 else math.inf
 
     def capacity(self, message_size: int) -> float:
         """Return how many messages of this many bytes its length limits allow."""
         return min(self.limit("max-length"), self.limit("max-length-bytes") / max(1, message_size))
 
     @property
-    def rejects_publishes(self) -> bool:
-        return str(self.setting("overflow")).startswith("reject-publish")
+    def overflow(self) -> str:
+        """What it does when it is full. A quorum queue takes ``reject-publish-dlx`` for ``drop-head``."""
+        stated = str(self.setting("overflow") or "drop-head")
+        return "drop-head" if self.type == "quorum" and stated == "reject-publish-dlx" else stated
 
     @property
-    def stated_overflows(self) -> set[str]:
-        """The overflow settings of its argument and its policy. Which one applies depends on its type and release."""
-        values = (self.arguments.get("x-overflow"), self.effective_policy.get("overflow"))
-        return {str(value) for value in values if value is not None}
+    def rejects_publishes(self) -> bool:
+        return self.overflow.startswith("reject-publish")
+
+    @property
+    def asks_to_reject_publishes(self) -> bool:
+        """Whether it is defined to reject them. A quorum queue may still not, as ``overflow`` tells."""
+        values = (self.arguments.get("x-overflow"), self.setting("overflow"))
+        return any(str(value).startswith("reject-publish") for value in values)
 
     @property
     def asks_for_safe_dead_lettering(self) -> bool:

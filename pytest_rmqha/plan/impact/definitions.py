@@ -38,7 +38,7 @@ class _Definitions:
         self._files = files
         self._has_mirrors = Series(series.name).has_mirrors
         self._agreement = agreement
-        self._stack = StackContext(list_searched_members(files))
+        self._stack = StackContext(list_searched_members(files), series)
 
     @cached_property
     def entries(self) -> dict[tuple[str, str], Entry]:

@@ -486,7 +486,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "definitions.downgraded-dead-lettering": (
         "At-least-once（至少一次）死信策略未生效",
         (
-            "在作用于该队列的策略中把 overflow 设为 reject-publish，或在队列参数中设置 x-overflow，并去掉其他取值。"
+            "在作用于该队列的策略中把 overflow 设为 reject-publish，并去掉其他取值。策略优先于队列参数 x-overflow。"
             f"此后队列写满时会拒绝消息，发布者必须能够处理。{_SET_POLICY_OR_REDECLARE}"
         ),
     ),

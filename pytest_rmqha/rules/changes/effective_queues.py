@@ -31,7 +31,7 @@ class EffectiveQueues:
     """The declared durable queues of one stack."""
 
     def __init__(self, files: Configuration, series: Series) -> None:
-        self.stack = StackContext(list_searched_members(files))
+        self.stack = StackContext(list_searched_members(files), series)
         self.declared = {declared.queue: declared for declared in self.stack.queues}
         self._broker_count = len(files.brokers)
         self._has_mirrors = Series(series.name).has_mirrors
@@ -39,8 +39,12 @@ class EffectiveQueues:
     @property
     def defaults(self) -> tuple[object, ...]:
         """All that decides on the queues' settings besides the definitions."""
-        default_type = self.stack.definitions.default_queue_type
-        return default_type, self._default_quorum_size, self._broker_count, self._has_mirrors
+        definitions = self.stack.definitions
+        default_policies = [
+            (default.vhost_pattern, default.build_policy(vhost="")) for default in definitions.default_policies
+        ]
+        queue_defaults = definitions.default_queue_type, default_policies, definitions.release
+        return queue_defaults, self._default_quorum_size, self._broker_count, self._has_mirrors
 
     def describe(self, queue: Queue) -> dict[str, str]:
         """Return the settings that this stack's queue of that name has."""
@@ -113,7 +117,7 @@ class EffectiveQueues:
     def _describe_limits(self, queue: Queue) -> dict[str, str]:
         limits = {key: _format_limit(queue.limit(key)) for key in LENGTH_LIMITS}
         if any(limits.values()):
-            limits["overflow"] = str(queue.setting("overflow") or "drop-head")
+            limits["overflow"] = queue.overflow
         if queue.type == "quorum":
             limits["delivery-limit"] = _format_limit(self.get_delivery_limit(queue))
             if dead_letters_at_least_once(queue):

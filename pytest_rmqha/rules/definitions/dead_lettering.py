@@ -23,8 +23,8 @@ from pytest_rmqha.rules.engine.rule import Certainty, Place, always, finder_rule
 DOWNGRADED = "definitions.downgraded-dead-lettering"
 FALLS_BACK = "without the overflow setting reject-publish, the broker dead-letters at most once"
 REJECT_PUBLISH = (
-    "Set overflow to reject-publish in the policy that applies to the queue, or x-overflow in its arguments, in place "
-    "of any other value. Its publishers must then expect a full queue to reject messages. "
+    "Set overflow to reject-publish in the policy that applies to the queue, in place of any other value. A policy "
+    "wins over the argument x-overflow. The queue's publishers must then expect a full queue to reject messages. "
     f"{remedies.SET_POLICY_OR_REDECLARE}"
 )
 _AT_LEAST_ONCE = {"x-queue-type": "quorum", f"x-{EXCHANGE}": "failed", f"x-{DEAD_LETTER_STRATEGY}": "at-least-once"}
@@ -48,7 +48,7 @@ def find_downgraded_dead_lettering(context: Context) -> Iterator[Place]:
         return
     matching_policies: set[EntryName] = set()
     for declared in context.stack.queues:
-        matching_policies.update(map(get_name, (*declared.candidates, *declared.outranked)))
+        matching_policies.update(map(get_name, (*declared.candidates, *declared.outranked, *declared.voided)))
 
     for source in list_defined(context, "queues", "policies"):
         for declared in source.list_queues(context):
@@ -56,12 +56,10 @@ def find_downgraded_dead_lettering(context: Context) -> Iterator[Place]:
             is_argument = f"x-{DEAD_LETTER_STRATEGY}" in queue.arguments  # which takes precedence over a policy
             if is_argument != (source.section == "queues"):
                 continue
-            if queue.asks_for_safe_dead_lettering and queue.stated_overflows != {"reject-publish"}:
+            if queue.asks_for_safe_dead_lettering and not queue.rejects_publishes:
                 key = f"x-{DEAD_LETTER_STRATEGY}" if is_argument else DEAD_LETTER_STRATEGY
                 detail = f"{queue} can lose dead letters when a broker fails: {FALLS_BACK}"
                 doubt = find_policy_doubt(declared, context)
-                if "reject-publish" in queue.stated_overflows:
-                    doubt = "whether this release prefers the overflow setting of the argument, or that of the policy"
                 yield replace(source.place(key, detail, depends_on=doubt), subject=str(queue))
         if source.section == "policies" and _asks_in_vain(source) and get_name(source.entry) not in matching_policies:
             detail = f"a quorum queue under {source.subject} can lose dead letters when a broker fails: {FALLS_BACK}"

@@ -15,7 +15,7 @@ from pytest_rmqha.rules.definitions import edits
 from pytest_rmqha.rules.definitions.edits import MIN_TTL_MILLISECONDS
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
-from pytest_rmqha.rules.engine.entries import DefinedEntry, find_policy_doubt, list_defined
+from pytest_rmqha.rules.engine.entries import DefinedEntry, find_policy_doubt, list_default_policies, list_defined
 from pytest_rmqha.rules.engine.examples import Example, FileTexts, definitions_json, queue_json
 from pytest_rmqha.rules.engine.rule import Certainty, Match, Place, Prediction, always, finder_rule
 from pytest_rmqha.rules.engine.values import measure_too_low
@@ -51,7 +51,11 @@ MINIMA = {
     "max-length-bytes": MIN_LENGTH * 1024,
 }
 """What a queue must keep while its consumers reconnect."""
-_SOURCES_OF_SETTINGS = ("policies", "parameters", "queues")
+
+
+def _list_sources(context: Context) -> list[DefinedEntry]:
+    """Return all that can give a queue a setting."""
+    return [*list_defined(context, "policies", "parameters", "queues"), *list_default_policies(context)]
 
 
 def _expires_in_loaded_queue(match: Match) -> bool:
@@ -76,7 +80,7 @@ def _expires_in_loaded_queue(match: Match) -> bool:
 )
 def find_low_limits(context: Context) -> Iterator[Place]:
     """Yield a low limit once for each queue that drops messages at it. Any other low limit is only a suspect."""
-    for source in list_defined(context, *_SOURCES_OF_SETTINGS):
+    for source in _list_sources(context):
         for key, value in source.settings.items():
             minimum = MINIMA.get(key.removeprefix("x-"))
             if minimum is None or (isinstance(value, int) and value >= minimum):
@@ -198,7 +202,7 @@ class _Cycle:
 
 
 def _list_cycles(context: Context) -> Iterator[_Cycle]:
-    for source in list_defined(context, *_SOURCES_OF_SETTINGS):
+    for source in _list_sources(context):
         key = f"x-{TTL}" if source.section == "queues" else TTL
         for declared in source.list_queues(context):
             queue = declared.queue

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
+from dataclasses import replace
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.definitions.declared_queues import DeclaredQueue, resolve_queues
-from pytest_rmqha.formats.definitions.definitions import Definitions
-from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.queue import UnjudgedQueues
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.rules.engine.stack_context import StackContext
 
 _DROPPING_LIMITS = ("message-ttl", "max-length", "max-length-bytes", "delivery-limit")
 
@@ -23,8 +23,10 @@ def find_unjudged_queues(files: Configuration, series: Series) -> tuple[Unjudged
         return ()
 
     can_mirror = series.has_mirrors and len(files.brokers) > 1
+    stack = StackContext(list(files.members.values()), series)
+    definitions = replace(stack.definitions, files=tuple(files.definitions))
     names_by_vhost = defaultdict(list)
-    for declared in resolve_queues(Definitions(tuple(files.definitions), _read_default_type(files))):
+    for declared in resolve_queues(definitions):
         if _needs_policy(declared, can_mirror=can_mirror):
             names_by_vhost[declared.queue.vhost].append(re.escape(declared.queue.name))
 
@@ -35,11 +37,6 @@ def find_unjudged_queues(files: Configuration, series: Series) -> tuple[Unjudged
     return tuple(
         UnjudgedQueues(rf"\A(?:{'|'.join(names)})\Z", reason, vhost) for vhost, names in names_by_vhost.items()
     )
-
-
-def _read_default_type(files: Configuration) -> str:
-    setting = read_settings(next(iter(files.brokers.values()))).values.get("default_queue_type")
-    return setting.value if setting else "classic"
 
 
 def _needs_policy(declared: DeclaredQueue, *, can_mirror: bool) -> bool:

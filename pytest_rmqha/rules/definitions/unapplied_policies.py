@@ -14,6 +14,7 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.definitions import Entry, find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.formats.findings import locate
+from pytest_rmqha.model.queues.effective import select_doubtful_keys
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.rules.engine.remedies import SET_POLICY
 from pytest_rmqha.rules.engine.subjects import name_entry
@@ -22,26 +23,6 @@ HIDDEN_POLICY = "definitions.hidden-policy"
 """The ``rule`` of the line that names the applied policy, or the hidden one if no file defines the applied one."""
 VOIDED_POLICY = "definitions.voided-policy"
 """The ``rule`` of the line with the unsupported key."""
-
-_MIRRORING_KEYS = ("ha-mode", "ha-params", "ha-sync-mode", "ha-promote-on-shutdown", "ha-promote-on-failure")
-_CLASSIC_KEYS = (*_MIRRORING_KEYS, "max-priority", "queue-mode", "queue-master-locator")
-_QUORUM_KEYS = (
-    "delivery-limit",
-    "dead-letter-strategy",
-    "max-in-memory-length",
-    "max-in-memory-bytes",
-    "target-group-size",
-)
-_STREAM_KEYS = ("max-age", "stream-max-segment-size-bytes", "initial-cluster-size")
-UNSUPPORTED_KEYS = {
-    "classic": (*_QUORUM_KEYS, *_STREAM_KEYS, "queue-leader-locator"),
-    "quorum": (*_CLASSIC_KEYS, *_STREAM_KEYS, "single-active-consumer"),
-}
-"""The keys that void a policy in some release, by queue type (``capabilities/0`` in the module of each type).
-
-They are consulted only for a policy that the broker has passed over. Streams are left out, because they neither
-dead-letter nor mirror.
-"""
 
 
 @dataclass(frozen=True)
@@ -79,7 +60,7 @@ class _Policy:
 
 def locate_unapplied(files: Sequence[ConfigFile], queue: Queue, key: str, values: Iterable[str] = ()) -> list[Location]:
     """Return the lines that keep a policy key from a queue that lacks it. Given ``values``, only those count."""
-    if queue.type not in UNSUPPORTED_KEYS or queue.setting(key) is not None:
+    if queue.type == "stream" or queue.setting(key) is not None:  # a stream neither dead-letters nor mirrors
         return []
     wanted_values = list(values)
     policies = _read_policies(files, queue.vhost)
@@ -111,7 +92,7 @@ def _explain_unapplied(policy: _Policy, applied: _Policy | None, queue: Queue, k
     if applied is not None and applied.priority > policy.priority:
         return [_locate_hiding(policy, applied, queue, key)]
 
-    unsupported_keys = [name for name in policy.definition if name in UNSUPPORTED_KEYS[queue.type]]
+    unsupported_keys = select_doubtful_keys(queue.type, policy.definition)
     if unsupported_keys:
         return [_locate_voiding(policy, name, queue, key) for name in unsupported_keys]
 

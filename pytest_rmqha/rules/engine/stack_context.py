@@ -23,7 +23,6 @@ from pytest_rmqha.formats.config_file import (
 from pytest_rmqha.formats.definitions.declared_queues import DeclaredQueue, resolve_queues, resolve_routers
 from pytest_rmqha.formats.definitions.definitions import (
     Definitions,
-    is_mirroring_policy,
     is_written_by_broker,
     read_definitions,
 )
@@ -37,6 +36,7 @@ from pytest_rmqha.formats.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.formats.keepalived.vrrp import Vrrp, VrrpInstance, normalise_address, read_vrrp
 from pytest_rmqha.formats.rabbitmq.broker_environment import get_variable
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSettings, read_settings
+from pytest_rmqha.formats.rabbitmq.default_policies import read_default_policies
 from pytest_rmqha.formats.rabbitmq.listeners import (
     amqp_ports,
     list_local_management_ports,
@@ -320,8 +320,12 @@ class StackContext:
         for member in self.members:
             files.extend(find_imported_definitions(member))
             files.extend(file for file in member if file.name == TOPOLOGY_FILE)
-        default_type = self._find_common_queue_type()
-        return Definitions(tuple(dict.fromkeys(files)), default_type)
+        return Definitions(
+            files=tuple(dict.fromkeys(files)),
+            default_queue_type=self._find_common_queue_type(),
+            default_policies=read_default_policies(self.brokers),
+            release=(self.series.release or self.series.version) if self.series else "",
+        )
 
     @property
     def configuration(self) -> Configuration | None:
@@ -351,7 +355,7 @@ class StackContext:
         if not self.definitions.list_entries("queues"):
             return None
         classic = [declared for declared in self.queues if declared.queue.type == "classic"]
-        return [declared for declared in classic if not is_mirroring_policy(declared.policy)]
+        return [declared for declared in classic if "ha-mode" not in declared.queue.effective_policy]
 
     @cached_property
     def queues_by_subject(self) -> Mapping[str, Queue]:

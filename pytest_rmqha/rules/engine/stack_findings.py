@@ -103,9 +103,9 @@ def _describe_lost_routes(matches: Sequence[Match]) -> Iterator[Match]:
         yield replace(match, detail=f"{match.detail}, so the broker drops the dead letters of {names}", depends_on="")
 
 
-def list_bound_routes(files: Configuration) -> list[str]:
+def list_bound_routes(files: Configuration, series: Series) -> list[str]:
     """Return the names of the dead-letter routes that lead to a queue, for the ``formerly_bound`` of a later change."""
-    stack = StackContext(list_searched_members(files))
+    stack = StackContext(list_searched_members(files), series)
     return list_bound_names(stack.definitions)
 
 

@@ -283,4 +283,4 @@ def _describe_losses(counts: Counter[Queue], deleted: Collection[Queue]) -> str:
 def _was_not_rejected(queue: Queue, stream: Stream) -> bool:
     """Return whether a queue that should reject publishes when it is full confirmed more than it can hold."""
     is_beyond_limit = stream.confirmed.count() > queue.capacity(max(MESSAGE_SIZES))
-    return queue.rejects_publishes and is_beyond_limit and not stream.nacked.count()
+    return queue.asks_to_reject_publishes and is_beyond_limit and not stream.nacked.count()

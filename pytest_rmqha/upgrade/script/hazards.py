@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.formats.definitions.definitions import get_default_type, get_priority, get_queue_type, matches_queue
+from pytest_rmqha.model.queues.effective import select_doubtful_keys
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.rollout.state import NAMES, Entry
-from pytest_rmqha.rules.definitions.unapplied_policies import UNSUPPORTED_KEYS
 from pytest_rmqha.upgrade.corrections import plan_corrections
 from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.script.plan import ScriptPlan
@@ -78,7 +78,7 @@ def _find_type(sources: Sources, queue: Entry) -> str:
 def _find_expiring_policy(sources: Sources, queue: Entry) -> str | None:
     """Return the description of a policy or an operator policy that is certain to make the queue expire."""
     queue_type = _find_type(sources, queue)
-    if queue_type not in UNSUPPORTED_KEYS:
+    if queue_type not in ("classic", "quorum"):
         return None
     matching = _find_matching_policies(sources, queue["vhost"], queue["name"], queue_type)
     for section in ("policies", "parameters"):  # one of each applies
@@ -93,7 +93,7 @@ def _find_expiring_policy(sources: Sources, queue: Entry) -> str | None:
 def _sets_expiry(policy: Entry, queue_type: str) -> bool:
     """Return whether the policy has ``expires``, and no key for which a broker may pass over it."""
     keys = set(policy.get("definition") or {})
-    return "expires" in keys and keys.isdisjoint(UNSUPPORTED_KEYS[queue_type])
+    return "expires" in keys and not select_doubtful_keys(queue_type, keys)
 
 
 def _find_matching_policies(sources: Sources, vhost: str, name: str, queue_type: object) -> dict[str, Entry]:

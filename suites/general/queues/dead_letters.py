@@ -222,7 +222,7 @@ def _describe_family(trial: Trial) -> tuple[object, ...]:
 
 def _holds_dead_letters(queue: Queue) -> bool:
     """Return whether it keeps a dead letter until another queue has it. No purge removes such a message."""
-    return queue.asks_for_safe_dead_lettering and "reject-publish" in queue.stated_overflows
+    return queue.asks_for_safe_dead_lettering and queue.rejects_publishes
 
 
 def _find_obstacle(trial: Trial, inventory: Inventory) -> str:

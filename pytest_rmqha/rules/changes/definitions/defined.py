@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import cached_property
 
 from pytest_rmqha.formats.definitions.declared_queues import EntryName
@@ -26,7 +27,7 @@ class Defined:
         self.definitions: Definitions = revision.stack.definitions
         if revision.files.deployment.uses_reference_files:
             own_files = tuple(file for file in self.definitions.files if revision.files.is_own(file))
-            self.definitions = Definitions(own_files, self.definitions.default_queue_type)
+            self.definitions = replace(self.definitions, files=own_files)
 
     def list_entries(self, section: str) -> list[DefinedEntry]:
         entries = []

@@ -29,6 +29,7 @@ from pytest_rmqha.rules.changes.definitions.broker_fed import is_delay_queue
 from pytest_rmqha.rules.changes.definitions.default_types import is_weaker, map_default_types
 from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
 from pytest_rmqha.rules.changes.definitions.weakenings import RunningQueue, Weakening, list_weakenings
+from pytest_rmqha.rules.changes.revision import quote_line
 from pytest_rmqha.rules.changes.subjects import name_all
 from pytest_rmqha.rules.engine.stack_check import match_configuration
 
@@ -188,8 +189,10 @@ def cite_setting(side: Defined, declared: DeclaredQueue, key: str) -> QuotedLine
     ]
     stated = [(source, name) for source, name in sources if source and name in source.settings]
     for source, name in stated:
-        if source.settings[name] == queue.limit(key):  # of several limits, the lowest applies
+        if source.settings[name] == queue.setting(key):
             return cite(source, name)
+    if declared.default_policy and (setting := declared.default_policy.find_setting(key)):
+        return quote_line(setting.file, setting.line, f"{setting.key} = {setting.value}")
     return cite(*stated[0]) if stated else None
 
 

@@ -60,10 +60,7 @@ class RunningQueue:
 
     @property
     def rejects(self) -> bool:
-        """Whether it refuses messages when it is full. A quorum queue does not know ``reject-publish-dlx``."""
-        if self.queue.type == "quorum":
-            return self.queue.stated_overflows == {"reject-publish"}
-        return self.queue.type != "stream" and self.queue.rejects_publishes
+        return self.queue.rejects_publishes
 
     @property
     def has_single_active_consumer(self) -> bool:
@@ -83,7 +80,8 @@ class RunningQueue:
 
     def get_length_limit(self, key: str) -> float:
         if self.queue.type == "stream" and key == "max-length-bytes":
-            return _get_lowest(self.queue, key)
+            size = self.queue.setting(key)
+            return size if isinstance(size, int) else math.inf
         return self.queue.limit(key)
 
     def get_timer(self, key: str) -> float:

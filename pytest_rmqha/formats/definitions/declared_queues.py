@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import product
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pytest_rmqha.base.user_patterns import is_checked, select_names
 from pytest_rmqha.formats.definitions.definitions import (
@@ -236,7 +236,7 @@ def _merge(policy: Entry, operator_policy: Entry) -> Entry:
     return _select_scalars(merged)
 
 
-def _select_scalars(settings: Entry) -> Entry:
+def _select_scalars(settings: Entry) -> dict[str, Any]:
     """Leave out the malformed values, which no broker has validated yet."""
     scalars = {}
     for key, value in settings.items():
@@ -267,7 +267,9 @@ def build_inventory(definitions: Definitions, queues: Sequence[Queue]) -> Invent
     policies = match_exchange_policies(definitions, map(get_name, exchanges))
     for index, exchange in enumerate(exchanges):
         policy: Entry = max(policies[get_name(exchange)], key=get_priority, default={})
-        arguments = {**_select_scalars(get_object(policy, "definition")), **get_object(exchange, "arguments")}
+        arguments = _select_scalars(get_object(policy, "definition")) | _select_scalars(
+            get_object(exchange, "arguments")
+        )
         exchanges[index] = {**exchange, "arguments": arguments}
     return Inventory(queues, exchanges, bindings)
 
@@ -285,5 +287,5 @@ def _select_complete(entries: Sequence[Entry], keys: Sequence[str]) -> list[Entr
     for entry in entries:
         if all(isinstance(entry.get(key), str) for key in keys):
             fields = {key: entry[key] for key in (*keys, "internal") if key in entry}
-            complete.append({**fields, "arguments": _select_scalars(get_object(entry, "arguments"))})
+            complete.append({**fields, "arguments": get_object(entry, "arguments")})
     return complete

@@ -62,7 +62,7 @@ class Router:
         self._topic_bindings: dict[str, TopicTree[Entry]] = defaultdict(TopicTree)
         self._header_bindings: dict[tuple[str, tuple[str, Any]], list[Entry]] = defaultdict(list)
         self._other_bindings: dict[str, list[Entry]] = defaultdict(list)
-        self._reach_cache: dict[Route, Reach] = {}
+        self._reach_cache: dict[tuple[Route, str], Reach] = {}
         for binding in bindings:
             self._index_binding(binding)
 
@@ -76,8 +76,8 @@ class Router:
             self._exact_bindings[source, binding["routing_key"]].append(binding)
         elif self.get_routing_type(source) == "topic":
             self._topic_bindings[source].add(binding["routing_key"], binding)
-        elif self.get_routing_type(source) == "headers" and (headers := list_required_headers(binding)):
-            buckets = [self._header_bindings[source, header] for header in headers]
+        elif self.get_routing_type(source) == "headers" and _has_only_plain_headers(binding):
+            buckets = [self._header_bindings[source, header] for header in list_required_headers(binding)]
             for bucket in buckets if matches_any_header(binding) else [min(buckets, key=len)]:
                 bucket.append(binding)
         else:
@@ -131,9 +131,10 @@ class Router:
 
     def reach(self, route: Route) -> Reach:
         """Route a message. An exchange type from a plugin is assumed to use all of its bindings."""
-        if route not in self._reach_cache:
-            self._reach_cache[route] = self._trace(route)
-        return self._reach_cache[route]
+        key = route, repr(route.headers)  # Python takes a header with 1 for one with true
+        if key not in self._reach_cache:
+            self._reach_cache[key] = self._trace(route)
+        return self._reach_cache[key]
 
     def dead_letters_by_published_key(self, queue: Queue) -> bool:
         """Return whether the key that a message was published with decides where it is dead-lettered to."""
@@ -257,7 +258,7 @@ class Router:
         """Return a route on which a client can reach the queue through this binding, if there is one."""
         fallback = None
         for route in self._list_candidates(queue, binding):
-            if not self._accepts_publishes(route.exchange) or queue not in self.reach(route).queues:
+            if not self.accepts_publishes(route.exchange) or queue not in self.reach(route).queues:
                 continue
             # A wildcard leaves the key to the application: assume one that its dead-letter exchange routes.
             if not self.dead_letters_by_published_key(queue) or self.dead_letter_hops(queue, route):
@@ -298,7 +299,7 @@ class Router:
         headers = list_required_headers(binding) if kind == "headers" else []
         return Route(binding["source"], key, tuple(headers))
 
-    def _accepts_publishes(self, name: str) -> bool:
+    def accepts_publishes(self, name: str) -> bool:
         return self.exchanges[name]["type"] in BUILT_IN and not self.exchanges[name].get("internal")
 
     def _is_exact(self, binding: Entry) -> bool:
@@ -333,10 +334,21 @@ def list_required_headers(binding: Entry) -> list[tuple[str, Any]]:
     return [(name, value) for name, value in _get_required_headers(binding).items() if isinstance(value, str | int)]
 
 
+def _has_only_plain_headers(binding: Entry) -> bool:
+    return 0 < len(list_required_headers(binding)) == len(_get_required_headers(binding))
+
+
 def matches_any_header(binding: Entry) -> bool:
     return str(_get_arguments(binding).get("x-match")).startswith("any")
 
 
 def _matches_headers(binding: Entry, route: Route) -> bool:
-    matches = [header in route.headers for header in _get_required_headers(binding).items()]
+    headers = dict(route.headers)
+    required = _get_required_headers(binding).items()
+    matches = [name in headers and _is_same_value(headers[name], value) for name, value in required]
     return any(matches) if matches_any_header(binding) else all(matches)
+
+
+def _is_same_value(first: object, second: object) -> bool:
+    """Compare as the broker does, for which 1 is not true."""
+    return first == second and type(first) is type(second)

@@ -123,6 +123,8 @@ def _trace_routes(connection: pika.BlockingConnection, routes: Sequence[Route]) 
             channel.tx_rollback()
         except pika.exceptions.ChannelClosedByBroker:  # the exchange is missing or internal
             reached[route] = frozenset()
+            with contextlib.suppress(pika.exceptions.ChannelClosedByBroker):  # pika 1.5 raises it again at this call
+                connection.process_data_events(0)
             channel = _open_transaction(connection)
     _await_events(connection, lambda: reached.keys() >= set(routes), ARRIVES_WITHIN)
     listener.queue_delete(declared.method.queue)  # the broker would do so only some time after the connection's end

@@ -40,7 +40,7 @@ def plan_fills(plan: Plan) -> list[Fill]:
         if candidates:
             fills.append(min(candidates, key=lambda fill: (fill.size, fill.count)))
 
-    fills.sort(key=lambda fill: not fill.target.queue.rejects_publishes)
+    fills.sort(key=lambda fill: not fill.target.queue.asks_to_reject_publishes)
     return fills[:MAX_FILLED_QUEUES]
 
 
@@ -70,7 +70,7 @@ def list_bounded(plan: Plan, lossy: Sequence[LossyQueues]) -> list[Target]:
 
 def drops_by_definition(target: Target) -> bool:
     """Return whether the queue is defined to discard its oldest messages when it is full."""
-    return is_bounded(target) and not target.queue.rejects_publishes and not target.dead_letter_queues
+    return is_bounded(target) and not target.queue.asks_to_reject_publishes and not target.dead_letter_queues
 
 
 def format_duration(seconds: float) -> str:

@@ -48,10 +48,12 @@ def _explain_loss(queue: Queue, deployed: EffectiveQueues, tested: EffectiveQueu
     """Return how the queue loses its route, or "" if it keeps it or a rule reports the loss."""
     old = deployed.declared[queue]
     new = tested.declared[queue]
-    if not deployed.describe_dead_letters(old.queue) or new.queue.setting(EXCHANGE) is None:
+    if not deployed.describe_dead_letters(old.queue):
         return ""
     if new.queue.type == "stream":
         return "becomes a stream, which does not dead-letter"
+    if new.queue.setting(EXCHANGE) is None:
+        return ""
     if route := tested.unbound_routes.get(queue):
         # The rule names only the route, which a known failure may accept because of other queues.
         is_old_route = route in deployed.unbound_routes.values()

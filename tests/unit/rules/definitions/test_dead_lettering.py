@@ -61,12 +61,16 @@ def test_policy_of_the_same_priority_is_a_risk_in_either_order(tmp_path, step):
     assert find(tmp_path, *policies[::step]) == [("hidden-dead-lettering", "risk", "queue orders in vhost /")]
 
 
-def test_overflow_on_which_argument_and_policy_disagree_is_a_risk(tmp_path):
-    policies = [policy({**AT_LEAST_ONCE, "overflow": "reject-publish"}, pattern="^orders")]
+@pytest.mark.parametrize(
+    ("argument", "policy_value", "expected"),
+    [("drop-head", "reject-publish", []), ("reject-publish", "drop-head", [(DOWNGRADED, "defect")])],
+)
+def test_overflow_of_the_policy_wins_over_the_argument(tmp_path, argument, policy_value, expected):
+    policies = [policy({**AT_LEAST_ONCE, "overflow": policy_value}, pattern="^orders")]
 
-    findings = list_stated(tmp_path, queues=[quorum(overflow="drop-head"), quorum("failed")], policies=policies)
+    findings = list_stated(tmp_path, queues=[quorum(overflow=argument), quorum("failed")], policies=policies)
 
-    assert [(finding.rule, finding.kind) for finding in findings] == [(DOWNGRADED, "risk")]
+    assert [(finding.rule, finding.kind) for finding in findings] == expected
 
 
 @pytest.mark.parametrize(("overflow", "kinds"), [("drop-head", ["risk"]), ("reject-publish", [])])

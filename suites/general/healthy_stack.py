@@ -166,6 +166,7 @@ class HealthyStack:
     endpoint_gaps: tuple[VariableGap, ...] = ()  # their ports were not probed
     omitted_rules: tuple[Location, ...] = ()  # the copy lacks them, and a page is open that they may guard
     unjudged: tuple[Note, ...] = ()  # the queues whose policies the copy may lack
+    unread_queues: tuple[Queue, ...] = ()  # the statistics do not show their replicas
 
     def describe_imbalance(self, busiest_share: int) -> tuple[str, ...]:
         """Describe each broker with too few or too many connections. ``busiest_share`` is the limit in per cent."""
@@ -198,10 +199,11 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
     workload.stop(role="*", within=30)
     unread = _read_listeners(stage).unparsed
     with user_queues(stage, only_to_read=True) as reported:
-        queues = tuple(queue for queue in reported.queues if is_judged(stage, queue))
+        judged = [queue for queue in reported.queues if is_judged(stage, queue)]
     endpoints = _probe_endpoints(stage)
     return HealthyStack(
-        queues=queues,
+        queues=tuple(queue for queue in judged if str(queue) not in reported.unread),
+        unread_queues=tuple(queue for queue in judged if str(queue) in reported.unread),
         nodes=tuple(node.name for node in stage.cluster.nodes),
         served=served,
         direct=is_reachable,

@@ -23,13 +23,14 @@ from pytest_rmqha.base.waiting import Budget, poll_until, seconds
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.definitions.definitions import iter_policies, matches_queue, read_definitions
-from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
+from pytest_rmqha.model.findings.notes import ASSUMPTION, Note, format_list
 from pytest_rmqha.model.queues.assumed import EXPLANATION, assumed_definitions
 from pytest_rmqha.model.queues.passages import Passage, ShovelRouter
 from pytest_rmqha.model.queues.plan import Inventory, Plan, Target, make_plan
 from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue, describe
 from pytest_rmqha.model.queues.shovel import Shovel, read_shovels
 from pytest_rmqha.scenarios.leased_stack import list_host_names
+from pytest_rmqha.scenarios.oracle import require
 from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.scenarios.user_queues.look_alikes import declare_look_alikes, get_look_alike_prefix
 from pytest_rmqha.stack.cluster import Cluster, Node
@@ -37,6 +38,8 @@ from pytest_rmqha.stack.steady import VHOST_PREFIX
 
 REPORTED_WITHIN = seconds(10)
 TIMEOUT = 30
+LACKS_REPLICAS = "rmqha_lacks_replicas"
+"""Marks a queue of the API whose replicas are not known, because they come with statistics that have not arrived."""
 Entry = Mapping[str, Any]  # an object of the management API or of a definitions file
 Definitions = Mapping[str, Sequence[Entry]]  # the entries of each section, such as "queues"
 
@@ -45,11 +48,11 @@ POLICIES = (
     "[V, N, "  # a row has the vhost, the queue's name,
     "case rabbit_policy:name(Q) of P when is_binary(P) -> P; _ -> null end, "  # its policy's name, and the definition
     "case rabbit_policy:effective_definition(Q) of undefined -> #{}; D -> rabbit_data_coercion:to_map(D) end] "
-    "|| Q <- rabbit_amqqueue:list(), amqqueue:get_type(Q) =:= rabbit_quorum_queue, "  # for each quorum queue Q
+    "|| Q <- rabbit_amqqueue:list(), "  # for each queue Q
     "{resource, V, queue, N} <- [amqqueue:get_name(Q)]"  # binds V and N
     "])))."
 )
-"""Erlang that reads the policies of quorum queues, which the management API reports about 5 s after a declaration.
+"""Erlang that reads the policy of each queue. The management API has it only with the statistics, which lag or are off.
 
 It prints base64-encoded JSON, such as ``[["/", "orders", "limits", {"max-length": 10}], ["/", "mail", null, {}]]``.
 """
@@ -72,7 +75,7 @@ class UserQueues:
     """The user's queues as the broker reports them."""
 
     queues: tuple[Queue, ...]
-    unread: tuple[str, ...]  # queues without reported settings, because they expired or have no statistics
+    unread: tuple[str, ...]  # queues that have expired, or whose replicas the statistics do not show
     notes: tuple[Note, ...]
 
 
@@ -84,9 +87,10 @@ def user_queues(stage: Stage, *, only_to_read: bool = False) -> Iterator[UserQue
     """
     look_alike_notes: tuple[Note, ...] = ()
     if not stage.is_disposable:
-        real_queues = _parse_queues(with_policies(stage.cluster, _belongs_to_user))
+        entries = with_policies(stage.cluster, _belongs_to_user)
+        real_queues = _parse_queues(stage, entries)
         if only_to_read and any(is_judged(stage, queue) for queue in real_queues):
-            yield UserQueues(real_queues, unread=(), notes=())
+            yield UserQueues(real_queues, unread=_list_unread(stage, entries, set()), notes=())
             return
         look_alike_notes = _imitate(stage, real_queues)
 
@@ -100,17 +104,22 @@ def _provide_loadable_queues(stage: Stage, notes: tuple[Note, ...]) -> Iterator[
     self_deleting = restore_deleted(stage)
     is_loadable = _get_loadable_filter(stage)
     entries = with_policies(stage.cluster, is_loadable)
-    assumed = _declare_assumed(stage, _parse_queues(entries))
+    assumed = _declare_assumed(stage, _parse_queues(stage, entries))
     try:
         if assumed:
             entries = with_policies(stage.cluster, is_loadable)  # now including the assumed queues
             notes = (*notes, _describe_assumed(assumed))
-        yield UserQueues(_parse_queues(entries), unread=_list_unread(stage, entries, self_deleting), notes=notes)
+        queues = _parse_queues(stage, entries)
+        yield UserQueues(queues, unread=_list_unread(stage, entries, self_deleting), notes=notes)
     finally:
         _delete_assumed(stage, assumed)
 
 
-def _parse_queues(entries: Sequence[Entry]) -> tuple[Queue, ...]:
+def _parse_queues(stage: Stage, entries: Sequence[Entry]) -> tuple[Queue, ...]:
+    """Raise NoVerdict if the policy of a judged queue is unknown, because that queue would seem to have none."""
+    without_policy = [Queue.from_api(entry) for entry in entries if EFFECTIVE_POLICY not in entry]
+    unknown = [queue for queue in without_policy if is_judged(stage, queue)]
+    require(not unknown, f"no broker reported the policies of {format_list(unknown)}")
     queues = [Queue.from_api(entry) for entry in entries]
     return tuple(sorted(queues, key=str))
 
@@ -132,7 +141,7 @@ def _imitate(stage: Stage, queues: Sequence[Queue]) -> tuple[Note, ...]:
 
 def _list_unread(stage: Stage, entries: Sequence[Entry], self_deleting: set[tuple[str, str]]) -> tuple[str, ...]:
     """Describe the queues that should be judged, but whose settings the broker did not report."""
-    reported = {_get_vhost_and_name(entry) for entry in entries if EFFECTIVE_POLICY in entry}
+    reported = {_get_vhost_and_name(entry) for entry in entries if is_complete(entry)}
     durable = {_get_vhost_and_name(entry) for entry in entries if entry.get("durable")}
     unread = sorted((self_deleting | durable) - reported)
     return tuple(describe("queue", vhost, name) for vhost, name in unread if not _is_lossy(stage, vhost, name))
@@ -148,7 +157,7 @@ def _is_lossy(stage: Stage, vhost: str, name: str) -> bool:
 
 
 def with_policies(cluster: Cluster, wanted: Callable[[Entry], bool]) -> Sequence[Entry]:
-    """Return the wanted queues once the API has their policies, which come with the statistics, or after 10 s."""
+    """Return the wanted queues with their brokers' policies, once their replicas are known or after 10 s."""
 
     def read_queues() -> Sequence[Entry]:
         node = cluster.any_answering()
@@ -156,8 +165,8 @@ def with_policies(cluster: Cluster, wanted: Callable[[Entry], bool]) -> Sequence
 
     return poll_until(
         read_queues,
-        lambda queues: all(EFFECTIVE_POLICY in queue for queue in queues),
-        what="the policies of each queue in the API",
+        lambda queues: all(map(is_complete, queues)),
+        what="the policy and the replicas of each queue",
         within=REPORTED_WITHIN,
         every=0.3,
         ignore=(HarnessError,),
@@ -347,10 +356,8 @@ def _belongs_to_user(entry: Entry) -> bool:
 
 
 def fill_in_policies(queues: Sequence[Entry], node: Node) -> Sequence[Entry]:
-    """Return the API's queues, with missing quorum queue policies read from the broker if it answers."""
-    quorum_queues = [queue for queue in queues if "online" in queue]  # a classic queue has no list of online members
-    lacking = {_get_vhost_and_name(queue) for queue in quorum_queues if EFFECTIVE_POLICY not in queue}
-    if not lacking:
+    """Return the API's queues with the policies that the broker applies now. If it does not answer, the API's stay."""
+    if not queues:
         return queues
     try:
         encoded = unwrap_binary(node.evaluate(POLICIES))
@@ -358,11 +365,28 @@ def fill_in_policies(queues: Sequence[Entry], node: Node) -> Sequence[Entry]:
     except (ToolFailed, ValueError):
         return queues
 
-    additions = {}
-    for vhost, name, policy, definition in rows:
-        if (vhost, name) in lacking:
-            additions[vhost, name] = {"policy": policy, EFFECTIVE_POLICY: definition}
-    return tuple({**queue, **additions.get(_get_vhost_and_name(queue), {})} for queue in queues)
+    policies = {(vhost, name): (policy, definition) for vhost, name, policy, definition in rows}
+    completed = []
+    for queue in queues:
+        entry = dict(queue)
+        if _get_vhost_and_name(queue) in policies:
+            entry["policy"], entry[EFFECTIVE_POLICY] = policies[_get_vhost_and_name(queue)]
+            if not _shows_replicas(queue, entry[EFFECTIVE_POLICY]):
+                entry[LACKS_REPLICAS] = True
+        completed.append(entry)
+    return tuple(completed)
+
+
+def _shows_replicas(queue: Entry, policy: Entry) -> bool:
+    """Return whether the API's entry has the queue's replicas. Mirrors are known only from the statistics."""
+    has_statistics = EFFECTIVE_POLICY in queue
+    has_single_copy = queue.get("type") == "classic" and "ha-mode" not in policy
+    return has_statistics or has_single_copy or "online" in queue
+
+
+def is_complete(queue: Entry) -> bool:
+    """Return whether both the policy and the replicas of a queue from ``with_policies`` are known."""
+    return EFFECTIVE_POLICY in queue and LACKS_REPLICAS not in queue
 
 
 def unwrap_binary(output: str) -> str:

@@ -8,13 +8,13 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import poll_until, seconds
 from pytest_rmqha.model.findings.notes import KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
-from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue, describe
+from pytest_rmqha.model.queues.queue import Queue, describe
 from pytest_rmqha.rollout.state import find_temporary, read_state
 from pytest_rmqha.rollout.step_checks import leave_undecided
 from pytest_rmqha.scenarios.leased_stack import list_host_names
 from pytest_rmqha.scenarios.oracle import require, require_testable
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.scenarios.user_queues.declared_queues import await_running, list_shovels, with_policies
+from pytest_rmqha.scenarios.user_queues.declared_queues import await_running, is_complete, list_shovels, with_policies
 from pytest_rmqha.stack.features import is_permitted, read_deprecated_in_use
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 from pytest_rmqha.upgrade.backup import explain_rejected, omit_consequences
@@ -222,6 +222,6 @@ def read_user_queues(stage: Stage) -> list[Queue]:
     entries = with_policies(
         stage.cluster, lambda entry: entry["durable"] and not entry["vhost"].startswith(VHOST_PREFIX)
     )
-    unknown = [entry["name"] for entry in entries if EFFECTIVE_POLICY not in entry]
+    unknown = [entry["name"] for entry in entries if not is_complete(entry)]
     require(not unknown, f"no broker reported the policies of {format_list(unknown)}")
     return [Queue.from_api(entry) for entry in entries]

@@ -30,7 +30,7 @@ def test_queue_is_read_once_the_broker_reports_its_policies(experiment: Any) -> 
     answers = [[fresh, nobodys], [reported, nobodys], [reported, nobodys]]
     api = SimpleNamespace(queues=lambda: answers.pop(0))
 
-    cluster = SimpleNamespace(any_answering=lambda: SimpleNamespace(api=api))
+    cluster = SimpleNamespace(any_answering=lambda: SimpleNamespace(api=api, evaluate=lambda _: "{error,undef}"))
 
     (queue,) = experiment("pytest_rmqha.scenarios.user_queues.declared_queues").with_policies(
         cluster, lambda queue: queue["vhost"] == "orders"

@@ -35,7 +35,7 @@ def test_replicas_are_undecided_although_the_other_queues_have_theirs(monkeypatc
     promises = importlib.import_module("suites.general.test_healthy_stack")
     judged = []
     monkeypatch.setattr(promises, "judge", judged.append)
-    baseline = SimpleNamespace(notes=(), unjudged=PLAN.unjudged, queues=["mail"], nodes="abc")
+    baseline = SimpleNamespace(notes=(), unjudged=PLAN.unjudged, queues=["mail"], unread_queues=(), nodes="abc")
     checks = SimpleNamespace(check_replicas=lambda queues, _: queues)
 
     with pytest.raises(UnsupportedSetting, match=REASON):

@@ -75,9 +75,9 @@ def find_services(
     management_at_vip = entry_point.choose_endpoint(listeners.management, DEFAULT_MANAGEMENT_PORTS)
     if amqp_at_vip is None:
         entry_point.reject_amqp_on_other_vip(listeners.amqp)
-        if management_at_vip is None:
-            # A proxy that leads to no broker is a mistake. Without an endpoint, the clients would bypass it and pass.
-            amqp_at_vip = AMQP
+        # It is a mistake if a proxy leads to no broker, or from AMQP's port only to the management API. Without an
+        # endpoint, the clients would bypass it and pass.
+        amqp_at_vip = AMQP if management_at_vip is None else entry_point.find_misdirected_amqp()
 
     tested_ports = {endpoint.port for endpoint in (amqp_at_vip, management_at_vip) if endpoint}
     return Services(
@@ -212,6 +212,13 @@ class _EntryBinds:
         if self.vip:
             return bind.host in (*WILDCARD_HOSTS, self.vip)
         return not bind.host.startswith(LOOPBACK)
+
+    def find_misdirected_amqp(self) -> ServiceEndpoint | None:
+        """Return a default port of AMQP that the entry point binds, given that none leads to AMQP."""
+        for bind in self.all_binds:
+            if bind.port in DEFAULT_AMQP_PORTS and self._is_reachable(bind):
+                return ServiceEndpoint(bind.port, bind.terminates_tls)
+        return None
 
     def reject_amqp_on_other_vip(self, amqp: Sequence[ServiceEndpoint]) -> None:
         for bind in self.on_other_vips:

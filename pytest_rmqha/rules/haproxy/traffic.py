@@ -174,7 +174,7 @@ rule(
     claims={Certainty.DEFECT: evidence.contradicts_broker_settings, Certainty.RISK: evidence.concerns_clients},
     depends_on="the brokers' settings, which are not among the files",
     message="no broker listens for AMQP on this port",
-    fix="Use the brokers' AMQP port.",
+    fix="Use the brokers' AMQP port. If these servers are meant for another service, name the AMQP backend instead.",
     example=Example(before=haproxy_cfg(server="server rmq1 rmq1:5673 check"), after=haproxy_cfg()),
 )
 def misses_the_amqp_port(line: str, context: Context) -> bool:

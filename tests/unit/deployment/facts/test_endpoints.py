@@ -51,6 +51,7 @@ def read_services(*haproxy: str, rabbitmq: str = "") -> Services:
         ("listen mq\n  bind *:5672\n  server a 192.0.2.1:5699 check\n", ServiceEndpoint(5672), None),
         ("listen mq\n  disabled\n  bind *:5670\n" + SERVERS, ServiceEndpoint(5672), None),
         ("listen mq\n  bind *:$PORT\n" + SERVERS, ServiceEndpoint(5672), ServiceEndpoint(15672)),
+        ("listen mq\n  bind *:5672\n" + PAGES, ServiceEndpoint(5672), ServiceEndpoint(5672)),
         ("listen web\n  bind *:443\n  server a 192.0.2.7:80\n", ServiceEndpoint(5672), None),
     ],
     ids=[
@@ -65,6 +66,7 @@ def read_services(*haproxy: str, rabbitmq: str = "") -> Services:
         "a wrong server",
         "nothing in service",
         "a variable",
+        "a wrong backend",
         "something else",
     ],
 )

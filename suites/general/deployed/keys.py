@@ -1,6 +1,7 @@
 """Publishes the keys of the deployed files through the new exchanges, and reads from the broker's tracer where they go.
 
-The messages are never committed, so no queue gets one.
+The messages are never committed, so no queue gets one. As in the plan, it is a loss if a key misses a queue, or if an
+exchange's new type sends it to a further queue of the deployed files. A new binding may do the latter.
 """
 
 from __future__ import annotations
@@ -51,7 +52,30 @@ def publish_deployed_keys(stage: Stage, deployed: Revision, tested: Revision) ->
             else:
                 tally.lost_on_broker += len(routes)
                 tally.losses.append(_describe_loss(queue, routes, deployed, tested))
+        _compare_further_queues(vhost, traces[vhost] or {}, deployed, tested, tally)
     return tally
+
+
+def _compare_further_queues(
+    vhost: str, trace: Mapping[Route, frozenset[str]], deployed: Revision, tested: Revision, tally: Tally
+) -> None:
+    """Count the messages that reach further queues. Add a loss if a new type does that, unlike in the files."""
+    old = resolve_client_routers(deployed.stack.definitions)[vhost]
+    new = resolve_client_routers(tested.stack.definitions)[vhost]
+    shared_exchanges = old.exchanges.keys() & new.exchanges.keys()
+    retyped = {name for name in shared_exchanges if old.get_routing_type(name) != new.get_routing_type(name)}
+    unforeseen: dict[tuple[str, Queue], list[Route]] = defaultdict(list)
+    for route, names in trace.items():
+        further = {old.queues[name] for name in names if name in old.queues} - old.reach(route).queues
+        passes_new_type = _passes_any(new, [route], retyped)
+        for queue in sorted(further, key=str):
+            if queue in new.reach(route).queues:
+                tally.further_as_planned += 1
+            elif passes_new_type:
+                tally.further_on_broker += 1
+                unforeseen[route.exchange, queue].append(route)
+    for (_exchange, queue), routes in unforeseen.items():
+        tally.losses.append(_describe_further_queue(queue, routes, deployed, tested))
 
 
 def _find_changed_exchanges(deployed: Revision, tested: Revision) -> defaultdict[str, set[str]]:
@@ -191,6 +215,19 @@ def _describe_loss(queue: Queue, routes: Sequence[Route], deployed: Revision, te
         example=f"a message with {_describe_message(routes[0])} did not reach that queue",
         before=next(quote_entries(deployed, "bindings", binding, "routing_key"), None),
         after=next(quote_entries(tested, "bindings", binding, "routing_key"), None),
+    )
+
+
+def _describe_further_queue(queue: Queue, routes: Sequence[Route], deployed: Revision, tested: Revision) -> Loss:
+    exchange = describe("exchange", queue.vhost, routes[0].exchange)
+    messages = sorted(map(_describe_message, routes))
+    entry = {"vhost": queue.vhost, "name": routes[0].exchange}
+    return Loss(
+        subject=f"{ON_BROKER}further messages from {exchange} for {queue}: {format_list(messages, len(messages))}",
+        text=f"The broker routes further messages from {exchange} to {queue}, although the files do not suggest it",
+        example=f"a message with {_describe_message(routes[0])} also reached that queue",
+        before=next(quote_entries(deployed, "exchanges", entry, "type"), None),
+        after=next(quote_entries(tested, "exchanges", entry, "type"), None),
     )
 
 

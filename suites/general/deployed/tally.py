@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from pytest_rmqha.testing import NOT_TESTED, Count, Note, Outcome, Stage, Verdict, check, format_count
+from pytest_rmqha.testing import NOT_TESTED, Count, Note, Outcome, Stage, Verdict, check, format_count, format_list
 from pytest_rmqha.testing.files import Loss, QuotedLine, Revision, find_entry_line, quote_line, read_definitions
 from pytest_rmqha.testing.queues import TIMEOUT
 
@@ -25,6 +25,9 @@ class Tally:
     kept: int = 0
     lost_as_planned: int = 0
     lost_on_broker: int = 0
+    further_as_planned: int = 0
+    """The routes that today's messages newly take to today's queues."""
+    further_on_broker: int = 0
     losses: list[Loss] = field(default_factory=list)
     """Those that only the broker shows."""
     notes: list[Note] = field(default_factory=list)
@@ -48,6 +51,12 @@ class Tally:
             parts.append(f"{self.lost_as_planned} lost, as the files show")
         if self.lost_on_broker:
             parts.append(f"{self.lost_on_broker} lost, although the files do not show it")
+        if self.further_as_planned:
+            parts.append(f"{self.further_as_planned} new to existing queues, as the files show")
+        if self.further_on_broker:
+            parts.append(f"{self.further_on_broker} new to existing queues, although the files do not show it")
+        if untried := list(dict.fromkeys(subject for note in self.notes for subject in note.names)):
+            parts.append(f"it has left out {noun}s of {format_list(untried)}")
         return check(name, self.tried, "; ".join(parts), count=Count(self.tried - self.kept, f"lost {noun}s"))
 
 

@@ -131,6 +131,42 @@ def test_new_binding_can_take_a_route_only_from_an_alternate(arguments, is_lost)
     assert bool(tally.losses) is is_lost
 
 
+def commands(kind):
+    bindings = (bind("commands", "orders", "pay"), bind("commands", "refunds", "refund"))
+    return [exchange("commands", kind), queue("orders"), queue("refunds"), *bindings]
+
+
+def test_further_queues_that_the_files_show_are_counted_and_left_to_the_plan():
+    tally = publish(commands("direct"), commands("fanout"), reached=["orders", "refunds"])
+
+    assert (tally.further_as_planned, tally.further_on_broker) == (2, 0)
+    assert "2 new" in tally.summarise("routes", "route").reason
+    assert not tally.losses
+
+
+def test_further_queue_that_only_the_broker_shows_is_a_loss_at_the_new_type():
+    tally = publish(commands("direct"), commands("topic"), reached=["orders", "refunds"])
+
+    assert len(tally.losses) == 2
+    assert (tally.losses[0].before.text, tally.losses[0].after.text) == ('"type": "direct"', '"type": "topic"')
+
+
+def test_further_queue_is_no_loss_without_a_new_type_or_if_it_is_new():
+    old = commands("direct")
+    subscribed = [*old, bind("commands", "refunds", "pay")]
+
+    assert not publish(old, subscribed, reached=["orders", "refunds"]).losses
+    assert not publish([*OBJECTS, PAID], [*OBJECTS, PAID, queue("new")], reached=["orders", "new"]).losses
+
+
+def test_pass_names_what_it_has_left_out():
+    entries = [*OBJECTS, PAID, queue("absent"), bind("events", "absent", "order.sent")]
+
+    tally = run(publish_deployed_keys, Broker([*OBJECTS, PAID], reached=["orders"]), entries, entries)
+
+    assert "queue absent" in tally.summarise("routes", "route").reason
+
+
 def test_keys_of_a_changed_exchange_are_published_first(monkeypatch):
     monkeypatch.setattr(keys, "MAX_MESSAGES", 1)
     unchanged = [exchange("audit"), bind("audit", "orders", "seen"), *OBJECTS]

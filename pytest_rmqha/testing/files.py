@@ -1,6 +1,7 @@
 """Readers of the deployment's files, for the shipped suites."""
 
 from pytest_rmqha.base.user_patterns import match_name
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.site_settings import locate_line
 from pytest_rmqha.deployment.copy.variable_gaps import VariableGap, list_variable_gaps
 from pytest_rmqha.deployment.deployment import StandIn
@@ -56,6 +57,7 @@ from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, is_ipv4, read_vrr
 from pytest_rmqha.formats.nginx.nginx_streams import find_forwarded
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK, amqp_ports, read_listeners
+from pytest_rmqha.formats.rabbitmq.logins import list_external_backends, read_local_users
 from pytest_rmqha.formats.rabbitmq.plugin_listeners import find_plugin_setting, is_own_machine, list_messaging_ports
 from pytest_rmqha.formats.route import RouteServer
 from pytest_rmqha.model.findings.loss import ON_BROKER, Loss, QuotedLine

@@ -37,6 +37,7 @@ from pytest_rmqha.model.queues.queue import (
     Queue,
     RecoveryPoint,
     describe,
+    find_exemption,
     find_recovery_point,
     quote_name,
 )
@@ -59,6 +60,7 @@ from pytest_rmqha.scenarios.user_queues.declared_queues import (
     read_inventory,
     restore_deleted,
     self_deleting_queues,
+    unwrap_binary,
     user_queues,
 )
 from pytest_rmqha.scenarios.user_queues.queue_load import (

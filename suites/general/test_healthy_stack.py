@@ -46,6 +46,7 @@ from .healthy_stack import (
     is_probed_as_guest,
 )
 from .ports.certificates import check_certificates, explain_nothing_to_check, list_certificate_notes
+from .queues.alternate_exchanges import check_alternates
 from .queues.declared_resources import judge_resources
 from .queues.full_queues import fill_bounded_queues, list_fill_coverage
 from .queues.queue_warnings import read_warnings
@@ -81,8 +82,10 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, qu
     baseline = rmq_observe(inspect_healthy_stack)
 
     rmq_note(*baseline.notes, *baseline.unjudged)
-    require_testable(baseline.queues, "lossy_queues in the agreement matches every queue")
-    judge(queues.check_replicas(baseline.queues, len(baseline.nodes)))
+    require_testable(baseline.queues or baseline.unread_queues, "lossy_queues in the agreement matches every queue")
+    if baseline.queues:
+        judge(queues.check_replicas(baseline.queues, len(baseline.nodes)))
+    require(not baseline.unread_queues, f"no broker reported the replicas of {format_list(baseline.unread_queues)}")
     require_judged(baseline.unjudged)
 
 
@@ -216,7 +219,9 @@ def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
 
     rmq_note(*notes, *shovels.notes)
     routes = check_routes(results, count_routes(inventory))
-    judge(check_exchange_types(missing_types, rmq_stage.stack), routes, *shovels.verdicts, *shovels.defects)
+    types = check_exchange_types(missing_types, rmq_stage.stack)
+    alternates = check_alternates(inventory, rmq_stage.stack.configuration)
+    judge(types, routes, *alternates, *shovels.verdicts, *shovels.defects)
 
 
 @pytest.mark.rmq_scenario(

@@ -20,14 +20,12 @@ NOTHING_TO_REJECT = "requires a queue whose dead letters can be followed to anot
 @experiment(seconds=1, faults=[])
 def test_rejected_message_reaches_its_dead_letter_queue(request, rmq_stage, rmq_note):
     """One message is rejected on each kind of the user's queues that has dead-lettering. It must reach a queue."""
-    run = Run(request.config)
-    defects, _conditions = run.check_defects()
+    defects, _conditions = Run(request.config).check_defects()
 
     letters = follow_dead_letters(rmq_stage)
 
-    files = rmq_stage.stack.configuration.definitions
-    verdicts, conditions = check_dead_letters(letters, run.findings, defects, files)
+    verdicts = check_dead_letters(letters, defects, rmq_stage.stack.configuration)
     if not verdicts:
-        deselect(request.node, NOTHING_TO_REJECT, [*conditions, *letters.notes])
-    rmq_note(*conditions, *letters.notes)
+        deselect(request.node, NOTHING_TO_REJECT, letters.notes)
+    rmq_note(*letters.notes)
     judge(*verdicts)

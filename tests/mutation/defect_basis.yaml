@@ -174,6 +174,10 @@ definitions.lost-dead-letter-route:
   source: rabbitmq.com/docs/dlx
   note: It is reported only if the deployed files or the agreement show that the queue had a route.
 
+definitions.reserved-dead-letter-exchange:
+  source: rabbitmq-server issue 2606, and check_name in rabbit_channel.erl
+  note: Only the management API and permissions call the default exchange amq.default. No client can declare that name.
+
 definitions.unbound-dead-letter-route:
   source: rabbitmq.com/docs/dlx
   note: It is a defect only if the deployed files or the agreement show that the route had a binding.

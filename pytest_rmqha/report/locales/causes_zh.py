@@ -109,6 +109,13 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "rabbitmq.high-disk-limit": ("磁盘可用空间的下限可能阻塞发布者", "降低该下限，或在磁盘可用空间更大的机器上测试。"),
     "rabbitmq.removed-queue-version": ("RabbitMQ 4 拒绝版本 1 的经典队列", "删除该配置项。"),
     "rabbitmq.default-user-not-created": ("默认用户不会被创建", "将该用户及其权限加入定义文件。"),
+    "rabbitmq.local-user": (
+        "没有用户能从其他主机登录",
+        (
+            "将应用的用户移出 loopback_users，并逐个重启节点。"
+            "如果该设置由 Bitnami 的镜像写入，请设置 RABBITMQ_MANAGEMENT_ALLOW_WEB_ACCESS=true。"
+        ),
+    ),
     "rabbitmq.stream-advertises-loopback": (
         "流客户端被引向其自身所在的机器",
         "通告一个客户端能用来访问该节点的名称或地址。",
@@ -215,7 +222,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "haproxy.short-tunnel-timeout": ("HAProxy 的隧道超时可能断开空闲客户端", "将其提高到心跳超时的至少三倍。"),
     "haproxy.no-amqp-server": ("HAProxy 未向节点转发任何流量", "添加一个后端，并为每个节点写一行 server。"),
     "haproxy.http-mode": ("HAProxy 将 AMQP 当作 HTTP 处理", "在提供 AMQP 服务的配置段中设置 mode tcp。"),
-    "haproxy.wrong-amqp-port": ("HAProxy 将 AMQP 转发到错误的端口", "使用节点的 AMQP 端口。"),
+    "haproxy.wrong-amqp-port": (
+        "HAProxy 将 AMQP 转发到错误的端口",
+        "使用节点的 AMQP 端口。如果这些 server 用于其他服务，请改为指定 AMQP 的后端。",
+    ),
     "haproxy.sends-proxy-protocol": (
         "HAProxy 向不接受 PROXY 协议的节点发送该协议",
         (
@@ -474,7 +484,16 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     "definitions.unbound-dead-letter-route": (
         "死信无法到达任何队列",
         (
-            "用该路由键把持久队列绑定到死信交换机（运行中的集群也要如此），或更正路由键或交换机。"
+            "定义死信交换机，并用该路由键把持久队列绑定到它（运行中的集群也要如此）；或更正路由键或交换机。"
+            '默认交换机 "" 没有绑定，因此其路由键必须是某个队列的名称。'
+            f"{_SET_POLICY_OR_REDECLARE}"
+        ),
+    ),
+    "definitions.reserved-dead-letter-exchange": (
+        "死信交换机不可能存在",
+        (
+            '要使用默认交换机，请将 dead-letter-exchange 写为 ""，并将 dead-letter-routing-key 写为队列的名称。'
+            "否则，请定义一个名称不以 amq. 开头的交换机，把持久队列绑定到它，并改用该名称。"
             f"{_SET_POLICY_OR_REDECLARE}"
         ),
     ),

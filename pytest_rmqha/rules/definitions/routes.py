@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -17,17 +18,45 @@ from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.queues.queue import describe, quote_name
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
-from pytest_rmqha.rules.engine.entries import list_defined
+from pytest_rmqha.rules.engine.entries import find_policy_doubt, list_defined
 from pytest_rmqha.rules.engine.examples import Example, FileTexts, definitions_json, queue_json
 from pytest_rmqha.rules.engine.rule import Certainty, Place, always, describe_unread, finder_rule
 
 UNBOUND_ROUTE = "definitions.unbound-dead-letter-route"
 LOST_ROUTE = "definitions.lost-dead-letter-route"
+RESERVED_EXCHANGE = "definitions.reserved-dead-letter-exchange"
 BIND_ROUTE = (
-    "Bind a durable queue to the dead-letter exchange with this key, in the running cluster too, or correct the key or "
-    f"the exchange. {remedies.SET_POLICY_OR_REDECLARE}"
+    "Define the dead-letter exchange, and bind a durable queue to it with this key, in the running cluster too; or "
+    'correct the key or the exchange. The default exchange "" has no bindings, so its key must name a queue. '
+    f"{remedies.SET_POLICY_OR_REDECLARE}"
+)
+RENAME_EXCHANGE = (
+    'For the default exchange, write "" as dead-letter-exchange, and the name of a queue as dead-letter-routing-key. '
+    "Otherwise define an exchange whose name does not begin with amq., bind a durable queue to it, and name that. "
+    f"{remedies.SET_POLICY_OR_REDECLARE}"
 )
 MAX_SHOWN = 3
+
+_BUILT_IN_EXCHANGE = re.compile(r"amq\.(direct|fanout|topic|headers|match|rabbitmq\.(trace|log|event))")
+"""Matches ``amq.direct`` and ``amq.rabbitmq.log``, which the broker or a plugin declares."""
+
+
+def cannot_exist(exchange: object) -> bool:
+    """Return whether the name is reserved, so that no client and no import can declare it, and no broker has it."""
+    return isinstance(exchange, str) and exchange.startswith("amq.") and not _BUILT_IN_EXCHANGE.fullmatch(exchange)
+
+
+def choose_remedy(exchange: str) -> tuple[str, str]:
+    """Return the rule and the fix for a dead-letter exchange through which a message has reached no queue."""
+    return (RESERVED_EXCHANGE, RENAME_EXCHANGE) if cannot_exist(exchange) else (UNBOUND_ROUTE, BIND_ROUTE)
+
+
+def describe_route(route: DeadLetterRoute) -> str:
+    """Return the route for a sentence. Its own name has amq.default for "", which a user must not copy."""
+    if route.exchange:
+        return str(route)
+    exchange = f"the default exchange in vhost {quote_name(route.vhost)}"
+    return exchange if route.key is None else f"key {quote_name(route.key)} of {exchange}"
 
 
 def _build_binding(queue: str, key: str) -> FileTexts:
@@ -53,7 +82,7 @@ def _build_binding(queue: str, key: str) -> FileTexts:
 def find_unbound_routes(context: Context) -> Iterator[Place]:
     """Yield each route once, as a risk. ``stack_findings`` makes it a defect if it is known to have had a binding."""
     routes = [route for route in list_dead_letter_routes(context.stack.definitions) if route.is_unbound]
-    routes_by_first_queue = {route.queues[0]: route for route in routes}
+    routes_by_first_queue = {route.queues[0]: route for route in routes if not cannot_exist(route.exchange)}
     # An argument takes precedence over a policy.
     for source in list_defined(context, "queues", "policies") if routes else ():
         for declared in source.list_queues(context):
@@ -62,14 +91,50 @@ def find_unbound_routes(context: Context) -> Iterator[Place]:
             if route and key in source.settings:
                 del routes_by_first_queue[declared.queue]
                 queues = format_list(route.queues, MAX_SHOWN)
-                detail = f"{route} leads to no durable queue, so the broker drops the dead letters of {queues}"
-                place = source.place(key, detail, depends_on="whether an application adds the binding at run time")
+                problem = f"{describe_route(route)} leads to no durable queue"
+                detail = f"{problem}, so the broker drops the dead letters of {queues}"
+                addition = "adds the binding" if route.exchange else "declares the queue"
+                place = source.place(key, detail, depends_on=f"whether an application {addition} at run time")
                 yield replace(place, subject=str(route))
 
 
 def _name_setting(route: DeadLetterRoute, section: str) -> str:
     key = EXCHANGE if route.key is None else ROUTING_KEY
     return f"x-{key}" if section == "queues" else key
+
+
+@finder_rule(
+    id=RESERVED_EXCHANGE,
+    title="A dead-letter exchange cannot exist",
+    severity=Severity.LOSS,
+    claims={Certainty.DEFECT: always},
+    source="rabbitmq-server issue 2606",
+    message='no client can declare an exchange whose name begins with amq., and the default exchange is named ""',
+    fix=RENAME_EXCHANGE,
+    example=Example(
+        before=queue_json({f"x-{EXCHANGE}": "amq.default"}), after=queue_json({f"x-{EXCHANGE}": "amq.fanout"})
+    ),
+)
+def find_reserved_exchanges(context: Context) -> Iterator[Place]:
+    """Yield the line for each queue that uses it. For a policy that no declared queue uses, yield a risk."""
+    for source in list_defined(context, "queues", "policies"):
+        is_argument = source.section == "queues"
+        key = f"x-{EXCHANGE}" if is_argument else EXCHANGE
+        exchange = source.settings.get(key)
+        if not cannot_exist(exchange):
+            continue
+        detail = f"the exchange {exchange} cannot exist, so dead letters reach no queue"
+        if exchange == "amq.default":
+            detail += '; the default exchange is named ""'
+
+        # An argument takes precedence over a policy, and a stream has no dead letters.
+        users = [each for each in source.list_queues(context) if is_argument or f"x-{key}" not in each.queue.arguments]
+        users = [declared for declared in users if declared.queue.type != "stream"]
+        for declared in users:
+            doubt = "" if is_argument else find_policy_doubt(declared, context)
+            yield replace(source.place(key, detail, depends_on=doubt), subject=str(declared.queue))
+        if not users and not is_argument:
+            yield source.place(key, detail, depends_on="whether an application declares a queue that gets the policy")
 
 
 @finder_rule(

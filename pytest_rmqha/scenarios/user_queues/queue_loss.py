@@ -44,7 +44,7 @@ from pytest_rmqha.rules.definitions.replication import (
     find_replication_rule,
     has_ignored_type,
 )
-from pytest_rmqha.rules.definitions.routes import BIND_ROUTE, UNBOUND_ROUTE
+from pytest_rmqha.rules.definitions.routes import RESERVED_EXCHANGE, choose_remedy
 from pytest_rmqha.rules.definitions.unapplied_policies import HIDDEN_POLICY, locate_unapplied
 from pytest_rmqha.rules.engine.remedies import SET_POLICY_OR_REDECLARE
 from pytest_rmqha.scenarios.leased_stack import LeasedStack
@@ -134,8 +134,9 @@ class QueueLoss:
             return []
         key = target.queue.setting(ROUTING_KEY)
         why = f'no binding routes the key "{target.route.key if key is None else key}" to a durable queue'
-        lines = self.locate(target.queue, [EXCHANGE if key is None else ROUTING_KEY], why, fix=BIND_ROUTE)
-        return [replace(line, rule=UNBOUND_ROUTE) for line in lines]
+        rule, fix = choose_remedy(target.queue.setting(EXCHANGE))
+        setting = EXCHANGE if key is None or rule == RESERVED_EXCHANGE else ROUTING_KEY
+        return [replace(line, rule=rule) for line in self.locate(target.queue, [setting], why, fix=fix)]
 
     def locate_drops(self, queue: Queue, limits: Sequence[str]) -> list[Location]:
         """Return the line of each limit, or instead the lines that keep a policy from making that limit harmless."""

@@ -8,13 +8,12 @@ Its requests change nothing if they are granted, such as a declaration with an i
 
 from __future__ import annotations
 
-import contextlib
 import secrets
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import Any
 from urllib.parse import quote
 
 from pytest_rmqha.testing import Stage, format_list
@@ -31,16 +30,14 @@ from pytest_rmqha.testing.queues import (
     TIMEOUT,
     Action,
     Right,
-    delete,
-    describe,
     quote_name,
     restore_deleted,
 )
 
 from ..queues.routes import interleave
+from ..users.stand_ins import STAND_IN, Login, create_stand_in
 from .tally import Tally, list_objects, quote_entries
 
-STAND_IN = "rmqha-stand-in"
 MAX_LOGINS = 50
 MAX_RIGHTS = 1500
 """The logins share these equally."""
@@ -48,14 +45,6 @@ ACTIONS = (Action.CONFIGURE, Action.WRITE, Action.READ)
 TOPIC_ACTIONS = (Action.WRITE, Action.READ)
 
 Entry = Mapping[str, Any]
-
-
-class Login(NamedTuple):
-    user: str
-    vhost: str
-
-    def __str__(self) -> str:
-        return describe("user", self.vhost, self.user)
 
 
 class Permissions:
@@ -224,18 +213,6 @@ def _take_sample(login: Login, rights: Sequence[Right], most: int, tally: Tally)
     return [Right(vhost=login.vhost, action=Action.LOG_IN, kind="vhost", name=login.vhost), *rights[:most]]
 
 
-@contextlib.contextmanager
-def _stand_in(stage: Stage, name: str) -> Iterator[str]:
-    """Create the stand-in for the block, and yield its password. Its permissions are deleted with it."""
-    __tracebackhide__ = True
-    password = secrets.token_hex(16)
-    try:
-        stage.cluster.any_answering().api.put_user(name, password)
-        yield password
-    finally:
-        delete(stage, "users", name)
-
-
 def _find_refused(
     stage: Stage, stand_in: str, login: Login, running: Permissions, rights: Sequence[Right]
 ) -> set[Right] | None:
@@ -246,7 +223,8 @@ def _find_refused(
 
     api = stage.cluster.any_answering().api
     path = f"{quote(login.vhost, safe='')}/{stand_in}"
-    with _stand_in(stage, stand_in) as password:
+    password = secrets.token_hex(16)
+    with create_stand_in(stage, stand_in, password):
         patterns = {action: f"{running.by_login[login][action] or '^$'}|^{ABSENT_NAME}$" for action in ACTIONS}
         api.ask("PUT", f"permissions/{path}", patterns, TIMEOUT)
         for exchange, topic in running.topics[login].items():

@@ -2,16 +2,17 @@
 
 Queues are of one kind if they have the same vhost, type, dead-letter route and strategy. If dead letters keep the keys
 with which they were published, the keys that the route takes on and those that it does not are two kinds.
+
+A broken route fails even where no message can be sent, because the broker's own exchanges and bindings show it.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.testing import (
-    CONDITION,
     NOT_TESTED,
     TESTED,
     Count,
@@ -26,11 +27,21 @@ from pytest_rmqha.testing import (
     format_count,
     format_list,
 )
-from pytest_rmqha.testing.diagnosis import BIND_ROUTE, UNBOUND_ROUTE, Finding, locate
+from pytest_rmqha.testing.diagnosis import (
+    RESERVED_EXCHANGE,
+    UNBOUND_ROUTE,
+    VOIDED_POLICY,
+    cannot_exist,
+    choose_remedy,
+    describe_route,
+    locate,
+    locate_unapplied,
+)
 from pytest_rmqha.testing.files import (
     EXCHANGE,
     ROUTING_KEY,
     ConfigFile,
+    Configuration,
     DeadLetterRoute,
     find_entry_line,
     read_definitions,
@@ -47,8 +58,11 @@ from pytest_rmqha.testing.queues import (
     Route,
     Router,
     Target,
+    UserQueues,
     build_routers,
     collect_affected_queues,
+    describe,
+    find_exemption,
     get_dead_letter_route,
     is_judged,
     list_section,
@@ -80,20 +94,19 @@ class Trial:
     @property
     def is_guess(self) -> bool:
         """Whether a real dead letter may arrive although this one will not."""
-        return self.is_invented and not self.receivers
+        return self.is_invented and not self.receivers and not cannot_exist(self.target.queue.setting(EXCHANGE))
 
     @property
-    def route_name(self) -> str:
-        """The dead-letter route, as the plan names it."""
+    def onward(self) -> DeadLetterRoute:
+        """The dead-letter route, which has the same name as in the plan."""
         queue = self.target.queue
-        route = DeadLetterRoute(
+        return DeadLetterRoute(
             vhost=queue.vhost,
             exchange=queue.setting(EXCHANGE),
             key=queue.setting(ROUTING_KEY),
             queues=(),
             is_unbound=not self.receivers,
         )
-        return str(route)
 
 
 @dataclass
@@ -102,16 +115,32 @@ class DeadLetters:
 
     arrived: list[Trial] = field(default_factory=list)
     vanished: list[Trial] = field(default_factory=list)
+    unrouted: list[Trial] = field(default_factory=list)
+    """Those that could not be rejected, and for which the broker has no route to a queue."""
+    ignored: dict[Queue, list[Location]] = field(default_factory=dict)
+    """The queues to which the broker does not apply their dead-letter policy, with the lines that cause it."""
     undelivered: list[Trial] = field(default_factory=list)
     """Those that should have been delivered and were not, which leaves their queues without evidence."""
     notes: list[Note] = field(default_factory=list)
 
+    untried: dict[str, None] = field(default_factory=dict)
+    """The queues of which some or all dead letters were not followed."""
+
     def note_untried(self, why: str, queues: Sequence[Queue | str]) -> None:
-        self.notes.append(Note(NOT_TESTED, f"{UNTRIED} {why}", tuple(map(str, queues))))
+        if names := tuple(map(str, queues)):
+            self.untried.update(dict.fromkeys(names))
+            self.notes.append(Note(NOT_TESTED, f"{UNTRIED} {why}", names))
+
+    def leave_out(self, trial: Trial, why: str) -> None:
+        """Record a message that was not rejected. That does not excuse a route which leads to no queue."""
+        if trial.receivers or trial.is_guess:
+            self.note_untried(why, trial.target.kind)
+        else:
+            self.unrouted.append(trial)
 
     def add(self, trial: Trial, letter: DeadLetter) -> None:
         if not letter.is_rejected:
-            self.note_untried("the test message was not delivered, and so could not be rejected", trial.target.kind)
+            self.leave_out(trial, "the test message was not delivered, and so could not be rejected")
             if _must_be_delivered(trial.target):
                 self.undelivered.append(trial)
         elif letter.receiver is not None:
@@ -136,9 +165,8 @@ def follow_dead_letters(stage: Stage) -> DeadLetters:
     """Reject one message for each kind of queue, and then empty the queues that it may have reached."""
     letters = DeadLetters()
     with user_queues(stage) as declared:
-        sources = [queue for queue in declared.queues if _has_dead_lettering(queue) and is_judged(stage, queue)]
-        if declared.unread:
-            letters.note_untried("the broker did not report its settings", declared.unread)
+        sources = _choose_sources(stage, declared, letters)
+        letters.ignored = _find_ignored_policies(stage, declared.queues)
         if not sources:
             return letters
         letters.notes += declared.notes
@@ -152,6 +180,41 @@ def follow_dead_letters(stage: Stage) -> DeadLetters:
     if any(_holds_dead_letters(trial.target.queue) for trial in letters.vanished):
         stage.request_rebuild()
     return letters
+
+
+def _choose_sources(stage: Stage, declared: UserQueues, letters: DeadLetters) -> list[Queue]:
+    """Return the queues with dead-lettering that must keep their messages, and note the others."""
+    present = {str(queue) for queue in declared.queues}
+    letters.note_untried(
+        "it expired before it could be read", [name for name in declared.unread if name not in present]
+    )
+    sources = []
+    for queue in filter(_has_dead_lettering, declared.queues):
+        if is_judged(stage, queue):
+            sources.append(queue)
+        elif exemption := find_exemption(stage.lossy_queues, queue):
+            letters.note_untried(f"it need not keep its messages ({exemption.reason})", [queue])
+        else:
+            letters.note_untried("it is not durable", [queue])
+    return sources
+
+
+def _find_ignored_policies(stage: Stage, queues: Sequence[Queue]) -> dict[Queue, list[Location]]:
+    """Return the queues that lack dead-lettering because their type does not support some other key of its policy.
+
+    That can be intended: two policies with one pattern may each be meant for one type. A queue that has another policy
+    therefore counts only if no queue at all has the ignored one.
+    """
+    files = stage.stack.configuration.definitions
+    applied = {describe("policy", queue.vhost, queue.policy) for queue in queues}
+    ignored = {}
+    for queue in queues:
+        lines = [line for line in locate_unapplied(files, queue, EXCHANGE) if line.rule == VOIDED_POLICY]
+        if queue.policy:
+            lines = [line for line in lines if line.subject not in applied]
+        if lines and is_judged(stage, queue):
+            ignored[queue] = lines
+    return ignored
 
 
 def _has_dead_lettering(queue: Queue) -> bool:
@@ -171,7 +234,7 @@ def _list_trials(stage: Stage, inventory: Inventory, sources: Sequence[Queue]) -
             is_invented = (queue.vhost, queue.name) not in defined or _depends_on_guess(router, queue, route)
             # The default exchange puts no copy into another queue.
             is_name_enough = bool(receivers) and receivers == _find_receivers(router, queue, by_name)
-            target = Target(queue, by_name if is_name_enough else route, router)
+            target = Target(queue, by_name if is_name_enough else route, router, kind=(queue,))
             yield Trial(target, receivers, is_invented)
 
 
@@ -198,7 +261,7 @@ def _choose_trials(candidates: Iterator[Trial], inventory: Inventory, letters: D
     for trial in candidates:
         queue = trial.target.queue
         if obstacle := _find_obstacle(trial, inventory):
-            letters.note_untried(obstacle, [queue])
+            letters.leave_out(trial, obstacle)
         else:
             fate = (bool(trial.receivers), trial.is_guess)
             kinds[_describe_family(trial), queue.setting(ROUTING_KEY), fate].append(trial)
@@ -210,7 +273,7 @@ def _choose_trials(candidates: Iterator[Trial], inventory: Inventory, letters: D
         trials.append(replace(first, target=replace(first.target, kind=queues)))
     trials = sorted(interleave(trials, _describe_family), key=lambda trial: bool(trial.receivers))
     for trial in trials[MAX_KINDS:]:
-        letters.note_untried(f"at most {MAX_KINDS} kinds of queue are tried", trial.target.kind)
+        letters.leave_out(trial, f"at most {MAX_KINDS} kinds of queue are tried")
     return trials[:MAX_KINDS]
 
 
@@ -250,7 +313,7 @@ def _reject(stage: Stage, trials: Sequence[Trial], letters: DeadLetters) -> None
         fates = api.reject_messages(vhost, [_make_rejection(trial) for trial in own_trials])
         for number, trial in enumerate(own_trials):
             if fates is None:
-                letters.note_untried("its vhost admits no connection", trial.target.kind)
+                letters.leave_out(trial, "its vhost admits no connection")
             else:
                 letters.add(trial, fates[number])
 
@@ -283,76 +346,110 @@ def _select_affected(inventory: Inventory, trials: Sequence[Trial]) -> Inventory
     return replace(inventory, queues=sorted(affected, key=str))
 
 
-def check_dead_letters(
-    letters: DeadLetters, findings: Sequence[Finding], defects: Sequence[Verdict], files: Sequence[ConfigFile]
-) -> tuple[list[Verdict], list[Note]]:
-    """Return the verdicts and the conditions. ``findings`` are those of the plan, and ``defects`` its verdicts.
+def check_dead_letters(letters: DeadLetters, defects: Sequence[Verdict], configuration: Configuration) -> list[Verdict]:
+    """Return the verdicts, or none if no queue has a route that could be judged.
 
-    A route that the plan already names keeps its standing: a defect is the same failure, which the same entry of the
-    agreement accepts, and a risk stays a condition, because the copy lacks the application that may bind the route.
+    ``defects`` are the plan's verdicts. A broken route that one of them names is the same failure, which the same entry
+    of the agreement accepts.
     """
-    doubts = {finding.subject: finding.depends_on for finding in findings if finding.rule == UNBOUND_ROUTE}
-    route_defects = [defect for defect in defects if defect.defect == UNBOUND_ROUTE]
     verdicts: list[Verdict] = []
-    conditions = []
     unexplained: dict[Queue, Trial] = {}
-    for trial in letters.vanished:
-        if same_failures := [defect for defect in route_defects if trial.route_name in defect.subjects.failed]:
-            verdicts += same_failures
-        elif doubt := doubts.get(trial.route_name):
-            text = f"a rejected message reached no queue in the copy; the harm depends on {doubt}"
-            conditions.append(Note(CONDITION, text, tuple(map(str, trial.target.kind))))
-        else:
-            for queue in trial.target.kind:
+    for trial in (*letters.vanished, *letters.unrouted):
+        for queue in trial.target.kind:
+            if same_failures := _select_defects(defects, trial, queue):
+                verdicts += same_failures
+            else:
                 unexplained.setdefault(queue, trial)
 
-    if letters.undelivered and not unexplained:
+    unbound = [queue for queue, trial in unexplained.items() if _may_be_bound_elsewhere(trial)]
+    if unbound and configuration.unread_definitions:
+        reason = (
+            f"no binding of the copy routes the dead letters of {format_list(unbound)}, but the copy lacks "
+            f"{configuration.unread_definitions}. Add those bindings to the definitions"
+        )
+        verdicts.append(Verdict(Outcome.UNDECIDED, CHECK, reason))
+        unexplained = {queue: trial for queue, trial in unexplained.items() if queue not in unbound}
+
+    if unexplained or letters.ignored:
+        verdicts.append(_report_losses(letters, unexplained, configuration.definitions))
+    elif letters.undelivered:
         queues = format_list([str(trial.target.queue) for trial in letters.undelivered])
         reason = f"{queues} did not deliver the test message in time, so it could not be rejected. Repeat the run"
         verdicts.append(Verdict(Outcome.UNDECIDED, CHECK, reason))
-    elif unexplained or letters.arrived:
-        verdicts.append(_check_arrivals(letters, unexplained, files))
-    return list(dict.fromkeys(verdicts)), conditions
+    elif letters.arrived:
+        verdicts.append(_report_arrivals(letters))
+    return list(dict.fromkeys(verdicts))
 
 
-def _check_arrivals(letters: DeadLetters, vanished: dict[Queue, Trial], files: Sequence[ConfigFile]) -> Verdict:
-    """Fail for the queues in ``vanished``, whose losses the plan does not name."""
-    if vanished:
-        reason = format_list([_describe_loss(trial) for trial in dict.fromkeys(vanished.values())], separator="; ")
-    else:
-        arrivals = format_count(len(letters.arrived), "kind")
-        reason = f"a rejected message reached its next queue from {arrivals} of queue"
-        if letters.vanished:
-            reason += f", and none from {format_count(len(letters.vanished), 'kind')} whose route the plan reports"
+def _select_defects(defects: Sequence[Verdict], trial: Trial, queue: Queue) -> list[Verdict]:
+    subjects = {UNBOUND_ROUTE: str(trial.onward), RESERVED_EXCHANGE: str(queue)}
+    return [defect for defect in defects if subjects.get(defect.defect) in defect.subjects.failed]
+
+
+def _may_be_bound_elsewhere(trial: Trial) -> bool:
+    return not trial.receivers and not cannot_exist(trial.onward.exchange)
+
+
+def _report_arrivals(letters: DeadLetters) -> Verdict:
+    reason = f"a rejected message reached its next queue from {format_count(len(letters.arrived), 'kind')} of queue"
+    broken = _list_queues([*letters.vanished, *letters.unrouted])
+    if broken:
+        reason += f"; another check reports the route of {format_list(broken)}"
+    verdict = check(CHECK, True, reason + _describe_untried(letters), count=Count(0, "queues"), severity=Severity.LOSS)
+    return verdict.about([], among=_list_queues(letters.arrived))
+
+
+def _report_losses(letters: DeadLetters, lost: Mapping[Queue, Trial], files: Sequence[ConfigFile]) -> Verdict:
+    """Fail for the queues in ``lost``, and for those whose policy the broker ignores."""
+    losses = [_describe_loss(trial, letters) for trial in dict.fromkeys(lost.values())]
+    if letters.ignored:
+        queues = format_list(list(letters.ignored))
+        losses.append(f"the broker ignores the dead-letter policy of {queues}, and drops what is rejected there")
+    reason = format_list(losses, separator="; ") + _describe_untried(letters)
 
     locations: list[Location] = []
-    for queue in list(vanished)[:MAX_LOCATED]:
+    for queue in list(lost)[:MAX_LOCATED]:
         locations += _locate_route(queue, files)
-    passed: list[Queue] = []
-    for trial in letters.arrived:
-        passed += trial.target.kind
+    for lines in list(letters.ignored.values())[:MAX_LOCATED]:
+        locations += lines
+    failed = [*lost, *letters.ignored]
     verdict = check(
         CHECK,
-        not vanished,
+        False,
         reason,
         Diagnosis(tuple(dict.fromkeys(locations))),
-        Count(len(vanished), "queues"),
-        timed=any(trial.receivers for trial in vanished.values()),  # one that should arrive may only be late
+        Count(len(failed), "queues"),
+        timed=not letters.ignored and all(trial.receivers for trial in lost.values()),  # it may only be late
         severity=Severity.LOSS,
     )
-    return verdict.about(vanished, among=passed)
+    return verdict.about(failed, among=_list_queues(letters.arrived))
 
 
-def _describe_loss(trial: Trial) -> str:
+def _list_queues(trials: Sequence[Trial]) -> list[Queue]:
+    return list(dict.fromkeys(queue for trial in trials for queue in trial.target.kind))
+
+
+def _describe_untried(letters: DeadLetters) -> str:
+    if not letters.untried:
+        return ""
+    count = format_count(len(letters.untried), "queue")
+    return f"; dead letters of {count} were not followed: {format_list(list(letters.untried))}"
+
+
+def _describe_loss(trial: Trial, letters: DeadLetters) -> str:
     target = trial.target
     key = f" with the key {quote_name(target.route.key)}" if target.route.exchange else ""
-    return f"a message{key} that was rejected in {target.queue} reached no queue through {trial.route_name}"
+    route = describe_route(trial.onward)
+    if trial in letters.vanished:
+        return f"a message{key} that was rejected in {target.queue} reached no queue through {route}"
+    return f"the broker has no queue behind {route} for a message{key} that is rejected in {target.queue}"
 
 
 def _locate_route(queue: Queue, files: Sequence[ConfigFile]) -> Iterator[Location]:
     """Yield the lines of the queue, or of its policy, that set its dead-letter route."""
     why = "its dead letters reach no queue"
-    for setting in (EXCHANGE, ROUTING_KEY):
+    rule, fix = choose_remedy(queue.setting(EXCHANGE))
+    for setting in [EXCHANGE] if rule == RESERVED_EXCHANGE else [EXCHANGE, ROUTING_KEY]:
         if queue.setting(setting) is None:
             continue
         if f"x-{setting}" in queue.arguments:
@@ -367,5 +464,5 @@ def _locate_route(queue: Queue, files: Sequence[ConfigFile]) -> Iterator[Locatio
         for file in files:
             for entry in read_definitions(file).get(section, ()):
                 if (entry.get("vhost"), entry.get("name")) == (queue.vhost, name):
-                    location = locate(file, find_entry_line(file, section, entry, key), text, why, BIND_ROUTE)
+                    location = locate(file, find_entry_line(file, section, entry, key), text, why, fix, rule)
                     yield replace(location, subject=str(queue))

@@ -142,6 +142,9 @@ def test_each_queue_is_a_finding_unless_it_is_lossy(tmp_path):
         ([quorum(max_length=10)], ["drops-messages defect"]),
         ([quorum(max_length=10, overflow="reject-publish")], []),
         ([quorum(message_ttl=5000, dead_letter_exchange="undeclared")], ["unbound-dead-letter-route risk"]),
+        ([quorum(dead_letter_exchange="amq.default")], ["reserved-dead-letter-exchange defect"]),
+        ([quorum(dead_letter_exchange="amq.dead")], ["reserved-dead-letter-exchange defect"]),
+        ([quorum(dead_letter_exchange="amq.fanout")], ["unbound-dead-letter-route risk"]),
         ([quorum(message_ttl=[1], dead_letter_exchange={})], []),
         ([{**queue(message_ttl=5000), "durable": False, "auto_delete": True}], []),
         ([forwarding("work", "retry"), forwarding("retry", "work", message_ttl=5000)], []),
@@ -251,3 +254,35 @@ def test_queue_without_a_name_is_called_unnamed(entry, tmp_path):
 
     assert finding.subject == "queue (unnamed) in vhost /"
     assert "queue (unnamed)" in finding.text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("queues", "expected"),
+    [
+        ([quorum()], ["reserved-dead-letter-exchange defect"]),
+        ([], ["reserved-dead-letter-exchange risk"]),
+        ([forwarding("orders", "orders")], ["reserved-dead-letter-exchange risk"]),
+    ],
+    ids=["declared queue", "no queue", "overridden"],
+)
+def test_reserved_exchange_of_a_policy_is_a_defect_once_a_queue_uses_it(queues, expected, tmp_path):
+    policies = [policy({"dead-letter-exchange": "amq.default"})]
+
+    stated = summarise(tmp_path, queues=queues, policies=policies)
+
+    assert [each for each in stated if "dead-letter" in each] == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("users", "backend", "expected"),
+    [(["app", "guest"], "internal", ["local-user risk"]), (["app", "other"], "internal", []), (["app"], "ldap", [])],
+)
+def test_local_user_is_stated_only_if_clients_have_no_other(users, backend, expected, tmp_path):
+    settings = ["loopback_users.app = true", "auth_backends.1 = internal", f"auth_backends.2 = {backend}"]
+    permissions = [{"user": user, "vhost": "/", "configure": "", "write": "", "read": ""} for user in users]
+
+    stated = summarise(tmp_path, settings=settings, permissions=permissions)
+
+    assert [each for each in stated if "local-user" in each] == expected

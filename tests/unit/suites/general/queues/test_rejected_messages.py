@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.model.findings.finding import WARNING, Finding
-from pytest_rmqha.model.findings.notes import CONDITION, NOT_TESTED
+from pytest_rmqha.model.findings.notes import NOT_TESTED
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.probes import DeadLetter
+from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.model.queues.routing import Route
-from pytest_rmqha.rules.definitions.routes import UNBOUND_ROUTE
+from pytest_rmqha.rules.definitions.routes import RESERVED_EXCHANGE, UNBOUND_ROUTE
 from suites.general.queues import dead_letters
 from tests.support.inputs.definitions import bind, exchange, export, inventory, policy, queue
 from tests.support.stages import make_stage
@@ -40,6 +39,9 @@ class Broker:
     def answers(self):
         return True
 
+    def evaluate(self, _expression):
+        return "{error,undef}"
+
     def queues(self):
         return [
             {**vars(each), "effective_policy_definition": each.effective_policy} for each in self.definitions.queues
@@ -57,19 +59,18 @@ class Broker:
         return [self.fate or DeadLetter(True, each.watched[0] if each.is_expected else None) for each in rejections]
 
 
-def follow(*entries, fate=None, findings=(), defects=()):
-    broker = Broker(inventory(*entries), fate)
-    stage = make_stage(nodes=[broker])
-    text = json.dumps(export(*entries), indent=1)
+def follow(*entries, fate=None, defects=(), ignored=(), undeclared=(), unread="", lossy=()):
+    """The broker does not apply the ``ignored`` entries, and has the ``undeclared`` ones besides."""
+    broker = Broker(inventory(*entries, *undeclared), fate)
+    stage = make_stage(nodes=[broker], lossy_queues=lossy)
+    text = json.dumps(export(*entries, *ignored), indent=1)
     files = [ConfigFile("definitions.json", Path("definitions.json"), "", text.encode(), 0o644)]
-    stage.stack.configuration = SimpleNamespace(definitions=files)
+    stage.stack.configuration = SimpleNamespace(definitions=files, unread_definitions=unread)
 
     letters = dead_letters.follow_dead_letters(stage)
-    verdicts, conditions = dead_letters.check_dead_letters(letters, findings, defects, files)
+    verdicts = dead_letters.check_dead_letters(letters, defects, stage.stack.configuration)
     untested = " ".join(note.text for note in letters.notes if note.kind == NOT_TESTED)
-    return SimpleNamespace(
-        broker=broker, stage=stage, verdicts=verdicts, conditions=conditions, untested=untested, lines=text.splitlines()
-    )
+    return SimpleNamespace(broker=broker, stage=stage, verdicts=verdicts, untested=untested, lines=text.splitlines())
 
 
 def test_one_message_stands_for_all_queues_of_a_kind():
@@ -121,24 +122,11 @@ def test_retry_loop_is_followed_one_step_from_each_queue():
 
 
 def test_defect_of_the_plan_is_the_same_failure():
-    finding = Finding("definitions.json", 3, WARNING, "unbound", rule=UNBOUND_ROUTE, subject=UNBOUND_NAME)
     defect = Verdict(Outcome.BROKEN, "defect", "unbound", defect=UNBOUND_ROUTE).about([UNBOUND_NAME])
 
-    result = follow(*DEAD, UNBOUND, findings=[finding], defects=[defect, defect.about(["another route"])])
+    result = follow(*DEAD, UNBOUND, defects=[defect, defect.about(["another route"])])
 
     assert result.verdicts == [defect]
-    assert not result.conditions
-
-
-def test_risk_of_the_plan_stays_a_condition_and_covers_no_other_route():
-    risk = Finding("f", 3, WARNING, "unbound", rule=UNBOUND_ROUTE, subject=UNBOUND_NAME, depends_on="an application")
-
-    named = follow(*DEAD, UNBOUND, findings=[risk])
-    other = follow(*DEAD, UNBOUND, findings=[replace(risk, subject="exchange other in vhost shop")])
-
-    assert not named.verdicts
-    assert [note.kind for note in named.conditions] == [CONDITION]
-    assert [verdict.outcome for verdict in other.verdicts] == [Outcome.BROKEN]
 
 
 @pytest.mark.parametrize(
@@ -146,7 +134,7 @@ def test_risk_of_the_plan_stays_a_condition_and_covers_no_other_route():
     [
         ([*DEAD, queue("log", "stream"), bind("dlx", "log", "paid"), ORDERS], "a stream would keep"),
         ([*DEAD, queue("orders", dead_letter_exchange="dlx")], "the files do not show"),
-        ([exchange("dlx"), queue("orders", dead_letter_exchange="dlx", **AT_LEAST_ONCE)], "hold for good"),
+        ([*DEAD, queue("orders", dead_letter_exchange="dlx", **AT_LEAST_ONCE)], "hold for good"),
         (
             [exchange("dlx", "headers"), queue("dead"), bind("dlx", "dead", kind="paid"), ORDERS],
             "the files do not show",
@@ -182,25 +170,86 @@ def test_queue_that_need_not_deliver_is_listed_as_untested(limit):
     assert "could not be rejected" in result.untested
 
 
-def test_finding_without_a_verdict_or_a_doubt_excuses_no_loss():
-    finding = Finding("definitions.json", 3, WARNING, "unbound", rule=UNBOUND_ROUTE, subject=UNBOUND_NAME)
-
-    result = follow(*DEAD, UNBOUND, findings=[finding])
-
-    assert [verdict.outcome for verdict in result.verdicts] == [Outcome.BROKEN]
-
-
-def test_pass_beside_a_condition_says_that_a_message_has_vanished():
-    risk = Finding("f", 3, WARNING, "unbound", rule=UNBOUND_ROUTE, subject=UNBOUND_NAME, depends_on="an application")
-    bound = queue("bills", dead_letter_exchange="dlx", dead_letter_routing_key="paid")
-
-    (verdict,) = follow(*DEAD, UNBOUND, bound, findings=[risk]).verdicts
-
-    assert verdict.reason.endswith("from 1 kind of queue, and none from 1 kind whose route the plan reports")
-
-
 def test_dead_letter_that_no_purge_removes_has_the_stack_rebuilt():
     holding = queue("orders", dead_letter_exchange="dlx", dead_letter_routing_key="paid", **AT_LEAST_ONCE)
 
     assert follow(*DEAD, holding, fate=DeadLetter(True)).stage.is_rebuild_requested
     assert not follow(*DEAD, holding).stage.is_rebuild_requested
+
+
+def list_outcomes(result):
+    return [verdict.outcome for verdict in result.verdicts]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "fate"),
+    [({}, None), (AT_LEAST_ONCE, None), ({"message_ttl": 0}, DeadLetter(False))],
+    ids=["rejected", "would be held", "not delivered"],
+)
+@pytest.mark.parametrize(
+    ("name", "rule"), [("dlx", UNBOUND_ROUTE), ("", UNBOUND_ROUTE), ("amq.default", RESERVED_EXCHANGE)]
+)
+def test_broken_route_fails_even_if_no_message_can_be_rejected(name, rule, arguments, fate):
+    orders = queue("orders", dead_letter_exchange=name, dead_letter_routing_key="gone", **arguments)
+
+    result = follow(*DEAD, orders, fate=fate)
+
+    (verdict,) = result.verdicts
+    assert verdict.outcome is Outcome.BROKEN
+    assert {location.rule for location in verdict.locations} == {rule}
+    assert ("amq.default" in verdict.reason) == (name == "amq.default")
+    assert not verdict.depends_on_timing
+    assert not result.stage.is_rebuild_requested
+
+
+def test_reserved_exchange_fails_for_a_queue_that_the_run_has_made_up():
+    def follow_policy(name):
+        return follow(policy("dlx", "^orders", **{"dead-letter-exchange": name}), undeclared=[queue("orders")])
+
+    assert list_outcomes(follow_policy("amq.default")) == [Outcome.BROKEN]
+    assert list_outcomes(follow_policy("dlx")) == []
+
+
+def test_route_that_a_skipped_script_may_bind_is_undecided():
+    reserved = queue("orders", dead_letter_exchange="amq.default")
+
+    assert list_outcomes(follow(*DEAD, UNBOUND, unread="the effect of setup.sh")) == [Outcome.UNDECIDED]
+    assert list_outcomes(follow(reserved, unread="the effect of setup.sh")) == [Outcome.BROKEN]
+
+
+VOIDED = policy("dlx", "^orders", **{"dead-letter-exchange": "dlx", "max-age": "7D"})
+
+
+@pytest.mark.parametrize("others", [[], [policy("fallback", "^orders", **{"max-length": 10**6})]])
+def test_dead_letter_policy_that_the_broker_ignores_fails_at_the_key_that_voids_it(others):
+    result = follow(*DEAD, queue("orders"), *others, ignored=[VOIDED])
+
+    (verdict,) = result.verdicts
+    assert verdict.subjects.failed == ("queue orders in vhost shop",)
+    assert '"max-age"' in result.lines[verdict.locations[0].line - 1]
+
+
+def test_policies_that_are_each_meant_for_one_type_are_no_failure():
+    route = {"dead-letter-exchange": "dlx", "dead-letter-routing-key": "paid"}
+    mirroring = policy("mirrors", "^orders.old", **{"ha-mode": "all"})
+    quorum = policy("quorum", "^orders", **route, **{"delivery-limit": 5})
+
+    result = follow(*DEAD, queue("orders"), queue("orders.old", "classic"), mirroring, quorum)
+
+    assert list_outcomes(result) == [Outcome.HELD]
+
+
+def test_pass_names_each_queue_that_it_has_left_out():
+    route = {"dead_letter_exchange": "", "dead_letter_routing_key": "log"}
+    others = [
+        queue("audited", **route),
+        queue("metrics", **route),
+        queue("temporary", "classic", durable=False, **route),
+    ]
+
+    result = follow(*DEAD, ORDERS, queue("log", "stream"), *others, lossy=[LossyQueues("^metrics", "by design")])
+
+    (verdict,) = result.verdicts
+    assert verdict.outcome is Outcome.HELD
+    assert verdict.subjects.passed == ("queue orders in vhost shop",)
+    assert all(name in verdict.reason for name in ("audited", "metrics", "temporary"))

@@ -1,0 +1,77 @@
+"""Checks that the broker has each exchange which another names as its alternate.
+
+A message that is published to show this is only returned, as one is from any exchange without a matching binding.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from pytest_rmqha.testing import Count, Diagnosis, Location, Outcome, Severity, Verdict, check, format_list
+from pytest_rmqha.testing.diagnosis import locate
+from pytest_rmqha.testing.files import ConfigFile, Configuration, find_entry_line, read_definitions
+from pytest_rmqha.testing.queues import MAX_LOCATED, Inventory, build_routers, describe, quote_name
+
+CHECK = "alternate_exchanges_exist"
+KEY = "alternate-exchange"
+DEFINE_ALTERNATE = (
+    "Define the alternate exchange under this name, and bind a durable queue to it, in the running cluster too. "
+    "If the name is wrong in a policy, correct the policy instead."
+)
+
+
+class MissingAlternate(NamedTuple):
+    vhost: str
+    exchange: str
+    alternate: str
+
+    def __str__(self) -> str:
+        return describe("exchange", self.vhost, self.exchange)
+
+
+def check_alternates(inventory: Inventory, configuration: Configuration) -> list[Verdict]:
+    """Return one verdict, or none if no exchange has an alternate."""
+    complete = []
+    missing = []
+    for vhost, router in build_routers(inventory).items():
+        for name in router.exchanges:
+            alternate = router.get_alternate(name)
+            if alternate in router.exchanges:
+                complete.append(describe("exchange", vhost, name))
+            elif alternate:
+                missing.append(MissingAlternate(vhost, name, alternate))
+    if not complete and not missing:
+        return []
+
+    losses = [
+        f"{each} drops what it cannot route, because its alternate exchange {quote_name(each.alternate)} does not exist"
+        for each in missing
+    ]
+    reason = format_list(losses, separator="; ") if losses else "every alternate exchange exists"
+    if missing and configuration.unread_definitions:
+        reason += f", but the copy lacks {configuration.unread_definitions}. Add the exchange to the definitions"
+        return [Verdict(Outcome.UNDECIDED, CHECK, reason)]
+
+    locations: list[Location] = []
+    for each in missing[:MAX_LOCATED]:
+        locations += _locate_name(each, configuration.definitions)
+    diagnosis = Diagnosis(tuple(locations))
+    verdict = check(CHECK, not missing, reason, diagnosis, Count(len(missing), "exchanges"), severity=Severity.LOSS)
+    return [verdict.about(missing, among=complete)]
+
+
+def _locate_name(missing: MissingAlternate, files: Sequence[ConfigFile]) -> Iterator[Location]:
+    """Yield the exchange's argument, and the policies of its vhost, that name the missing exchange."""
+    for file in files:
+        definitions = read_definitions(file)
+        exchanges = [entry for entry in definitions.get("exchanges", ()) if entry.get("name") == missing.exchange]
+        sources = [("exchanges", entry, entry.get("arguments")) for entry in exchanges]
+        sources += [("policies", entry, entry.get("definition")) for entry in definitions.get("policies", ())]
+        for section, entry, settings in sources:
+            if entry.get("vhost") == missing.vhost and (settings or {}).get(KEY) == missing.alternate:
+                line = find_entry_line(file, section, entry, KEY)
+                text = f"{KEY} {quote_name(missing.alternate)}"
+                location = locate(file, line, text, "the broker has no such exchange", DEFINE_ALTERNATE)
+                yield replace(location, subject=str(missing))

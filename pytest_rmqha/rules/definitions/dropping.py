@@ -15,7 +15,13 @@ from pytest_rmqha.rules.definitions import edits
 from pytest_rmqha.rules.definitions.edits import MIN_TTL_MILLISECONDS
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
-from pytest_rmqha.rules.engine.entries import DefinedEntry, find_policy_doubt, list_default_policies, list_defined
+from pytest_rmqha.rules.engine.entries import (
+    DefaultPolicyEntry,
+    DefinedEntry,
+    find_policy_doubt,
+    list_default_policies,
+    list_defined,
+)
 from pytest_rmqha.rules.engine.examples import Example, FileTexts, definitions_json, queue_json
 from pytest_rmqha.rules.engine.rule import Certainty, Match, Place, Prediction, always, finder_rule
 from pytest_rmqha.rules.engine.values import measure_too_low
@@ -93,6 +99,8 @@ def _place_drops(source: DefinedEntry, key: str, context: Context) -> Iterator[P
     limit = key.removeprefix("x-")
     value = source.settings[key]
     effect = _describe_limit(limit, value)
+    if isinstance(source, DefaultPolicyEntry):
+        effect += "; a vhost gets this policy when it is created, and keeps it as an operator policy"
     queues = source.list_queues(context)
     if (
         not queues

@@ -40,7 +40,13 @@ from pytest_rmqha.rules.definitions.replication import (
 )
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
-from pytest_rmqha.rules.engine.entries import DefinedEntry, find_policy_doubt, list_defined, quote_member
+from pytest_rmqha.rules.engine.entries import (
+    DefinedEntry,
+    find_policy_doubt,
+    list_default_policies,
+    list_defined,
+    quote_member,
+)
 from pytest_rmqha.rules.engine.examples import (
     LOAD_DEFINITIONS,
     Example,
@@ -92,6 +98,20 @@ def _has_declared_queues(match: Match) -> bool:
 _SYNCHRONISES_BY_HAND = "synchronises mirrors only by hand, so a broker that returns lacks the earlier messages"
 _ONE_COPY_FAILS = Prediction("G3", confirmed_on=("3.10",), when=_has_declared_queues)
 _MANUAL_SYNC_FAILS = Prediction("G4", confirmed_on=("3.10",), when=_has_declared_queues)
+
+
+def _list_policies(context: Context) -> list[DefinedEntry]:
+    """Return the policies, the operator policies and the default ones."""
+    defined = list_defined(context, "policies", "parameters")
+    policies = [entry for entry in defined if entry.entry.get("component") in (None, "operator_policy")]
+    return [*policies, *list_default_policies(context)]
+
+
+def _is_overridden(policy: DefinedEntry, key: str, context: Context) -> bool:
+    """Return whether all of its queues get another value from a policy that the broker merges with this one."""
+    own_value = policy.settings.get(key)
+    values = [declared.queue.effective_policy.get(key) for declared in policy.list_queues(context)]
+    return bool(values) and own_value not in values
 
 
 def _place_policy_key(policy: DefinedEntry, key: str, effect: str, context: Context) -> Place:
@@ -161,8 +181,8 @@ rule(
     example=Example(before=policy_json({"ha-sync-mode": "manual"}), after=policy_json({"ha-sync-mode": "automatic"})),
 )
 def find_manual_synchronisation(context: Context) -> Iterator[Place]:
-    for policy in list_defined(context, "policies"):
-        if policy.settings.get("ha-sync-mode") == "manual":
+    for policy in _list_policies(context):
+        if policy.settings.get("ha-sync-mode") == "manual" and not _is_overridden(policy, "ha-sync-mode", context):
             yield _place_policy_key(policy, "ha-sync-mode", _SYNCHRONISES_BY_HAND, context)
 
 
@@ -184,8 +204,9 @@ def find_manual_synchronisation(context: Context) -> Iterator[Place]:
     ),
 )
 def find_policies_without_sync_mode(context: Context) -> Iterator[Place]:
-    for policy in list_defined(context, "policies"):
-        if "ha-mode" in policy.settings and "ha-sync-mode" not in policy.settings:
+    for policy in _list_policies(context):
+        lacks_mode = "ha-mode" in policy.settings and "ha-sync-mode" not in policy.settings
+        if lacks_mode and not _is_overridden(policy, "ha-sync-mode", context):
             place = _place_policy_key(policy, "ha-mode", f"has no ha-sync-mode and {_SYNCHRONISES_BY_HAND}", context)
             yield replace(place, text='"ha-sync-mode": "automatic" is not set')
 
@@ -398,7 +419,11 @@ def find_mirroring_keys(context: Context) -> Iterator[Place]:
 )
 def find_policies_with_one_copy(context: Context) -> Iterator[Place]:
     """Yield the policies that ask for one copy. A longer list of nodes is a suspect, since a name may be wrong."""
-    for policy in list_defined(context, "policies"):
+    for policy in _list_policies(context):
+        queues = policy.list_queues(context)
+        is_merged = any(declared.policy and declared.operator_policy for declared in queues)
+        if is_merged and not any(declared.may_lack_mirror for declared in queues):
+            continue
         mode = policy.settings.get("ha-mode", "all")
         if mode not in ("all", "exactly"):
             yield policy.place("ha-mode", at_most=Certainty.SUSPECT)

@@ -62,6 +62,26 @@ def test_routes_are_read_from_the_trace_and_each_message_is_rolled_back(endpoint
     assert requests == ["tx_select", "basic_publish", "tx_rollback", "basic_publish", "tx_rollback"]
 
 
+def test_route_to_a_missing_exchange_does_not_end_the_trace(endpoint, channel):
+    unreported = []
+
+    def publish(exchange, _key, _body, _properties):
+        if exchange == "absent":
+            unreported.append(pika.exceptions.ChannelClosedByBroker(404, "NOT_FOUND - no exchange 'absent'"))
+            raise unreported[0]
+
+    def process_events(_seconds):
+        if unreported:  # as pika 1.5 does
+            raise unreported.pop()
+
+    channel.basic_publish.side_effect = publish
+    endpoint.connect.return_value.process_data_events.side_effect = process_events
+
+    trace = probes.trace_routes(endpoint, "shop", [Route("absent", "paid"), Route("events", "untraced")])
+
+    assert trace == {Route("absent", "paid"): frozenset()}
+
+
 @pytest.mark.parametrize(("died_in", "receiver"), [("orders", "dead"), ("audit", None)])
 def test_copy_that_has_expired_in_another_queue_is_no_arrival(endpoint, channel, died_in, receiver):
     def publish(_exchange, _key, body, _properties):

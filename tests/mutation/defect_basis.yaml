@@ -159,6 +159,14 @@ deployment.removed-variable:
   source: docker-entrypoint.sh of the official image, 3.9 and June 2026
   note: It exits if one of its deprecatedEnvVars is set. With another entrypoint, this is at most a risk.
 
+deployment.port-of-broker:
+  source: Linux's socket(7) on SO_REUSEADDR, and a run with RabbitMQ 4.3.6, whose boot failed with eaddrinuse
+  note: It is a risk if the broker's configuration was not read.
+
+deployment.proxy-with-one-broker:
+  source: HAProxy 2.6 manual, server
+  note: Only behind a VIP whose checks are all known to observe nothing but HAProxy itself.
+
 deployment.single-proxy:
   stacks: {one-proxy: G13}
 

@@ -381,7 +381,10 @@ def _find_tracked_checks(
     """Return an instance's checks. ``body`` holds its own statements, and ``statements`` also the global ones."""
     group = find_sync_group(name, statements)
     # An included file that is not available might define any check.
-    unknown = _find_undefined_checks((*body, *group), statements) if is_complete else {}
+    unknown = _find_undefined_checks((*body, *group), statements)
+    if not is_complete:  # but hardly one that a later block defines, because a name must be unique
+        defined = {statement.outer_name for statement in statements if statement.outer_kind in CHECK_BLOCKS}
+        unknown = {check: line for check, line in unknown.items() if check in defined}
     reason = _explain_ignored_weights(name, group, is_owner=is_owner)
 
     weights = _find_weights(group, statements, skip=unknown)

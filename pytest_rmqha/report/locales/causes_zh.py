@@ -644,6 +644,17 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "Pod 在 DNS 中没有名称",
         "添加一个选中这些 Pod 的无头 Service，其名称须与 serviceName 一致。",
     ),
+    "deployment.port-of-broker": (
+        "同一主机上的 HAProxy 与节点使用相同的端口",
+        (
+            "将 HAProxy 绑定到节点未使用的端口，并让客户端使用该端口。"
+            "若要保留客户端的端口，则改为更改节点的监听端口，并同时修改 HAProxy 的 server 行和健康检查。"
+        ),
+    ),
+    "deployment.proxy-with-one-broker": (
+        "HAProxy 只知道其中一个节点",
+        "在每个负载均衡器上，为其余每个节点添加一条选项相同的 server 行，然后重新加载 HAProxy。",
+    ),
     "deployment.single-proxy": (
         "唯一的代理是单点故障",
         "添加第二个代理，并让两者共用一个 VIP，或将两个地址都提供给客户端。",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_rmqha.rules.engine.examples import BROKERS, FileTexts, text_file
+from pytest_rmqha.rules.engine.examples import BROKERS, VIP, FileTexts, block, text_file
 
 HOSTNAME = "hostname: SERVICE"
 DATA_VOLUME = "volumes: [./data/SERVICE:/var/lib/rabbitmq]"
@@ -55,3 +55,18 @@ def compose_project(*keys: str, brokers: Sequence[str] = BROKERS, proxies: Seque
 def stateful_set(old: str = "", new: str = "") -> FileTexts:
     """Return a StatefulSet whose pods have no finding, or one with this replacement."""
     return {"rabbitmq.yaml": (_STATEFUL_SET + CLAIM_TEMPLATE).replace(old, new)}
+
+
+def shared_hosts(*, bind: str = ":5673", only_own_broker: bool = False) -> FileTexts:
+    """Return the folders of three servers, each with a broker, HAProxy and keepalived."""
+    addresses = {host: f"198.18.0.{number}" for number, host in enumerate(BROKERS, 1)}
+    peers = [f"cluster_formation.classic_config.nodes.{number} = rabbit@{host}" for number, host in enumerate(BROKERS)]
+    files: FileTexts = {}
+    for host in BROKERS:
+        listed = [host] if only_own_broker else BROKERS
+        servers = [f"    server {name} {addresses[name]}:5672 check" for name in listed]
+        instance = block("vrrp_instance one", "interface eth0", block("virtual_ipaddress", f"{VIP}/24"))
+        files |= text_file(f"{host}/haproxy.cfg", "listen amqp", f"    bind {bind}", *servers)
+        files |= text_file(f"{host}/keepalived.conf", instance)
+        files |= text_file(f"{host}/rabbitmq.conf", *peers)
+    return files

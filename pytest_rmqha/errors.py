@@ -64,6 +64,8 @@ class StackNotUp(HarnessError):
     """The stack did not come up, or did not return to steady state, before any fault was injected."""
 
     stack_not_up = True
+    reason = ""
+    """The program's own words, if the message quotes them."""
 
 
 class DefinitionsRejected(StackNotUp):

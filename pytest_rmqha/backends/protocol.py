@@ -18,6 +18,7 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.difference import Difference
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
@@ -118,7 +119,7 @@ class ManagedStack(LeasedStack, Protocol):
     def describe_files(self) -> Facts:
         """Return the manifest entries that are known before the stack runs."""
 
-    def run_preflight(self, settings: Settings, /) -> list[str]:
+    def run_preflight(self, settings: Settings, /) -> list[Finding]:
         """Let the programs check the user's files. Return their warnings, or raise UserInputError on errors."""
 
     def start(self, settings: Settings, /) -> None:

@@ -16,6 +16,7 @@ from pytest_rmqha.base.text.short_paths import shorten_paths
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.scenario import OpenStack
+from pytest_rmqha.model.findings.finding import Finding, format_each_once
 from pytest_rmqha.settings.settings import ONLY_WITH_SERVERS, Settings, resolve_without_ini
 
 IMAGES = ("image", "balancer_image", "client_image", "toxiproxy_image")
@@ -58,8 +59,8 @@ def open_stack(
     is_up = False
     failed = True
 
-    def print_warnings(warnings: list[str]) -> None:
-        for warning in warnings:
+    def print_warnings(warnings: list[Finding]) -> None:
+        for warning in format_each_once(warnings):
             say(f"preflight: {shorten_paths(warning, files.own)}")
 
     try:
@@ -76,7 +77,7 @@ def open_stack(
             say(line)
 
 
-def start(stack: ManagedStack, settings: Settings, on_checked: Callable[[list[str]], object]) -> None:
+def start(stack: ManagedStack, settings: Settings, on_checked: Callable[[list[Finding]], object]) -> None:
     """Check the user's files, pass their warnings to ``on_checked``, and bring the stack to steady state."""
     on_checked(stack.run_preflight(settings))
     stack.start(settings)

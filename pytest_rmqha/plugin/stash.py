@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.plan.forecast import Forecast
 from pytest_rmqha.plan.inputs import Inputs
@@ -23,6 +24,8 @@ PLAN: pytest.StashKey[Plan] = pytest.StashKey()
 ENGINE: pytest.StashKey[str] = pytest.StashKey()
 """The header line that says where the stack runs; set only if the session needs a stack."""
 RUN: pytest.StashKey[Run] = pytest.StashKey()
+PREFLIGHT: pytest.StashKey[list[Finding]] = pytest.StashKey()
+"""The warnings about the files; set once the programs have accepted them."""
 ASSESSMENT: pytest.StashKey[Assessment] = pytest.StashKey()
 """The assessment of the final manifest; not set after a usage error."""
 MEASURED: pytest.StashKey[Measured] = pytest.StashKey()

@@ -31,6 +31,7 @@ from pytest_rmqha.backends.common.quotes import BalancerState, Quote, quote_brok
 from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.checkers.audit.exit_reasons import MAX_REASON
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.errors import HarnessError
@@ -49,7 +50,7 @@ from pytest_rmqha.rules.text.differences import FileDifference, compare
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.node import Node
 
-MAX_QUOTE = 220
+MAX_QUOTE = MAX_REASON
 MAX_FINDINGS = 3
 NEVER_PASSED = "the check has never passed on any balancer"
 CHECK_DECIDES = "keepalived moves the VIP from a failed HAProxy only if the result of this check changes"

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.masking.known import clean_log
 from pytest_rmqha.base.waiting import truncate
-from pytest_rmqha.checkers.audit.crashes import find_crash_reason
+from pytest_rmqha.checkers.audit.exit_reasons import MAX_REASON, read_exit_reason
 from pytest_rmqha.checkers.audit.logs import ENDED, find_failed_boots
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.stack.balancers import Balancer
@@ -36,8 +36,17 @@ _COMPLAINT = re.compile(
 _ALERT = re.compile(
     r"^\[ALERT\].*? : "
     r"(?!.*no server available|.*exited with code 143)"  # 143 follows SIGTERM
-    r"(.+)",  # the message
+    r"(.+(?:\n +\| .*)*)",  # the message, whose further lines begin with a bar
     re.MULTILINE,
+)
+_CLOSING_ALERT = re.compile(r"rrors?(\(s\))? found in configuration|Some protocols failed|exit-on-failure")
+# "2026/01/31 23:59:59 [emerg] 1#1: host not found in upstream", or "nginx: [emerg] ..." with the same text
+_NGINX_ERROR = re.compile(r"\[emerg\] (?!.*still could not bind)(?:\d+#\d+: )?(.+)")
+# "(/etc/keepalived/keepalived.conf: Line 9) WARNING - interface eth1 for vrrp_instance VI_1 doesn't exist"
+_FATAL_FOR_KEEPALIVED = re.compile(
+    r"(does not|doesn't) exist$|Non-existent|Unknown interface|permanent error|must be set|exiting"
+    r"|(unable to|cannot|can't|failed to) (open|read|bind|create)|no configuration to run|not a regular",
+    re.IGNORECASE,
 )
 # "[error] <0.231.0> Partial partition detected"
 _BROKER = re.compile(
@@ -165,9 +174,9 @@ def _read_listeners(balancer: Balancer) -> set[str]:
 def quote_haproxy(own: BalancerState, healthy: BalancerState) -> Iterator[Quote]:
     """Yield why HAProxy exited, or the first server that is down or is checked differently on the healthy balancer."""
     if own.servers is None:
-        alerts = [alert for alert in _ALERT.findall(own.log) if alert not in healthy.log]
-        if alerts:
-            yield Quote("HAProxy logged", alerts[0])
+        own_lines = [line for line in own.log.splitlines() if not _is_alert_in(line, healthy.log)]
+        if error := find_start_error("\n".join(own_lines)):
+            yield Quote("HAProxy logged", error)
         return
 
     names = [name for name, server in own.servers.items() if server.state != "UP"]
@@ -177,6 +186,11 @@ def quote_haproxy(own: BalancerState, healthy: BalancerState) -> Iterator[Quote]
         server = own.servers[names[0]]
         where = f" at {server.address}" if server.address else ""
         yield Quote(f"HAProxy reports {names[0]}{where} as {server.describe_state()}")
+
+
+def _is_alert_in(line: str, log: str) -> bool:
+    alert = _ALERT.match(line)
+    return alert is not None and alert[1] in log
 
 
 def quote_keepalived(own: BalancerState, healthy: BalancerState) -> Iterator[Quote]:
@@ -215,14 +229,26 @@ def _pick_script_result(messages: Sequence[str]) -> str:
     return next(reversed(failures.values()), last_result)
 
 
+def find_start_error(log: str, program: str = "") -> str:
+    """Return all that a proxy or keepalived has logged about its last failed start, or "". The default is a proxy."""
+    log = _DECORATION.sub("", log)
+    if program == "keepalived":
+        messages = BalancerState(log).keepalived_messages
+        errors = [message for message in messages if _FATAL_FOR_KEEPALIVED.search(message)]
+    else:
+        alerts = _ALERT.findall(log)
+        errors = [alert for alert in alerts if not _CLOSING_ALERT.search(alert)] or alerts or _NGINX_ERROR.findall(log)
+    return format_message(" | ".join(dict.fromkeys(errors)), MAX_REASON)
+
+
 def pick_last_message(log: str) -> str:
-    """Return the error of a broker's last failed boot, HAProxy's first alert, or else the last line with a message."""
+    """Return why a broker or a proxy has failed to start, or else the last line with a message."""
     log = _DECORATION.sub("", log)
     boot_errors = [error for error in find_failed_boots(log) if not ENDED.search(error)]
     if boot_errors:
-        return format_message(boot_errors[-1])
-    if alert := _ALERT.search(log):
-        return format_message(alert[1])
+        return boot_errors[-1]
+    if reason := read_exit_reason(log.splitlines()) or find_start_error(log):
+        return reason
 
     for line in reversed(_PROGRESS_REPORT.sub("", log).splitlines()):
         message = _BROKER_PREFIX.sub("", line).strip()
@@ -231,21 +257,19 @@ def pick_last_message(log: str) -> str:
     return ""
 
 
-def format_message(text: str) -> str:
+def format_message(text: str, most: int = MAX_MESSAGE) -> str:
     """Return a program's output on one short line. It is masked first, because a part of a secret would be missed."""
-    return truncate(" ".join(clean_log(text).split()), MAX_MESSAGE)
+    return truncate(" ".join(clean_log(text).split()), most)
 
 
 def quote_broker(log: str, healthy_log: str) -> Sequence[Quote]:
-    """Return the first errors, or else warnings, that a healthy broker did not log, and why the last boot failed."""
+    """Return why the last boot failed, and the first errors, or else warnings, that a healthy broker did not log."""
     log = _DECORATION.sub("", log)
     lines = _list_own_problems(log, _DECORATION.sub("", healthy_log))[:MAX_BROKER_LINES]
-    failed_boots = find_failed_boots(log)
-    is_bare_exit = bool(failed_boots and ENDED.search(failed_boots[-1]))
-    if is_bare_exit and (reason := find_crash_reason(log)):
-        lines.insert(0, reason)  # first, because a long quote is cut off
-    elif failed_boots and not any(failed_boots[-1] in line for line in lines):
-        lines.append(failed_boots[-1])
+    if failed_boots := find_failed_boots(log):
+        reason = failed_boots[-1]
+        others = [line for line in lines if line.removeprefix("Error during startup: ") not in reason]
+        lines = [*others, reason] if ENDED.search(reason) else [reason, *others]
     return [Quote("RabbitMQ logged", " | ".join(lines))] if lines else []
 
 

@@ -44,8 +44,9 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
 from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.importers.application import read_application
-from pytest_rmqha.model.findings.finding import format_each_once, refuse
+from pytest_rmqha.model.findings.finding import Finding, refuse
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.results.runs.records import Facts
 from pytest_rmqha.rollout.control import Release
@@ -80,7 +81,7 @@ class Stack(Parts):
     def tested_configuration(self) -> Configuration:
         return self.tested.configuration
 
-    def run_preflight(self, settings: Settings) -> list[str]:
+    def run_preflight(self, settings: Settings) -> list[Finding]:
         """Let the programs check the user's files (about 3 s). Return the warnings, or raise UserInputError."""
         if settings.own_files is None or settings.reuse:
             return []
@@ -97,7 +98,7 @@ class Stack(Parts):
         raise_for_gaps(findings, self.configuration, self.images["balancer"])
         refuse(findings)
         require_variables(list_variable_gaps(self.configuration), findings)
-        return format_each_once(findings)
+        return findings
 
     def start(self, settings: Settings) -> None:
         """Start the stack, or attach to the kept one. Its files are saved first, in case it never becomes healthy."""
@@ -273,7 +274,9 @@ class Stack(Parts):
         with self._timed("start containers"):
             bring_up.start_members(self)
 
-        exits = ExitMonitor(self.nodes, self.entry_proxies, vip=self.vip is not None)
+        exits = ExitMonitor(
+            self.nodes, self.entry_proxies, vip=self.vip is not None, read_files=self._read_copied_files
+        )
         with self._timed("brokers boot and form the cluster"):
             listening.await_listeners(self, exits.check)
             if bring_up.join_manually(self):
@@ -293,6 +296,9 @@ class Stack(Parts):
                 queues_grow=self.configuration.site.grows_quorums,
             )
         self._prepare_for_scenarios()
+
+    def _read_copied_files(self, service: str) -> list[ConfigFile]:
+        return member_files.adapt_files(self, service, self.config_files[service])
 
     def _prepare_for_scenarios(self) -> None:
         """Check the healthy stack and connect to it, while its disks settle in the background."""

@@ -38,6 +38,7 @@ from pytest_rmqha.base.waiting import poll_until, seconds
 from pytest_rmqha.client.amqp.proxy_header import ENDPOINTS_FILE
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.topology import BalancerSpec, BrokerSpec, ServiceEndpoint
 from pytest_rmqha.results.model import ServerDifference, ServerHost, ServersReport
@@ -224,7 +225,7 @@ class ServerStack(RunningStack):
                 return self.engine.servers[service]
         return self.engine.servers[self.topology.brokers[0].service]
 
-    def run_preflight(self, _settings: Settings) -> list[str]:
+    def run_preflight(self, _settings: Settings) -> list[Finding]:
         """Return no warnings: the programs have accepted their files, as connecting has shown."""
         return []
 

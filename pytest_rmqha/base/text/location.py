@@ -19,7 +19,8 @@ class Location:
     ``file`` opens from the folder that the user has named. ``text`` quotes the line with secrets masked, or names what
     is missing from its section or file. ``why`` explains how this causes the failure, ``fix`` is the change to make,
     and ``rule`` is the id of the diagnosis rule, if one found it. ``subject`` names the entry of the definitions, such
-    as "queue orders in vhost /", because an export may have all of them on one line.
+    as "queue orders in vhost /", because an export may have all of them on one line. ``is_reported`` says that
+    the program that failed has named the line itself, which ranks it before every suspect.
     """
 
     file: str
@@ -29,6 +30,7 @@ class Location:
     fix: str = ""
     rule: str = ""
     subject: str = ""
+    is_reported: bool = False
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "text", clean(self.text))

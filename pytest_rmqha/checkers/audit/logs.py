@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
+from pytest_rmqha.checkers.audit.exit_reasons import read_exit_reason
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.notes import format_list
@@ -26,8 +27,6 @@ MAX_LINE_LENGTH = 240
 ENDED = re.compile(r"(?:start-broker|systemd): the broker ended with \d+ by itself")
 # Crash dump is being written to: erl_crash.dump...done
 _CRASH_DUMP = re.compile(r"[Cc]rash dump is being written")
-# Error during startup: {error,no_epmd_port}
-_BOOT_ERROR = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z].*)")
 MAX_LINES_TO_DUMP = 5
 """Lines after an exit within which a crash dump still belongs to it."""
 _MNESIA_CHECK = "rabbit_mnesia:with_running_or_clean_mnesia/1"
@@ -233,16 +232,14 @@ def find_unexpected_lines(role: str, text: str, allowed: Iterable[AllowedLog] = 
 def find_failed_boots(text: str) -> tuple[str, ...]:
     """Return the logged error for each unrequested exit of the broker, except the first one with a known cause."""
     errors = []
-    first_error = ""  # of the current boot
+    life: list[str] = []
     for line in _annotate_exits(text.splitlines()):
-        if logged := _BOOT_ERROR.search(line.text):
-            if not first_error:
-                first_error = logged[1].strip()
-        elif ended := ENDED.search(line.text):
+        if ended := ENDED.search(line.text):
             if not line.is_first_known_exit:
-                error = first_error or ended[0]
-                errors.append(error[:MAX_LINE_LENGTH])
-            first_error = ""
+                errors.append(read_exit_reason(life) or ended[0])
+            life = []
+        else:
+            life.append(line.original)
     return tuple(errors)
 
 

@@ -26,6 +26,7 @@ from pytest_rmqha.errors import (
 from pytest_rmqha.execution import lifecycle
 from pytest_rmqha.execution.overload import CpuMonitor
 from pytest_rmqha.model.findings.difference import DifferenceKind, group_differences
+from pytest_rmqha.model.findings.finding import Finding, format_each_once
 from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.plugin import plain_tests
@@ -39,7 +40,7 @@ from pytest_rmqha.plugin.output import allure_view, failure_evidence, live
 from pytest_rmqha.plugin.output.status import LoadRates
 from pytest_rmqha.plugin.runtest.inapplicable import deselect
 from pytest_rmqha.plugin.runtest.notes import add_notes, add_run_notes, follow_stack_notes, note_untested_power_cuts
-from pytest_rmqha.plugin.stash import INPUTS, RUN, SETTINGS, is_in_charge
+from pytest_rmqha.plugin.stash import INPUTS, PREFLIGHT, RUN, SETTINGS, is_in_charge
 from pytest_rmqha.plugin.unavailable import StackUnavailable
 from pytest_rmqha.report.allure import allure
 from pytest_rmqha.report.locales.translator import ENGLISH
@@ -157,6 +158,11 @@ def _record_keepalived_checks(config: pytest.Config, stack: ManagedStack) -> Non
         facts["keepalived_checks"] = results
 
 
+def _record_preflight(config: pytest.Config, warnings: list[Finding]) -> None:
+    config.stash[PREFLIGHT] = warnings
+    config.stash[RUN].facts["preflight"] = format_each_once(warnings)
+
+
 def _print_progress(text: str) -> None:
     print(f"rmqha: {text}")
 
@@ -171,7 +177,7 @@ def _bring_up(config: pytest.Config, stack: ManagedStack, settings: Settings, be
     run.facts |= stack.describe_files()
     _record_inventions(config)
     follow_stack_notes(config, stack.notes)
-    lifecycle.start(stack, settings, lambda warnings: run.facts.update({"preflight": warnings}))
+    lifecycle.start(stack, settings, lambda warnings: _record_preflight(config, warnings))
     run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
     run.facts |= stack.describe_stack(settings.app)
     _record_keepalived_checks(config, stack)

@@ -60,12 +60,22 @@ def blame_configuration(error: StackNotUp, findings: Sequence[Finding], diagnosi
     suspects = [location for location in diagnosis.locations if location.position not in error_positions]
 
     failure = InvariantNotUpheld(f"this configuration does not come up: {error.args[0]}")
-    failure.findings = error.findings + diagnosis.findings
+    news = tuple(finding for finding in diagnosis.findings if not (error.reason and error.reason in finding))
+    failure.findings = error.findings + news
     if _has_timed_out(error):  # a program that exits gives its own reason, which its symptom does not tell
         failure.symptoms = error.symptoms
     failure.stack_not_up = True
-    failure.locations = tuple(_rank_locations(error, suspects, lint_findings))
+    ranked = _rank_locations(error, suspects, lint_findings)
+    failure.locations = tuple(_add_rule(location, diagnosis) for location in ranked)
     return failure
+
+
+def _add_rule(location: Location, diagnosis: Diagnosis) -> Location:
+    """Give a line that a program has named the remedy of a rule that blames it too."""
+    for suspect in diagnosis.locations:
+        if location.is_reported and suspect.rule and suspect.position == location.position:
+            return replace(suspect, is_reported=True)
+    return location
 
 
 def _rank_locations(error: StackNotUp, suspects: Sequence[Location], findings: Sequence[Finding]) -> Iterator[Location]:
@@ -73,7 +83,8 @@ def _rank_locations(error: StackNotUp, suspects: Sequence[Location], findings: S
 
     A finding of the linter may be unrelated to the failure, so it only words a line that the diagnosis suspects.
     """
-    # First the lines on which the linter and the diagnosis agree.
+    # First what the program has named itself, and then the lines on which the linter and the diagnosis agree.
+    yield from (location for location in error.locations if location.is_reported)
     confirmed: list[Finding] = []
     for finding in findings:
         suspect = _find_suspect_at(finding, suspects)
@@ -81,8 +92,8 @@ def _rank_locations(error: StackNotUp, suspects: Sequence[Location], findings: S
             confirmed.append(finding)
             yield replace(suspect, text=finding.text, why="", subject="")
 
-    # Then the lines that the error names, and the rest of the diagnosis.
-    yield from error.locations
+    # Then the other lines of the error, and the rest of the diagnosis.
+    yield from (location for location in error.locations if not location.is_reported)
     for suspect in suspects:
         if not any(_is_at(finding, suspect) for finding in confirmed):
             yield suspect

@@ -7,9 +7,9 @@ import pytest
 from pytest_rmqha.backends.clients.debug_log import warn_on_error
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
-from pytest_rmqha.plugin.stash import INPUTS, RUN
+from pytest_rmqha.plugin.stash import INPUTS, PREFLIGHT, RUN
 from pytest_rmqha.results.links.finding import add_broken_links
-from pytest_rmqha.results.links.leads import add_leads
+from pytest_rmqha.results.links.leads import add_complaints, add_leads
 from pytest_rmqha.results.links.states import Observations
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.rules.leads.ranking import StackFiles
@@ -28,7 +28,9 @@ def add_links_and_leads(item: pytest.Item, record: ScenarioRecord) -> ScenarioRe
     inputs = item.config.stash.get(INPUTS, None)
     if inputs is not None and inputs.files.own is not None:
         with warn_on_error("find the leads"):
-            record = add_leads(record, *_read_files(item.config, inputs))
+            files, deployed = _read_files(item.config, inputs)
+            record = add_complaints(record, item.config.stash.get(PREFLIGHT, []), files)
+            record = add_leads(record, files, deployed)
     return record
 
 

@@ -254,6 +254,7 @@ TEXTS: Mapping[str, str] = {
         "For {time}, HAProxy on {hosts} sent clients to {subject}, which its partner does not use"
     ),
     "broke_proxy_not_passing": "New connections did not get through the proxy to the running brokers",
+    "broke_proxy_not_passing_for": "For {time}, no client got through the proxy on {hosts}, which held the VIP",
     "broke_proxy_no_check": "HAProxy did not check a broker, so it could not notice its failure",
     "broke_proxy_kept_broker": "HAProxy did not take a failed broker out of service in time",
     "broke_proxy_kept_broker_for": "HAProxy on {hosts} kept {subject} UP for {time} of its fault",
@@ -277,6 +278,7 @@ TEXTS: Mapping[str, str] = {
     "broke_leader_not_synchronised": "A replica did not catch up with its queue's leader",
     "broke_leader_lost_messages": "A queue no longer had messages that it had confirmed",
     "broke_disk_lost_data": "Confirmed messages were gone after the brokers had booted from their disks",
+    "explained_by_another_cause": "nothing of its own: another cause explains the failure, so repair that one first",
     "hidden_by_missing_down_mark": (
         "the files show this; the run could not, because HAProxy did not mark the broker DOWN in time"
     ),

@@ -243,6 +243,8 @@ def _list_seen(words: Words, manifest: Manifest, cause: Cause) -> list[str]:
 
     if cause.problems[0].name == NO_DEFECT_IS_PROVEN:
         return [_add_ids(words, words("proven_by_files"), cause.ids)]
+    if cause.is_only_suspect:
+        return [_add_ids(words, words("explained_by_another_cause"), cause.ids)]
     if not cause.own_evidence:
         return [_add_ids(words, words("hidden_by_missing_down_mark"), cause.ids)]
     if cause.rule:

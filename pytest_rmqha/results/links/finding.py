@@ -21,11 +21,12 @@ from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.results.links.states import (
     Observations,
     has_split_only_the_vip,
+    has_struck_balancer,
     has_victim_run_alone,
     list_failed_periods,
     list_fault_kinds,
 )
-from pytest_rmqha.results.model import CONNECTION_CHECKS, FAILED, Check, Error, ScenarioRecord
+from pytest_rmqha.results.model import CONNECTION_CHECKS, FAILED, WAIT_CHECKS, Check, Error, ScenarioRecord
 from pytest_rmqha.results.verdict.ranking import RatedProblem
 from pytest_rmqha.scenarios.watched_links import (
     CROWD_CHECKS,
@@ -38,6 +39,8 @@ MIN_SHARE_OF_WAIT = 0.5
 """A link explains a wait only if it failed for this share of it."""
 SHORTEST_PERIOD = 2.0
 """In seconds. A shorter failure of a link is a part of any failover."""
+SHORTEST_REFUSAL = 8.0
+"""In seconds. Until then, the clients of a new holder may only be waiting for their next attempt."""
 
 _CONNECTING_CHECKS = CONNECTION_CHECKS | CROWD_CHECKS
 _BLOCKS_EVERY_CLIENT = (
@@ -50,6 +53,10 @@ _BLOCKS_EVERY_CLIENT = (
     FailureMode.VIP_SHARED,
 )
 """In the order of cause and effect: a balancer may give up the VIP because it has no server."""
+_SERVES_NO_CLIENT = (*_BLOCKS_EVERY_CLIENT, FailureMode.PROXY_NOT_PASSING)
+_LEAVES_NO_SERVER = (FailureMode.BROKER_REFUSED, FailureMode.PROXY_NO_SERVER)
+_SEEN_THROUGH_THE_VIP = (FailureMode.PROXY_KEPT_SESSIONS, FailureMode.PROXY_NOT_PASSING, FailureMode.VIP_MOVED_AGAIN)
+"""The checks of these also fail while nobody holds the VIP. No client learns then that its session was closed."""
 _BLOCKS_MESSAGES = (FailureMode.BROKER_BLOCKED, FailureMode.LEADER_MISSING)
 _KEEPS_CLIENTS = (FailureMode.PROXY_KEPT_BROKER, FailureMode.PROXY_KEPT_SESSIONS)
 _DELAYS_CLIENTS = (FailureMode.VIP_NOT_FOUND, FailureMode.VIP_NOT_MOVED, FailureMode.BROKER_NOT_PAUSED, *_KEEPS_CLIENTS)
@@ -78,7 +85,7 @@ def add_broken_links(
 
 def _add_link(check: Check, broken: BrokenLink | None) -> Check:
     """Return the check with its link. No change to a client helps while the stack serves none."""
-    if check.fix in (HANG_FIX, WAIT_FIX) and broken and broken.mode in _BLOCKS_EVERY_CLIENT:
+    if check.fix in (HANG_FIX, WAIT_FIX) and broken and broken.mode in _SERVES_NO_CLIENT:
         return replace(check, broken_link=broken, fix="")
     return replace(check, broken_link=broken)
 
@@ -118,13 +125,16 @@ class _LinkFinder:
     def find(self, problem: Check | Error) -> BrokenLink | None:
         """Return None for a failure that is neither an outage nor a loss, and that concerns no single link."""
         if mode := _read_watched_mode(problem):
-            return self._add_details(mode, problem)
+            abandoned = self._find_abandoned_vip(problem) if mode in _SEEN_THROUGH_THE_VIP else None
+            return abandoned or self._add_details(mode, problem)
         severity = RatedProblem(self._record, problem).severity
         if severity is Severity.LOSS:
             return self._explain_loss(problem)
         is_connecting = isinstance(problem, Check) and problem.name in _CONNECTING_CHECKS
         is_failed_recovery = _is_failed_recovery(problem)
-        if not self._has_faults or not (severity is Severity.OUTAGE or is_connecting or is_failed_recovery):
+        if not self._has_faults:
+            return self._find_refusing_holder(problem)
+        if not (severity is Severity.OUTAGE or is_connecting or is_failed_recovery):
             return None
         if self._record.campaign:  # a period may belong to another of its faults
             return _UNKNOWN
@@ -142,12 +152,40 @@ class _LinkFinder:
 
     def _find_period(self, modes: Sequence[FailureMode], problem: Check | Error) -> BrokenLink | None:
         """Return the longest period of the first of these modes that has lasted long enough."""
-        shortest = max(MIN_SHARE_OF_WAIT * self._measure_wait(problem), SHORTEST_PERIOD)
+        return self._find_longest(modes, max(MIN_SHARE_OF_WAIT * self._measure_wait(problem), SHORTEST_PERIOD))
+
+    def _find_longest(self, modes: Sequence[FailureMode], shortest: float) -> BrokenLink | None:
         for mode in modes:
             for period in self._periods:
                 if period.mode is mode and period.seconds and period.seconds >= shortest:
                     return replace(period, seconds=round(period.seconds, 1))
         return None
+
+    def _find_abandoned_vip(self, problem: Check | Error) -> BrokenLink | None:
+        """Return the period in which all balancers gave up the VIP, although no fault had struck one.
+
+        The proxies remain the link if they had no server for so long that the check would have failed anyway.
+        """
+        if self._observations is None or self._record.campaign or has_struck_balancer(self._observations):
+            return None
+        unheld = self._find_longest([FailureMode.VIP_UNHELD], SHORTEST_PERIOD)
+        if unheld is None or unheld.seconds is None:
+            return None
+        limit = problem.limit if isinstance(problem, Check) and problem.unit == "s" else None
+        if self._find_longest(_LEAVES_NO_SERVER, limit or unheld.seconds):
+            return None
+        wait = self._measure_wait(problem)
+        is_decisive = limit is None or wait - unheld.seconds <= limit or unheld.seconds >= MIN_SHARE_OF_WAIT * wait
+        return unheld if is_decisive else None
+
+    def _find_refusing_holder(self, problem: Check | Error) -> BrokenLink | None:
+        """Return the period in which no client got through a holder of the VIP that had a server."""
+        is_wait = isinstance(problem, Check) and problem.name in WAIT_CHECKS
+        if not is_wait and Symptom.CONNECTIONS_SERVED not in problem.symptoms:
+            return None
+        wait = self._measure_wait(problem)
+        share = MIN_SHARE_OF_WAIT * wait if math.isfinite(wait) else 0.0
+        return self._find_longest([FailureMode.PROXY_NOT_PASSING], max(share, SHORTEST_REFUSAL))
 
     def _measure_wait(self, problem: Check | Error) -> float:
         """Return the seconds that need an explanation. A check that gave up knows only its limit."""
@@ -172,7 +210,7 @@ class _LinkFinder:
         return period or BrokenLink(mode)
 
     def _explain_wait(self, problem: Check | Error, *, is_connecting: bool) -> BrokenLink:
-        if period := self._find_period(_BLOCKS_EVERY_CLIENT, problem):
+        if period := self._find_abandoned_vip(problem) or self._find_period(_BLOCKS_EVERY_CLIENT, problem):
             return period
         if not is_connecting:
             if period := self._find_period(_BLOCKS_MESSAGES, problem):
@@ -187,7 +225,7 @@ class _LinkFinder:
             return period
         if self._observations and has_split_only_the_vip(self._observations):
             return BrokenLink(FailureMode.VIP_NOT_FOUND)
-        return _UNKNOWN
+        return self._find_refusing_holder(problem) or _UNKNOWN
 
     def _explain_failed_recovery(self, problem: Check | Error) -> BrokenLink:
         """No period of the fault explains it. After a stop of the cluster, all periods lie behind the fault."""

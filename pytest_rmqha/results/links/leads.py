@@ -1,13 +1,40 @@
-"""Gives a failed test the leads of each link at which it has failed."""
+"""Gives a failed test the lines of each link at which it has failed: the programs' complaints, and the leads."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
+from typing import TypeVar
 
+from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.leads import Lead
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode, Link
-from pytest_rmqha.results.model import ScenarioRecord
+from pytest_rmqha.results.model import Check, Error, ScenarioRecord
+from pytest_rmqha.rules.leads.complaints import find_complaints
 from pytest_rmqha.rules.leads.ranking import StackFiles, find_leads
+
+_Problem = TypeVar("_Problem", Check, Error)
+
+
+def add_complaints(record: ScenarioRecord, warnings: Sequence[Finding], files: StackFiles) -> ScenarioRecord:
+    """Return the record with each warning of the preflight that can explain a broken link before its suspect lines."""
+    checks = tuple(_lead_with_complaints(check, warnings, files) for check in record.checks)
+    error = record.exception and _lead_with_complaints(record.exception, warnings, files)
+    return replace(record, checks=checks, exception=error)
+
+
+def _lead_with_complaints(problem: _Problem, warnings: Sequence[Finding], files: StackFiles) -> _Problem:
+    """A rule that has found the same line keeps it, because it knows the remedy."""
+    if problem.broken_link is None:
+        return problem
+    suspects = list(problem.locations)
+    leading = []
+    for complaint in find_complaints(problem.broken_link.mode, warnings, files):
+        at_same_line = [suspect for suspect in suspects if suspect.position == complaint.position]
+        known = [replace(suspect, text=complaint.text, is_reported=True) for suspect in at_same_line if suspect.rule]
+        leading += known or [complaint]
+        suspects = [suspect for suspect in suspects if suspect not in at_same_line]
+    return replace(problem, locations=(*leading, *suspects))
 
 
 def add_leads(record: ScenarioRecord, files: StackFiles, deployed: StackFiles | None = None) -> ScenarioRecord:

@@ -117,6 +117,8 @@ class _Stack:
     """The balancers and brokers since the last injection. A broker that is UP again has returned."""
     first_holders: list[str] = field(default_factory=list)
     """Who held the VIP before the first fault, when the clients were served."""
+    proven_holder: str = ""
+    """The balancer through which a client of this experiment was last served."""
 
     def apply(self, event: Event) -> None:
         if event.kind == EventKind.VIP and event.subject == self.observations.vip:
@@ -136,6 +138,8 @@ class _Stack:
             self.first_holders = self.first_holders or self.holders
             self.marked_down.clear()
             self.faults[event.subject] = _Injection.of(event)
+        elif is_client_event(event, ClientEventKind.CONNECTED, ClientEventKind.FIRST_CONFIRM):
+            self.proven_holder = self.holders[0] if len(self.holders) == 1 else self.proven_holder
         elif event.subject in self.faults:
             self._apply_fault_event(event, self.faults[event.subject])
         elif is_client_event(event, ClientEventKind.BLOCKED):
@@ -234,7 +238,8 @@ class _Stack:
             return
         servers = [server for server in self.servers.values() if server.balancer == balancer]
         spared = [server for server in servers if server.broker not in self.unrecovered]
-        if spared and all(server.state == "DOWN" for server in servers):
+        has_spared_broker = bool(self.observations.brokers.keys() - self.unrecovered)  # which it may not know
+        if servers and has_spared_broker and all(server.state == "DOWN" for server in servers):
             yield _explain_no_server(balancer, spared)
 
         if self.observations.vip and balancer not in self.holders:
@@ -243,6 +248,9 @@ class _Stack:
         for server in running:
             if self._has_other_address(server):
                 yield BrokenLink(FailureMode.PROXY_OTHER_ADDRESS, (balancer,), server.address)
+        is_untried = self.holders == [balancer] and balancer != self.proven_holder
+        if is_untried and any(server in running for server in spared):
+            yield BrokenLink(FailureMode.PROXY_NOT_PASSING, (balancer,))
         if spared and not self.blocked_clients:  # an alarm blocks the publishers on every broker
             failed = set().union(*(fault.failed_members for fault in self.active_faults))
             for broker in sorted({server.broker for server in running} & failed):
@@ -287,6 +295,12 @@ def has_victim_run_alone(observations: Observations) -> bool:
         elif event.kind == EventKind.PEER and event.text == "down" and event.subject.partition("/")[0] in victims:
             return True
     return False
+
+
+def has_struck_balancer(observations: Observations) -> bool:
+    balancers = {event.data.get("member") for event in observations.events if event.kind == EventKind.VIP}
+    injections = [_Injection.of(event) for event in observations.own_events if event.kind == EventKind.FAULT_INJECTED]
+    return any(balancers & injection.victims for injection in injections)
 
 
 def has_split_only_the_vip(observations: Observations) -> bool:

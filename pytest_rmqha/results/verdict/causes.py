@@ -8,13 +8,15 @@ without a diagnosis joins the cause that explains the same fault at the same lin
 Other such problems share an item if they share their experiment or their first lead, and otherwise get one of their
 own, so none is dropped. If a check has failed for the queues of several causes, each cause has its share.
 
+A problem that a proven defect or a program's own complaint explains is no evidence against the other suspect lines.
+
 Causes only order the reports: no verdict depends on them.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum, auto
 from itertools import zip_longest
@@ -30,6 +32,7 @@ from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.known.entries import find_cause
 from pytest_rmqha.results.model import FAILED, WAIT_CHECKS, Manifest, RunProblem, ScenarioRecord
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
+from pytest_rmqha.rules.engine.rule import Certainty
 from pytest_rmqha.rules.leads.rule_links import can_break, needs_down_mark
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
 
@@ -92,6 +95,8 @@ class Cause:
     """If no remedy for a line is known: the lines that govern its links. They are not blamed."""
     partners: tuple[str, ...] = ()
     """The rules of the other causes in its ``step``."""
+    explained_otherwise: tuple[RunProblem, ...] = ()
+    """Those of its problems for which it is only a suspect, while another cause is certain."""
 
     @property
     def ids(self) -> list[str]:
@@ -114,9 +119,14 @@ class Cause:
     @property
     def own_evidence(self) -> list[RunProblem]:
         """The problems that can show this defect. Sessions cannot outlast a DOWN mark that was never set."""
+        problems = [problem for problem in self.problems if problem not in self.explained_otherwise]
         if not needs_down_mark(self.rule):
-            return list(self.problems)
-        return [problem for problem in self.problems if _get_mode(problem) is not FailureMode.PROXY_KEPT_BROKER]
+            return problems
+        return [problem for problem in problems if _get_mode(problem) is not FailureMode.PROXY_KEPT_BROKER]
+
+    @property
+    def is_only_suspect(self) -> bool:
+        return bool(self.problems) and self.explained_otherwise == self.problems
 
     @property
     def claim(self) -> FindingKind | None:
@@ -206,7 +216,9 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem]) -> list[C
     problems_by_cause: dict[_Identity, list[RunProblem]] = {}
     locations_by_cause: dict[_Identity, list[Location]] = {}
     shares_by_cause: dict[_Identity, dict[RunProblem, tuple[str, ...]]] = {}
-    attributions = [(problem, _attribute(problem, records)) for problem in problems]
+    explained_by_cause: dict[_Identity, list[RunProblem]] = {}
+    proven = _list_proven_causes(manifest)
+    attributions = [(problem, _omit_cleared(_attribute(problem, records), proven)) for problem in problems]
     attributions = list(_omit_defects_with_effects(attributions))
     attributions = list(_join_consequences(attributions, records, manifest))
     for problem, attribution in _join_by_first_lead(attributions, records):
@@ -215,6 +227,8 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem]) -> list[C
             locations_by_cause.setdefault(identity, []).extend(locations)
         for identity, subjects in _share_subjects(problem, attribution, manifest):
             shares_by_cause.setdefault(identity, {})[problem] = subjects
+        for identity in _list_mere_suspects(attribution, proven):
+            explained_by_cause.setdefault(identity, []).append(problem)
 
     causes = []
     for identity, own_problems in problems_by_cause.items():
@@ -231,9 +245,49 @@ def collect_causes(manifest: Manifest, problems: Sequence[RunProblem]) -> list[C
             effects=tuple(_list_effects(own_problems, shares_by_cause.get(identity, {}), records, manifest)),
             observed=_list_observations(unexplained, records),
             leads=_merge_leads(own_problems, records) if _takes_leads(identity) or is_advice_without_line else (),
+            explained_otherwise=tuple(explained_by_cause.get(identity, ())),
         )
         causes.append(cause)
     return _join_steps(sorted(causes, key=_rank))
+
+
+def _list_proven_causes(manifest: Manifest) -> set[str]:
+    """Return the causes that the files prove, whether or not the agreement accepts them."""
+    defects = manifest.baseline.defects if manifest.baseline else ()
+    rules = {defect.rule for defect in defects if defect.is_proven}
+    for record in manifest.scenarios:
+        for check in record.checks:
+            if check.name == NO_DEFECT_IS_PROVEN:
+                rules.update(location.rule for location in check.locations)
+    return {find_cause(rule) for rule in rules if rule}
+
+
+def _list_mere_suspects(attribution: _Attribution, proven: Collection[str]) -> list[_Identity]:
+    """Return the causes of a problem that are not certain, if another is.
+
+    The definitions count for neither, because each of their lines concerns only its own queues. A line that has a
+    remedy without a rule was seen to fail.
+    """
+    suspects = []
+    is_explained = False
+    for identity, locations in attribution.items():
+        if identity.rule and RULES_BY_ID[identity.rule].program == "definitions":
+            continue
+        if identity.rule in proven or any(location.is_reported for location in locations):
+            is_explained = True
+        elif identity.rule or not identity.fix:
+            suspects.append(identity)
+    return suspects if is_explained else []
+
+
+def _omit_cleared(attribution: _Attribution, proven: Collection[str]) -> _Attribution:
+    """Leave out the mere suspects that no rule blames, or whose rule can judge the files and has found no harm."""
+    remaining = dict(attribution)
+    for identity in _list_mere_suspects(attribution, proven):
+        rule = RULES_BY_ID.get(identity.rule)
+        if rule is None or (rule.can_claim(Certainty.DEFECT) and not rule.can_claim(Certainty.RISK)):
+            del remaining[identity]
+    return remaining
 
 
 def _join_steps(causes: Sequence[Cause]) -> list[Cause]:
@@ -296,8 +350,12 @@ def _name_subjects(identity: _Identity, locations: Sequence[Location], manifest:
 def _join_consequences(
     attributions: Sequence[tuple[RunProblem, _Attribution]], records: Mapping[str, ScenarioRecord], manifest: Manifest
 ) -> Iterator[tuple[RunProblem, _Attribution]]:
-    """Give an outage that has no remedy to the worst cause that has one under the same fault, at the same link."""
+    """Give an outage that has no remedy to the worst cause that has one under the same fault, at the same link.
+
+    A proxy that lets no client through does so under any fault.
+    """
     explanations: dict[tuple[str, Link | None], _Identity] = {}
+    by_closed_proxy: dict[str, _Identity] = {}
     for problem, attribution in attributions:
         experiment = _name_experiment(problem, records)
         for identity in attribution:
@@ -305,14 +363,22 @@ def _join_consequences(
             if is_explanation and manifest.outages.get(experiment):
                 explanations.setdefault((experiment, _get_mode(problem).link), identity)
                 explanations.setdefault((experiment, None), identity)
+            if is_explanation and (proxy := _name_closed_proxy(problem)):
+                by_closed_proxy.setdefault(proxy, identity)
 
     for problem, attribution in attributions:
         explanation = explanations.get((_name_experiment(problem, records), _get_mode(problem).link))
+        explanation = explanation or by_closed_proxy.get(_name_closed_proxy(problem))
         is_unexplained = all(identity.kind is CauseKind.FAILURE and not identity.fix for identity in attribution)
         if explanation and is_unexplained and problem.severity is Severity.OUTAGE:
             yield problem, {explanation: []}
         else:
             yield problem, attribution
+
+
+def _name_closed_proxy(problem: RunProblem) -> str:
+    broken = problem.broken_link
+    return broken.hosts[0] if broken and broken.hosts and broken.mode is FailureMode.PROXY_NOT_PASSING else ""
 
 
 def _takes_leads(identity: _Identity) -> bool:
@@ -373,6 +439,8 @@ def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> _A
             continue
         if rule and kind is not CauseKind.REFUSAL:
             identity = _Identity(CauseKind.RULE, rule=rule.cause, fix=rule.fix)
+        elif location.is_reported and kind is CauseKind.FAILURE:
+            identity = _Identity(kind, fix=location.fix, detail=location.text)
         elif location.fix and not problem.fix:
             identity = _Identity(kind, fix=location.fix)
         else:
@@ -384,6 +452,8 @@ def _attribute(problem: RunProblem, records: Mapping[str, ScenarioRecord]) -> _A
 
 
 def _is_of_other_link(location: Location, link: Link) -> bool:
+    if location.is_reported:
+        return False
     if rule := RULES_BY_ID.get(location.rule):
         return not can_break(rule, link)
     is_in_definitions = bool(location.subject)
@@ -486,4 +556,5 @@ def _rank(cause: Cause) -> tuple[object, ...]:
     is_urgent = severity in (Severity.LOSS, Severity.NO_START) or risks_loss
     never_recovers = any(problem.needed_repair for problem in cause.problems)
     first_scenario = [place(name) for name in cause.ids[:1]]
-    return not cause.breaks_promise, not is_urgent, severity.rank, not never_recovers, first_scenario
+    harm = (not is_urgent, severity.rank, not never_recovers)
+    return not cause.breaks_promise, cause.is_only_suspect, harm, first_scenario

@@ -31,12 +31,13 @@ class StackFiles:
     members: Mapping[str, Sequence[ConfigFile]]
     definitions: Sequence[ConfigFile] = ()
     projects: Sequence[ConfigFile] = ()
+    vip: str = ""
 
     @classmethod
     def of(cls, files: Configuration) -> StackFiles:
         containers = files.deployment.containers
         projects = [containers[broker].line.file for broker in files.brokers if broker in containers]
-        return cls(files.members, files.definitions, list(dict.fromkeys(projects)))
+        return cls(files.members, files.definitions, list(dict.fromkeys(projects)), files.topology.vip or "")
 
     @cached_property
     def settings(self) -> list[ComparedSetting]:

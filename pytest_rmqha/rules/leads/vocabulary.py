@@ -51,6 +51,16 @@ IRRELEVANT: Mapping[Component, re.Pattern[str]] = {
 }
 """Names, addresses, paths, secrets and logging. A change to one is a lead only if it governs the failure."""
 
+_KEEPALIVED_KEYWORDS = """
+    state interface priority virtual_router_id advert_int version strict_mode use_vmac virtual_ipaddress
+    nopreempt preempt_delay down_timer_adverts unicast_peer unicast_src_ip mcast_src_ip auth_type auth_pass
+    garp_master_delay garp_master_repeat garp_master_refresh garp_master_refresh_repeat
+    track_script track_process track_file track_interface script interval timeout weight fall rise init_fail
+    script_user enable_script_security notify notify_master notify_backup notify_fault router_id
+"""
+KEEPALIVED_KEYWORDS = tuple(_KEEPALIVED_KEYWORDS.split())
+"""The keywords by which a misspelt one is recognised, without the prefix ``vrrp_``."""
+
 OPTION_WITHOUT_VALUE = _compile(
     r"(no-)?(check|backup|ssl|agent-check|check-ssl|tfo|send-proxy(-v2(-ssl(-cn)?)?)?|tls-tickets|ssl-reuse)",
     r"disabled|enabled|stick|non-stick|check-(send-proxy|via-socks4)|(no|force)-(sslv3|tlsv1[0-3])|strict-sni",

@@ -10,6 +10,9 @@ from pytest_rmqha.formats.config_file import BALANCER_TARGETS
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.findings.finding import ERROR, WARNING, Finding, select_errors
 
+HAPROXY_CHECK = "haproxy -c"
+KEEPALIVED_CHECK = "keepalived -t"
+
 _HAPROXY_CFG = BALANCER_TARGETS["haproxy.cfg"]
 _HAPROXY_MESSAGE = re.compile(r"\[(?P<level>ALERT|WARNING)\][^:]*?\(\d+\) : (?:config : )?(?P<text>.*)")
 """Matches ``[ALERT]    (1) : config : TEXT``."""
@@ -59,13 +62,13 @@ def parse_haproxy_output(code: int, output: str) -> list[Finding]:
         lines = output.strip().splitlines()
         last_line = lines[-1] if lines else "no output"
         text = f"exited with code {code}: {last_line}"
-        findings.append(Finding(file=_HAPROXY_CFG, line=0, severity=ERROR, text=text, source="haproxy -c"))
+        findings.append(Finding(file=_HAPROXY_CFG, line=0, severity=ERROR, text=text, source=HAPROXY_CHECK))
     return findings
 
 
 def is_about_syntax(finding: Finding) -> bool:
     """Return whether HAProxy has rejected something that another of its versions may accept."""
-    return finding.source == "haproxy -c" and bool(_UNKNOWN_SYNTAX.search(finding.text))
+    return finding.source == HAPROXY_CHECK and bool(_UNKNOWN_SYNTAX.search(finding.text))
 
 
 def _parse_haproxy_message(level: str, text: str) -> Finding:
@@ -76,7 +79,7 @@ def _parse_haproxy_message(level: str, text: str) -> Finding:
         line = int(place["line"])
         text = _HAPROXY_PLACE.sub("", text, count=1)
     severity = ERROR if level == "ALERT" else WARNING
-    return Finding(file=file, line=line, severity=severity, text=text.strip(), source="haproxy -c")
+    return Finding(file=file, line=line, severity=severity, text=text.strip(), source=HAPROXY_CHECK)
 
 
 def parse_keepalived_output(code: int, output: str, version: str) -> list[Finding]:
@@ -111,7 +114,7 @@ def _parse_keepalived_message(text: str, severity: str) -> Finding:
     if text.startswith(_KEEPALIVED_FATAL_TEXT):
         severity = ERROR
     text = text.removeprefix("WARNING - ")
-    return Finding(file=file, line=line, severity=severity, text=text, source="keepalived -t")
+    return Finding(file=file, line=line, severity=severity, text=text, source=KEEPALIVED_CHECK)
 
 
 def parse_broker_output(rows: Iterable[Sequence[str]], files: Files) -> list[Finding]:

@@ -12,7 +12,8 @@ from pydantic import TypeAdapter
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.finding import Finding
-from pytest_rmqha.model.findings.known_failures import DefectRecord
+from pytest_rmqha.model.findings.known_failures import NO_DEFECT_IS_PROVEN, DefectRecord
+from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
 from pytest_rmqha.model.findings.subjects import Subjects
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.report.locales.translator import ENGLISH
@@ -85,6 +86,28 @@ def test_loss_of_two_causes_is_not_counted_for_either():
     seen = list_seen(fail_for_two_queues(line, value=77, unit="messages", limit=0, total=99))
 
     assert seen[CLASSIC].endswith(": confirmed messages were lost in queue a in vhost / (G4)")
+
+
+@pytest.mark.parametrize("is_proven", [True, False])
+def test_line_that_keeps_the_limit_is_no_cause_beside_a_proven_defect(is_proven):
+    shallow = Location("haproxy.cfg", 28, rule="haproxy.connect-only-check")
+    timeout = Location("haproxy.cfg", 21, rule="haproxy.long-check-timeout")
+    records = [make_failed_record("V12", Check("marked_down", "failed", "never", locations=(shallow, timeout)))]
+    if is_proven:
+        records.append(make_failed_record("G25", Check(NO_DEFECT_IS_PROVEN, "failed", "proven", locations=(shallow,))))
+
+    assert (timeout.rule in list_seen(build_manifest(records))) is not is_proven
+
+
+@pytest.mark.parametrize(("host", "count"), [("lb2", 1), ("lb1", 2)])
+def test_proxy_that_lets_no_client_through_is_one_cause_under_every_fault(host, count):
+    closed = BrokenLink(FailureMode.PROXY_NOT_PASSING, ("lb2",))
+    wait = Check("waits", "failed", "waited", value=40, unit="s", broken_link=replace(closed, hosts=(host,)))
+    explained = replace(wait, broken_link=closed, locations=(Location("a.cfg", 5, rule="haproxy.rejects-clients"),))
+
+    manifest = build_manifest([make_failed_record("G7", wait), make_failed_record("V4", explained)])
+
+    assert len(assess(manifest).causes) == count
 
 
 def test_causes_of_one_promise_are_one_step():

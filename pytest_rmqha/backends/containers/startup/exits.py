@@ -6,10 +6,12 @@ import contextlib
 import re
 from collections.abc import Callable, Iterator, Sequence
 
-from pytest_rmqha.backends.common.quotes import pick_last_message
+from pytest_rmqha.backends.common.quotes import find_start_error, pick_last_message
+from pytest_rmqha.backends.common.reported_lines import locate_in_balancer
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import StackNotUp, ToolFailed
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.findings.problems import Problem, Symptom, blaming, find_misbehaving_hosts
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.balancers import Balancer
@@ -32,12 +34,15 @@ class ExitMonitor:
         clock: Callable[[], float] = now,
         *,
         vip: bool = True,
+        read_files: Callable[[str], Sequence[ConfigFile]] = lambda _: (),
     ) -> None:
         # Without a VIP, the proxy is the main process, so its container's state is enough.
         self._programs = STARTED if vip else {}
         self._nodes = nodes
         self._balancers = balancers
         self._clock = clock
+        self._read_files = read_files  # those of a balancer, as its container has them
+        self._reasons: dict[Problem, str] = {}
         self._checked_at: float | None = None
         self._absent_since: dict[Problem, float] = {}  # when each current problem was first seen
 
@@ -52,7 +57,26 @@ class ExitMonitor:
             self._update_absences(absent, checked_at)
             if any(checked_at - since >= GRACE.seconds for since in self._absent_since.values()):
                 with blaming((problem.symptom for problem in absent), find_misbehaving_hosts(absent)):
-                    raise StackNotUp("; ".join(problem.text for problem in absent))
+                    raise self._make_error(absent)
+
+    def _make_error(self, absent: Sequence[Problem]) -> StackNotUp:
+        """Return the error with each program's own reason once, and the lines that it names."""
+        texts = []
+        quoted: list[str] = []
+        locations = []
+        for problem in absent:
+            reason = self._reasons.get(problem, "")
+            if reason:
+                locations += locate_in_balancer(reason, self._read_files(problem.hosts[0]))
+            if reason and reason not in quoted:
+                quoted.append(reason)
+                texts.append(f"{problem.text}: {reason}")
+            else:
+                texts.append(problem.text)
+        error = StackNotUp("; ".join(texts))
+        error.reason = next(iter(quoted), "")
+        error.locations = tuple(dict.fromkeys(locations))
+        return error
 
     def _update_absences(self, absent: Sequence[Problem], checked_at: float) -> None:
         """Start timing the new absences, and forget those of programs that have come back."""
@@ -67,12 +91,15 @@ class ExitMonitor:
         for balancer in self._balancers:
             host = balancer.service
             if balancer.state() == ServiceState.STOPPED:
-                reason = pick_last_message(balancer.service_control.logs(host)) or "it logged nothing"
-                yield Problem(f"the container of {host} exited: {reason}", hosts=(host,))
+                problem = Problem(f"the container of {host} exited", hosts=(host,))
+                self._reasons[problem] = pick_last_message(balancer.service_control.logs(host)) or "it logged nothing"
+                yield problem
                 continue
             for program, started in self._programs.items():
                 if program in balancer.scripted_programs:
                     continue
-                if not balancer.runs(program) and started.search(balancer.service_control.logs(host)):
+                if not balancer.runs(program) and started.search(log := balancer.service_control.logs(host)):
                     symptom = Symptom.HAPROXY if program == "haproxy" else ""
-                    yield Problem(f"{program} exited on {host}", symptom, (host,))
+                    problem = Problem(f"{program} exited on {host}", symptom, (host,))
+                    self._reasons[problem] = find_start_error(log, program)
+                    yield problem

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NoReturn
 
 from pytest_rmqha.backends.common.quotes import pick_last_message
+from pytest_rmqha.backends.common.reported_lines import locate_in_broker
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.slow_boot import BootExtender
 from pytest_rmqha.base import dialling
@@ -14,10 +15,8 @@ from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import await_match, format_value, seconds
 from pytest_rmqha.checkers.audit.logs import find_failed_boots
-from pytest_rmqha.deployment.copy.site_settings import locate_line
 from pytest_rmqha.deployment.origin import find_boot_definitions
 from pytest_rmqha.errors import BudgetSpent, DefinitionsRejected, StackNotUp, UserInputError
-from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.findings.problems import Symptom, blaming
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.rules.definitions.rejections import explain_rejection
@@ -31,8 +30,8 @@ LOGS_EVERY = 15
 """The logs are read once per this many polls of the ports."""
 BOOT_ERROR = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z][^\n\x1b]*)")
 """Matches ``exit:{error,<<"Validation failed">>}``. ``find_failed_boots`` may cut off the entry's name."""
-SETTING_KEY = re.compile(r"(?<![\w./@-])[a-z_]+(?:\.[a-z_]+)+")
-"""Matches ``definitions.import_backend``, but not the end of a path."""
+PROCESS_ID = re.compile(r"<[\d.]+>")
+"""Matches ``<0.231.0>``, which differs from boot to boot."""
 IMPORT_FRAME = re.compile(r"\brabbit_definitions\w*:")
 """Matches ``rabbit_definitions:add_policy/3`` in a stack trace."""
 
@@ -118,7 +117,7 @@ def _raise_if_broker_exited(stack: Parts) -> None:
                 _raise_if_definitions_rejected(stack, node, "exited while booting")
                 last_lines = stack.engine.logs(node.service, QUOTED_LOG_LINES)
                 reason = pick_last_message(stack.engine.logs(node.service)) or "it logged nothing"
-                raise StackNotUp(f"broker {node} exited while booting: {reason}\n{last_lines}")
+                raise _make_boot_error(stack, node, f"broker {node} exited while booting", reason, last_lines)
 
 
 def raise_if_boots_keep_failing(stack: Parts, nodes: Iterable[Node]) -> None:
@@ -126,25 +125,19 @@ def raise_if_boots_keep_failing(stack: Parts, nodes: Iterable[Node]) -> None:
     for node in nodes:
         errors = find_failed_boots(stack.engine.logs(node.service))
         with blaming([Symptom.CLUSTER_FORMATION], [node.service]):
-            if len(errors) > 1 and errors[-1] == errors[-2]:
+            if len(errors) > 1 and PROCESS_ID.sub("", errors[-1]) == PROCESS_ID.sub("", errors[-2]):
                 _raise_if_definitions_rejected(stack, node, "failed to boot twice")
-                raise _make_boot_error(stack, node, "failed to boot twice with the same error", errors[-1])
+                raise _make_boot_error(stack, node, f"{node} failed to boot twice with the same error", errors[-1])
             if len(errors) >= MAX_FAILED_BOOTS:
                 _raise_if_definitions_rejected(stack, node, f"failed to boot {len(errors)} times")
-                raise _make_boot_error(stack, node, f"failed to boot {len(errors)} times", errors[-1])
+                raise _make_boot_error(stack, node, f"{node} failed to boot {len(errors)} times", errors[-1])
 
 
-def _make_boot_error(stack: Parts, node: Node, symptom: str, reason: str) -> StackNotUp:
-    """Return the error, with the lines of the settings that the broker's reason names, or else of their group."""
-    settings = read_settings(stack.config_files[node.service]).values
-    named_keys = SETTING_KEY.findall(reason)
-    groups = tuple(f"{key.rpartition('.')[0]}." for key in named_keys)
-    keys = [key for key in settings if key in named_keys] or [key for key in settings if key.startswith(groups)]
-
-    error = StackNotUp(f"{node} {symptom}: {reason}")
-    why = "the broker's error concerns this setting"
-    fix = "Correct what the broker reports."
-    error.locations = tuple(locate_line(settings[key].file, settings[key].line, why, fix=fix) for key in keys)
+def _make_boot_error(stack: Parts, node: Node, symptom: str, reason: str, log: str = "") -> StackNotUp:
+    """Return the error, with the lines that the broker's reason names."""
+    error = StackNotUp(f"{symptom}: {reason}\n{log}".rstrip())
+    error.reason = reason
+    error.locations = tuple(locate_in_broker(reason, stack.config_files[node.service]))
     return error
 
 

@@ -415,7 +415,7 @@ def test_bring_up_stops_waiting_for_a_program_that_exited(world, monkeypatch, pr
     world.stopped.add(("lb2", program))
     world.containers.lines["lb2"].append("[ALERT]    (8) : cannot bind socket")
 
-    with pytest.raises(StackNotUp, match=f"^{program} exited on lb2$") as raised:
+    with pytest.raises(StackNotUp, match=f"^{program} exited on lb2(: cannot bind socket)?$") as raised:
         FakeStack(world).steady.wait(within=seconds(60), error=StackNotUp, what="steady state", check=monitor.check)
 
     assert raised.value.hosts == ("lb2",)

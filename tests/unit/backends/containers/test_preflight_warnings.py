@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.backends.containers import stack
 from pytest_rmqha.importers.describe import Description
-from pytest_rmqha.model.findings.finding import WARNING, Finding
+from pytest_rmqha.model.findings.finding import WARNING, Finding, format_each_once
 from tests.support.summaries import make_record, summarise
 
 FINDINGS = [
@@ -23,7 +23,7 @@ def test_warning_of_several_hosts_is_shown_once_with_relative_paths(monkeypatch,
     monkeypatch.setattr(stack, "preflight", lambda *_, **__: FINDINGS)
     warnings = stack.Stack.run_preflight(MagicMock(imported=None), Mock(reuse=None, new_config=None))
 
-    lines = summarise(make_record("G3"), preflight=warnings, **subject)
+    lines = summarise(make_record("G3"), preflight=format_each_once(warnings), **subject)
 
     assert [line for line in lines if line.startswith("preflight")] == [
         "preflight: gw1/keepalived.conf: warning: scripts run as root (also in gw2/keepalived.conf)",

@@ -175,9 +175,8 @@ def test_only_one_failed_boot_is_excused_across_all_races() -> None:
 
 def test_repeated_boot_failure_is_not_excused_as_a_race() -> None:
     assert find_failed_boots("\n".join(CHECK_FAILED)) == ()
-    assert (
-        find_failed_boots("\n".join(CHECK_FAILED * 3)) == ("{case_clause,{error,{node_not_running,rabbit@rmq2}}}",) * 2
-    )
+    reason = "error:{case_clause,{error,{node_not_running,rabbit@rmq2}}}"
+    assert find_failed_boots("\n".join(CHECK_FAILED * 3)) == (reason, reason)
 
 
 def test_suites_use_the_log_excuse_that_is_tested_here() -> None:

@@ -36,6 +36,10 @@ def servers(at, balancer, state, brokers=BROKERS, port=5672, **data):
     return events
 
 
+def connected(at):
+    return Event(at, "client", "publisher", ClientEventKind.CONNECTED)
+
+
 def fault(*targets, kind="broker", **seen):
     return [
         Event(10, "fault.injected", "the fault", data={"targets": targets, "kinds": (kind,)}),
@@ -50,6 +54,7 @@ def examine(*events, check=STALL, siblings=(), standby_port=5672):
     start = [vip(0, "lb1", "held"), vip(0, "lb2", "not held")]
     start += servers(0, "lb1", "UP") + servers(0, "lb2", "UP", port=standby_port)
     start += [Event(5, "scenario.begin", "test", data={"vip": VIP, "brokers": BROKERS}), Event(50, "note", "end")]
+    start.append(connected(6))
     observations = Observations(sorted([*start, *events], key=lambda event: event.at), "test", began=5)
     others = [make_failed_record("G4", Check(name, "failed", "failed"), play="test") for name in siblings]
     return add_broken_links(make_failed_record("G5", check, play="test"), observations, others).checks[0]
@@ -91,6 +96,36 @@ def test_vip_that_is_given_up_for_want_of_servers_is_not_the_link(result, mode):
     assert (broken.mode, broken.reason) == (mode, result)
 
 
+@pytest.mark.parametrize(
+    "check",
+    [Check("its_clients_move", "failed", "stayed"), replace(STALL, value=20.0)],
+    ids=["sessions", "a wait that would have been short enough"],
+)
+def test_vip_that_all_spared_balancers_give_up_is_the_link(check):
+    given_up = [vip(12, "lb1", "not held"), vip(20, "lb1", "held")]
+    election = [*servers(13, "lb1", "DOWN"), *servers(18, "lb1", "UP", ["mq2", "mq3"])]
+
+    assert find(*BROKER_KILLED, *given_up, *election, check=check).mode is FailureMode.VIP_UNHELD
+    assert find(*fault("lb1", kind="haproxy"), *given_up, check=check).mode is not FailureMode.VIP_UNHELD
+
+
+def test_standby_that_serves_no_client_is_the_link_and_the_clients_are_not_blamed():
+    check = examine(*HOLDER_KILLED, vip(13, "lb2", "held"), check=replace(STALL, fix=HANG_FIX))
+
+    assert (check.broken_link.mode, check.broken_link.hosts) == (FailureMode.PROXY_NOT_PASSING, ("lb2",))
+    assert not check.fix
+
+
+def test_proxy_that_knows_only_the_failed_broker_is_the_link():
+    start = [vip(0, "lb1", "held"), *servers(0, "lb1", "UP", ["mq1"])]
+    start.append(Event(5, "scenario.begin", "test", data={"vip": VIP, "brokers": BROKERS}))
+    observations = Observations(sorted([*start, *BROKER_KILLED], key=lambda event: event.at), "test", began=5)
+
+    record = add_broken_links(make_failed_record("G5", STALL), observations)
+
+    assert record.checks[0].broken_link.mode is FailureMode.PROXY_NO_SERVER
+
+
 def test_vip_that_stays_with_a_dead_proxy_is_the_link():
     assert find(*fault("lb1", kind="haproxy"), *servers(11, "lb1", "unanswered")).mode is FailureMode.VIP_NOT_MOVED
 
@@ -123,7 +158,7 @@ def test_queue_without_a_leader_precedes_a_slow_health_check():
 @pytest.mark.parametrize(
     "events",
     [
-        pytest.param([*HOLDER_KILLED, vip(13, "lb2", "held")], id="a quick failover"),
+        pytest.param([*HOLDER_KILLED, vip(13, "lb2", "held"), connected(14)], id="a quick failover"),
         pytest.param([*HOLDER_KILLED, vip(11, "lb2", "unanswered")], id="a standby that cannot be read"),
         pytest.param([*BROKER_KILLED, *servers(15, "lb1", "UP", ["mq1"])], id="a broker that has restarted"),
         pytest.param([*fault(*BROKERS), *servers(12, "lb1", "DOWN")], id="a fault of all brokers"),

@@ -113,7 +113,7 @@ def test_broker_that_exits_has_its_reason_in_the_first_line(stack):
     ("log", "reason"),
     [
         ("[ALERT]    (1) : cannot bind socket\n[WARNING]  (1) : All workers exited", "cannot bind socket"),
-        ("starting\nnginx: [emerg] host not found in upstream", "nginx: [emerg] host not found in upstream"),
+        ("starting\nnginx: [emerg] host not found in upstream", "host not found in upstream"),
     ],
 )
 def test_proxy_that_exits_is_quoted(log, reason):

@@ -24,7 +24,7 @@ from pytest_rmqha.rules.engine.rule import Certainty
 from pytest_rmqha.rules.engine.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.rules.engine.suspects import find_matches
 from pytest_rmqha.rules.keepalived.instance_inventory import InstanceInventory, Words, take_inventory
-from pytest_rmqha.rules.keepalived.tracked_checks import find_password_include
+from pytest_rmqha.rules.keepalived.tracked_checks import lacks_more_than_passwords
 
 _STRICT_MODE = ("vrrp_strict", "strict_mode")
 _TRAFFIC_SETTINGS = ("garp_", "vrrp_garp_", "accept", "no_accept", *_STRICT_MODE)
@@ -206,7 +206,7 @@ def _refuse_permanent_fault(change: _InstanceChange) -> None:
 
 def _check_moved_vip(change: _InstanceChange) -> Iterator[str]:
     context = change.context
-    if _lacks_more_than_passwords(context):
+    if lacks_more_than_passwords(context):
         yield "it rests on a part of keepalived.conf that could not be read"
     for partner in sorted(list_sync_partners(change.instance.name, context.keepalived.statements)):
         yield f"it also changes the VRRP instance {partner}"
@@ -215,13 +215,6 @@ def _check_moved_vip(change: _InstanceChange) -> Iterator[str]:
             yield f"it changes when {command.name} runs, which may act on HAProxy"
     yield from _check_script_user(change)
     yield from _check_tracked(change)
-
-
-def _lacks_more_than_passwords(context: Context) -> bool:
-    """Return whether a line could not be parsed, or a file is missing that holds more than a VRRP password."""
-    password_includes = {find_password_include(instance, context) for instance in context.instances}
-    loaded = context.keepalived
-    return bool(loaded.unparsed) or not password_includes.issuperset(loaded.unavailable_includes)
 
 
 def _check_script_user(change: _InstanceChange) -> Iterator[str]:

@@ -31,6 +31,7 @@ from pytest_rmqha.rules.haproxy.edits import append_sections, format_monitor_pag
 from pytest_rmqha.rules.keepalived import edits
 from pytest_rmqha.rules.keepalived.instance_inventory import take_inventory
 from pytest_rmqha.rules.keepalived.tracked_checks import (
+    lacks_more_than_passwords,
     list_checks,
     list_foreign_instances,
     list_requested_pages,
@@ -215,7 +216,7 @@ def _reaches_only_brokers(context: Context) -> bool:
 
 def _depends_only_on_haproxy(instance: VrrpInstance, context: Context) -> bool:
     inventory = take_inventory(instance, context)
-    if inventory.other_weights or has_ipvs_reaction(context) or not instance.is_complete:
+    if inventory.other_weights or has_ipvs_reaction(context) or lacks_more_than_passwords(context):
         return False
     return all(check.is_understood and not check.page_conditions for check in inventory.checks)
 

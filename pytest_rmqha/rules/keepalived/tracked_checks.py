@@ -105,6 +105,13 @@ def find_password_include(instance: VrrpInstance, context: Context) -> ReadLine 
     return None
 
 
+def lacks_more_than_passwords(context: Context) -> bool:
+    """Return whether a line could not be parsed, or a file is missing that holds more than a VRRP password."""
+    password_includes = {find_password_include(instance, context) for instance in context.instances}
+    loaded = context.keepalived
+    return bool(loaded.unparsed) or not password_includes.issuperset(loaded.unavailable_includes)
+
+
 def decides_on_haproxy(line: str, context: Context) -> bool:
     """Return whether the VIP may rely on this line of a check to leave a frozen HAProxy.
 

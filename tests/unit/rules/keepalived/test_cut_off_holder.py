@@ -19,6 +19,7 @@ from tests.support.inputs.fix_folders import apply_rules, open_workspace
 
 RULE = "keepalived.holder-without-brokers"
 COMPARES = (HAPROXY, "", COMPARISON)
+ABSENT_PASSWORD = "    authentication {\n        auth_type PASS\n        include /etc/keepalived/secret\n    }\n"
 WEB_INSTANCE = """\
 vrrp_instance WEB {
     interface eth0
@@ -50,6 +51,7 @@ def edit_pair(tmp_path, changes):
     [
         pytest.param([], id="a page without a condition"),
         pytest.param(on_both(COMMAND, "/usr/bin/killall -0 haproxy"), id="a search for the process"),
+        pytest.param(on_both("    nopreempt\n", ABSENT_PASSWORD), id="a password that is not in the folder"),
         pytest.param([COMPARES, *on_both(COMMAND, "/usr/bin/pgrep haproxy")], id="a page that no check requests"),
     ],
 )
@@ -65,6 +67,7 @@ def test_check_of_haproxy_alone_is_a_defect_at_its_command(changes, tmp_path):
         pytest.param([COMPARES], id="the manual's check"),
         pytest.param([(HAPROXY, "", "    monitor fail if { nbsrv(amqp) lt 1 }\n")], id="another condition"),
         pytest.param(on_both(COMMAND, "/usr/local/bin/check-amqp"), id="an unknown program"),
+        pytest.param(on_both("    nopreempt\n", "    include /etc/keepalived/more.conf\n"), id="an absent file"),
         pytest.param(
             [(HAPROXY, "mq3:5672 check\n", "mq3:5672 check\n    server west 198.18.5.22:5672 check backup\n")],
             id="a way through the partner",

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date
 from functools import cached_property
-from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from pytest_rmqha.agreement.losses import confirm_losses, list_unused_confirmations
@@ -16,8 +15,9 @@ from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.effective.comparison import SettingDifference
+from pytest_rmqha.deployment.effective.listing import list_differences
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.importers.common.listing import list_folder
 from pytest_rmqha.importers.overrides import FILE_NAME
 from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect
 from pytest_rmqha.model.findings.finding import Finding, FindingKind
@@ -25,9 +25,10 @@ from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.notes import CONDITION, Note, format_list
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.model.setting_changes import ListedDifference, Program
+from pytest_rmqha.plan.differences.stack import compare_stacks
 from pytest_rmqha.plan.selection.capabilities import explain_missing
-from pytest_rmqha.results.compare.files import CHANGED, deployed_changes
-from pytest_rmqha.results.compare.services import compare_services
+from pytest_rmqha.results.compare.files import CHANGED, list_changed_files
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.rollout.duration import estimate_rollout
 from pytest_rmqha.rollout.steps import list_obstacles, plan_steps
@@ -36,7 +37,6 @@ from pytest_rmqha.rules.changes.cut_routes import find_cut_routes
 from pytest_rmqha.rules.changes.effective_queues import EffectiveQueues
 from pytest_rmqha.rules.changes.lines import ChangedLines
 from pytest_rmqha.rules.changes.losses import list_losses
-from pytest_rmqha.rules.changes.other_files import select_changed, select_other_files
 from pytest_rmqha.rules.changes.queues import compare_queues
 from pytest_rmqha.rules.changes.revision import Revision
 from pytest_rmqha.rules.engine.stack_findings import list_bound_routes, list_findings
@@ -90,12 +90,25 @@ class DeployedStack:
         if reading is None:
             return ()
         if not isinstance(reading, UserInputError):
-            return compare_files(reading, self.tested)
+            return tuple(list_changed_files(reading, self.tested))
         if not self.tested.deployment.is_inferred:
             raise reading
         # The change under test may be the one that lets the importer understand the files.
         note = clean(f"the deployed files cannot be compared: {reading}")
         return (FileChange(EVERYTHING, tuple(self.tested.members), CHANGED, note=note),)
+
+    @cached_property
+    def differences(self) -> Sequence[SettingDifference]:
+        """All that differs in effect, with its secrets. It is empty unless the deployed files can be read."""
+        if self.revisions is None:
+            return ()
+        agreement = self.settings.agreement
+        return compare_stacks(*self.revisions, our_files=(FILE_NAME, agreement.name if agreement else ""))
+
+    @cached_property
+    def listed_differences(self) -> tuple[ListedDifference, ...] | None:
+        """The same with secrets masked, or None if nothing was compared."""
+        return list_differences(self.differences) if self.files else None
 
     @property
     def has_nothing_to_roll_out(self) -> bool:
@@ -202,13 +215,10 @@ class DeployedStack:
         """Return a sentence on the servers' changed files that the copy does not get, or "" if there are none."""
         if not (deployed.deployment.software.is_package and self.tested.deployment.software.is_package):
             return ""
-        old = list_folder(deployed.deployment.folder).files
-        new = list_folder(self.tested.deployment.folder).files
-        removed = select_other_files(deployed, old) - new.keys()
-        our_names = (FILE_NAME, self.settings.agreement.name if self.settings.agreement else "")
-        candidates = select_other_files(self.tested, new) | removed
-        names = [name for name in candidates if PurePosixPath(name).name not in our_names]
-        changed = select_changed(names, old, new)
+        settings = [difference.setting for difference in self.differences]
+        changed = sorted(
+            {setting.scope.outermost.name for setting in settings if setting.program is Program.OTHER_FILE}
+        )
         if not changed:
             return ""
         return (
@@ -251,11 +261,6 @@ def read_deployed(settings: Settings, files: Configuration) -> Configuration:
             "pass the folder with your change as --rmq-config or --rmq-deployment",
         )
     return load_configuration(replace_own_files(settings, base), files.topology, checks_layout=False)
-
-
-def compare_files(old: Configuration, new: Configuration) -> tuple[FileChange, ...]:
-    """Return the changes of the files and of the services, with secrets masked."""
-    return (*deployed_changes(old, new, clean), *compare_services(old.deployment, new.deployment, clean))
 
 
 def _make_assumption(subject: str, text: str) -> Difference:

@@ -30,6 +30,7 @@ from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption, StoredAsMissingPart
 from pytest_rmqha.model.findings.subjects import NO_SUBJECTS, Subjects
 from pytest_rmqha.model.load import Load
+from pytest_rmqha.model.setting_changes import ListedDifference
 from pytest_rmqha.model.stored_number import Number
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.model.waits import WaitLength
@@ -760,7 +761,10 @@ class Manifest(StackIdentity):
     imported_sha256: dict[str, str] = Field({}, description="Definitions imported after the start: file -> SHA-256")
     code_sha256: dict[str, str] | None = Field(None, description="Source file of the tests -> SHA-256")
     config_commit: Commit | None = None
-    config_changes: list[FileChange] | None = Field(None, description="Differences from --rmq-config-base")
+    config_changes: list[FileChange] | None = Field(None, description="The files that differ from --rmq-config-base")
+    differences: list[ListedDifference] | None = Field(
+        None, description="What differs in effect from --rmq-config-base"
+    )
     losses: list[Loss] = Field([], description="What the change takes from the clients of --rmq-config-base")
     unused_confirmations: list[str] = Field([], description="The losses that the agreement confirms in vain")
     selection: ChangeSelection | None = Field(None, description="What --rmq-affected has left out, and why")

@@ -122,7 +122,7 @@ class Console:
         self._write(summary.body)
         self._write(summary.conclusion, summary.colour)
         if has_plan(config):
-            self._write(format_outlook(config.stash[PLAN]))
+            self._write(format_outlook(config.stash[PLAN], verbose=get_verbosity(config) > 0))
 
     def _spell(self, text: str) -> str:
         return spell_options(text, get_command(self._config))

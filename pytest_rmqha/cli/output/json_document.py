@@ -22,6 +22,7 @@ from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.loss import Loss, format_confirmation
 from pytest_rmqha.model.findings.notes import CLIENT_LIMIT
 from pytest_rmqha.model.findings.stored_differences import store_assumption
+from pytest_rmqha.model.setting_changes import ListedDifference
 from pytest_rmqha.plan.forecast import Forecast
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.output.faults import name_faults
@@ -61,6 +62,7 @@ def format_document(
         assessment = assess(result)
         document |= describe_result(assessment, config.stash[RUN].folder, get_command(config))
         document |= _describe_losses(result.losses, result.unused_confirmations)
+        document |= _describe_differences(result.differences)
         if result.baseline:
             document |= _describe_comparison(assessment.known_failures, draft_run(assessment), result.baseline)
         document |= _describe_selection(result.selection)
@@ -111,6 +113,7 @@ def _describe_forecast(plan: Plan, forecast: Forecast) -> Document:
         "defects": _describe_defects(forecast),
     }
     document |= _describe_losses(inputs.deployed.losses, inputs.deployed.unused_confirmations)
+    document |= _describe_differences(inputs.deployed.listed_differences)
     if inputs.compares_failures:
         draft = format_draft(forecast.baseline, forecast.comparison, inputs.deployed.losses)
         document |= _describe_comparison(forecast.comparison, draft, forecast.baseline)
@@ -133,6 +136,10 @@ def _describe_comparison(items: Sequence[ComparedFailure], draft: str, baseline:
         "queue_changes": [asdict(change) for change in baseline.queue_changes],
         "new_assumptions": [_describe_assumption(assumption) for assumption in baseline.new_assumptions],
     }
+
+
+def _describe_differences(differences: Sequence[ListedDifference] | None) -> Document:
+    return {} if differences is None else {"differences": [asdict(difference) for difference in differences]}
 
 
 def _describe_losses(losses: Sequence[Loss], unused_confirmations: Sequence[str]) -> Document:

@@ -1,13 +1,17 @@
-"""Places the changes of the definitions. A queue counts with the settings that it gets from policies and defaults."""
+"""Places the differences of the definitions. A queue counts with what it gets from policies and defaults."""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import cached_property
 
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.effective.comparison import SettingDifference
+from pytest_rmqha.deployment.effective.definitions import BINDING, EntryLine
+from pytest_rmqha.deployment.effective.setting import Scope, Setting
 from pytest_rmqha.deployment.origin import find_boot_definitions
 from pytest_rmqha.formats.definitions.declared_queues import EntryName, build_inventory, get_name, get_object
 from pytest_rmqha.formats.definitions.definitions import Entry, read_definitions
@@ -15,19 +19,35 @@ from pytest_rmqha.model.change_selection import Area
 from pytest_rmqha.model.queues.plan import build_kind_key, make_plan
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.plan.impact.placing import Placement, list_changed_keys, place
+from pytest_rmqha.model.setting_changes import DECLARED
+from pytest_rmqha.plan.differences.queues import EFFECTIVE
+from pytest_rmqha.plan.impact.placing import Placement, place
 from pytest_rmqha.rules.engine.stack_check import list_searched_members
 from pytest_rmqha.rules.engine.stack_context import StackContext
 
-SECTIONS: Placement = {
-    r"users|permissions|topic_permissions|vhosts": [Area.ACCESS],
-    r"bindings|exchanges": [Area.ROUTES],
-    r"queues|policies": [Area.TESTED_QUEUES],
-    r"parameters (operator_policy|shovel|federation-upstream(-set)?)": [Area.QUEUES],
-    r"parameters vhost-limits": [Area.CAPACITY],
-    r"global_parameters internal_cluster_id": [],
+_QUEUE_KEYS = (
+    r"queue-(type|mode|version|(leader|master)-locator)|dead-letter-(exchange|routing-key|strategy)|message-ttl|expires"
+    r"|max-(length|length-bytes|age|priority|in-memory-(length|bytes))|overflow|delivery-limit|consumer-timeout"
+    r"|single-active-consumer|(quorum-)?(initial|target)-(group|cluster)-size|stream-[\w-]+-bytes"
+    r"|ha-[\w-]+|alternate-exchange|federation-upstream(-set)?|delayed-retry-\w+"
+)
+"""The arguments and the keys of policies whose effects end at their queue."""
+_POLICY_FIELDS = rf"{DECLARED}|pattern|apply-to|priority|definition\.({_QUEUE_KEYS})"
+SETTINGS: Placement = {
+    rf"\w+ {EFFECTIVE} .*": [],
+    r"vhost (metadata\.)?default_queue_type": [Area.QUEUES],
+    r"(vhost|user) limits\b.*|vhost-limits .*": [Area.CAPACITY],
+    rf"vhost ({DECLARED}|(metadata\.)?(description|tags))": [Area.ACCESS],
+    rf"user ({DECLARED}|password|password_hash|hashing_algorithm|tags)": [Area.ACCESS],
+    rf"(topic )?permissions of ({DECLARED}|configure|read|write|exchange)": [Area.ACCESS],
+    rf"exchange ({DECLARED}|type|durable|auto_delete|internal|arguments\.alternate-exchange)": [Area.ROUTES],
+    rf"exchange {BINDING} .*": [Area.ROUTES],
+    rf"queue ({DECLARED}|type|durable|auto_delete|arguments\.x-({_QUEUE_KEYS}))": [Area.TESTED_QUEUES],
+    rf"policy ({_POLICY_FIELDS})": [Area.TESTED_QUEUES],
+    rf"operator_policy ({_POLICY_FIELDS})|(shovel|federation-upstream(-set)?) .*": [Area.QUEUES],
 }
-"""An entry that ``_needs_queue_faults`` finds has that area as well."""
+"""A key is the kind of the object and its field. An entry that ``_needs_queue_faults`` finds has that area as well."""
+_WITHOUT_EFFECT = Scope("global parameter", "internal_cluster_id")
 _BUILT_IN_EXCHANGES = ("direct", "fanout", "topic", "headers")
 
 
@@ -39,16 +59,6 @@ class _Definitions:
         self._has_mirrors = Series(series.name).has_mirrors
         self._agreement = agreement
         self._stack = StackContext(list_searched_members(files), series)
-
-    @cached_property
-    def entries(self) -> dict[tuple[str, str], Entry]:
-        """Each entry, by its key in ``SECTIONS`` and its content."""
-        entries = {}
-        for file in self._files.definitions:
-            for section, its_entries in read_definitions(file).items():
-                for entry in its_entries:
-                    entries[_name_section(section, entry), _to_text(entry)] = entry
-        return entries
 
     @cached_property
     def loaded_at_boot(self) -> set[EntryName]:
@@ -107,14 +117,21 @@ class _Definitions:
         return {get_name(declared.policy) for declared in self._stack.queues if declared.policy}
 
 
-def compare_definitions(old: Configuration, new: Configuration, series: Series, agreement: AgreementTerms) -> set[Area]:
+def place_definitions(
+    differences: Sequence[SettingDifference],
+    old: Configuration,
+    new: Configuration,
+    series: Series,
+    agreement: AgreementTerms,
+) -> set[Area]:
     before = _Definitions(old, series, agreement)
     after = _Definitions(new, series, agreement)
     areas: set[Area] = set()
-    for section, text in list_changed_keys(before.entries, after.entries):
-        areas |= place(section, SECTIONS, otherwise=Area.OTHER_RABBITMQ)
-        definitions = after if (section, text) in after.entries else before
-        if _needs_queue_faults(section, definitions.entries[section, text], definitions):
+    for difference in differences:
+        setting = difference.setting
+        if setting.scope != _WITHOUT_EFFECT:
+            areas |= place(f"{setting.scope.kind} {setting.key}", SETTINGS, otherwise=Area.OTHER_RABBITMQ)
+        if _needs_queue_faults(difference.old, before) or _needs_queue_faults(difference.new, after):
             areas.add(Area.QUEUES)
     if _has_untested_queue(before, after):
         areas.add(Area.QUEUES)
@@ -123,8 +140,12 @@ def compare_definitions(old: Configuration, new: Configuration, series: Series, 
     return areas
 
 
-def _needs_queue_faults(section: str, entry: Entry, definitions: _Definitions) -> bool:
+def _needs_queue_faults(setting: Setting | None, definitions: _Definitions) -> bool:
     """Return whether a changed entry can matter in a fault, although no declared queue shows it."""
+    if setting is None or not isinstance(setting.line, EntryLine):
+        return False
+    section = setting.line.section
+    entry = setting.line.entry
     if section == "exchanges":
         may_vanish = entry.get("durable") is False or bool(entry.get("auto_delete"))
         return may_vanish or entry.get("type") not in _BUILT_IN_EXCHANGES
@@ -146,14 +167,6 @@ def _has_untested_queue(before: _Definitions, after: _Definitions) -> bool:
         elif after.kinds.get(name) not in before.vouched_kinds:
             return True
     return False
-
-
-def _name_section(section: str, entry: Entry) -> str:
-    if section == "parameters":
-        return f"{section} {entry.get('component')}"
-    if section == "global_parameters":
-        return f"{section} {entry.get('name')}"
-    return section
 
 
 def _to_text(entry: Entry) -> str:

@@ -1,4 +1,4 @@
-"""Finds all the areas in which the tested files differ from the deployed ones."""
+"""Finds the areas that the differences from the deployed files concern."""
 
 from __future__ import annotations
 
@@ -6,15 +6,14 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.formats.config_file import ConfigFile, JoinedFiles, find_haproxy_config
+from pytest_rmqha.deployment.effective.comparison import SettingDifference
 from pytest_rmqha.model.change_selection import Area
+from pytest_rmqha.model.setting_changes import Program
 from pytest_rmqha.plan.deployed import DeployedStack
-from pytest_rmqha.plan.impact import brokers, keepalived
 from pytest_rmqha.plan.impact.checkouts import Checkouts
-from pytest_rmqha.plan.impact.definitions import compare_definitions
-from pytest_rmqha.plan.impact.haproxy import compare_haproxy
-from pytest_rmqha.plan.impact.hosts import compare_remaining_files, has_same_hosts
+from pytest_rmqha.plan.impact.definitions import place_definitions
+from pytest_rmqha.plan.impact.haproxy import place_haproxy
+from pytest_rmqha.plan.impact.settings import place_setting
 
 
 @dataclass(frozen=True)
@@ -31,17 +30,20 @@ class Impact:
         new = self.deployed.tested
         if old is None:
             return frozenset({Area.UNKNOWN_FILES} if settings.config_base else ())
-        if not has_same_hosts(old, new):
+        by_program: dict[Program, list[SettingDifference]] = {}
+        for difference in self.deployed.differences:
+            by_program.setdefault(difference.setting.program, []).append(difference)
+        if Program.HOST in by_program:
             return frozenset({Area.HOSTS})
 
-        areas = compare_definitions(old, new, settings.series, self.deployed.agreement) | compare_haproxy(old, new)
-        for broker in new.brokers:
-            areas |= brokers.compare_broker(old.members[broker], new.members[broker])
-        for balancer in new.balancers:
-            areas |= keepalived.compare_keepalived(old.members[balancer], new.members[balancer])
-        for member in new.members:
-            parsed = {*_list_parsed_files(old, member), *_list_parsed_files(new, member)}
-            areas |= compare_remaining_files(old.members[member], new.members[member], parsed)
+        areas: set[Area] = set()
+        for program, differences in by_program.items():
+            if program is Program.DEFINITIONS:
+                areas |= place_definitions(differences, old, new, settings.series, self.deployed.agreement)
+            elif program is Program.HAPROXY:
+                areas |= place_haproxy(differences, old, new)
+            else:
+                areas.update(*(place_setting(difference.setting) for difference in differences))
         return frozenset(areas)
 
     @cached_property
@@ -77,17 +79,3 @@ class Impact:
 
 def _get_folder(path: Path) -> Path:
     return path.parent if path.is_file() else path
-
-
-def _list_parsed_files(files: Configuration, member: str) -> list[ConfigFile]:
-    """Return those of a member's files whose settings are compared."""
-    its_files = files.members[member]
-    if member in files.brokers:
-        definitions = {file.sha256 for file in files.definitions}
-        return [*brokers.list_parsed_files(its_files), *(file for file in its_files if file.sha256 in definitions)]
-    if member not in files.balancers:
-        return []
-    parsed = list(keepalived.list_parsed_files(its_files))
-    if config := find_haproxy_config(its_files):
-        parsed += config.parts if isinstance(config, JoinedFiles) else [config]
-    return parsed

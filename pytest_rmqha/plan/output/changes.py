@@ -6,21 +6,22 @@ from collections.abc import Iterator
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.short_paths import shorten_paths
-from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.deployment.effective.listing import list_differences
+from pytest_rmqha.importers.overrides import FILE_NAME
 from pytest_rmqha.model.change_selection import ChangeSelection
-from pytest_rmqha.model.findings.notes import format_count, summarise_notes
-from pytest_rmqha.plan.deployed import EVERYTHING, compare_files
+from pytest_rmqha.model.findings.notes import summarise_notes
+from pytest_rmqha.plan.deployed import EVERYTHING
+from pytest_rmqha.plan.differences.stack import compare_stacks
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.findings import format_briefly
+from pytest_rmqha.report.wording.differences import TERMINAL, describe_differences
 from pytest_rmqha.report.wording.selection import describe_selection
-from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.results.runs.estimates import minutes
 from pytest_rmqha.results.runs.saved_config import name_file
+from pytest_rmqha.rules.changes.revision import Revision
 
-MAX_LINES = 20
-"""The changed lines that are shown for each file, without ``-v``."""
-MAX_LINE_LENGTH = 200
+OTHER_CHANGES = "hosts, services, permissions to execute, or files outside the copy"
 
 
 def format_deployed_changes(inputs: Inputs, selection: ChangeSelection | None = None) -> list[str]:
@@ -31,9 +32,9 @@ def format_deployed_changes(inputs: Inputs, selection: ChangeSelection | None = 
     changes = inputs.deployed.changes
     untested = summarise_notes(inputs.deployed.list_rollout_notes())
     selected = [describe_selection(ENGLISH, selection)] if selection else []
-    if not changes:
+    if not changes and not inputs.deployed.differences:
         return [*(untested or [f"the copy's files are the same as in {base}"]), *selected]
-    files = "; ".join(dict.fromkeys(name_file(change.name, change.members) for change in changes))
+    files = "; ".join(dict.fromkeys(name_file(change.name, change.members) for change in changes)) or OTHER_CHANGES
     unreadable = [change.note for change in changes if change.name == EVERYTHING]
     order = "" if selection else ". The affected scenarios run first"
     return [f"changed from {base}: {files}{order}", *unreadable, *selected, *untested]
@@ -48,24 +49,15 @@ def format_upgrade_steps(inputs: Inputs) -> Iterator[str]:
 
 
 def format_new_config(inputs: Inputs, *, verbose: bool) -> list[str]:
-    """Return the files and lines that ``--rmq-new-config`` changes, with secrets masked, and the warnings about it."""
+    """Return the settings that ``--rmq-new-config`` changes, with secrets masked, and the warnings about it."""
     if inputs.new_config is None:
         return []
-    changes = compare_files(inputs.files, inputs.new_config.files)
+    before, after = (Revision(files, inputs.settings.series) for files in (inputs.files, inputs.new_config.files))
+    changes = list_differences(compare_stacks(before, after, our_files=[FILE_NAME]))
     summary = "changes:" if changes else "changes nothing"
     folder = inputs.settings.new_config
     lines = [shorten_paths(f"new configuration {folder} {summary}", folder)]
-    for change in changes:
-        lines += _format_change(change, verbose=verbose)
+    if changes:
+        lines += [f"  {line}" for line in describe_differences(ENGLISH, changes, None if verbose else TERMINAL)]
     lines += format_briefly(inputs.new_config.warnings, verbose=verbose, folder=folder)
     return [clean(line) for line in lines]
-
-
-def _format_change(change: FileChange, *, verbose: bool) -> Iterator[str]:
-    state = f"{change.what}; {change.note}" if change.note else change.what
-    yield f"  {name_file(change.name, change.members)} ({state})"
-    excerpt = change.lines if verbose else change.lines[:MAX_LINES]
-    for line in excerpt:
-        yield f"    {truncate(clean(line), MAX_LINE_LENGTH)}"
-    if hidden := len(change.lines) - len(excerpt):
-        yield f"    and {format_count(hidden, 'more line')} (see -v)"

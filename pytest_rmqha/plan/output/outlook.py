@@ -26,7 +26,13 @@ from pytest_rmqha.plan.forecast import Forecast
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.plan import Plan
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.terminal.answer import format_answer, format_assumptions, format_losses, format_queue_changes
+from pytest_rmqha.report.terminal.answer import (
+    format_answer,
+    format_assumptions,
+    format_differences,
+    format_losses,
+    format_queue_changes,
+)
 from pytest_rmqha.report.terminal.summary import join_blocks
 from pytest_rmqha.report.wording.answer import answer_plan
 from pytest_rmqha.report.wording.assumptions import AssumptionList, describe_assumption, describe_assumptions
@@ -86,7 +92,7 @@ def _predict_failure(inputs: Inputs) -> str:
     return join_lines(lines)
 
 
-def format_outlook(plan: Plan) -> list[str]:
+def format_outlook(plan: Plan, *, verbose: bool = False) -> list[str]:
     """Return nothing for a plan that cannot be run, because its last line already says what to correct."""
     if not plan.can_run:
         return []
@@ -105,7 +111,7 @@ def format_outlook(plan: Plan) -> list[str]:
     lines = [*_format_need_of_disks(plan), *format_unread(files)]
     lines.append(f"The files show {counts}. {expectation}")
     if files.queue_count > MAX_QUEUES:  # either command would be refused
-        return [*wrap_all(lines, get_width()), *_format_comparison(forecast)]
+        return [*wrap_all(lines, get_width()), *_format_comparison(forecast, verbose=verbose)]
     editable_rules = {rule.id for rule in ALL_RULES if rule.edit}
     if any(finding.kind is FindingKind.DEFECT and finding.rule in editable_rules for finding in findings):
         advice = advise_enclosing_folder(files.deployment) or TRY_FIX
@@ -114,7 +120,7 @@ def format_outlook(plan: Plan) -> list[str]:
     decision = _format_inventions(inputs)
     decision += format_stream_decision(streams, get_width())
     decision += format_deviation_decision(forecast.draft_deviations(), get_width())
-    return [*decision, *wrap_all(lines, get_width()), NOTHING_STARTED, *_format_comparison(forecast)]
+    return [*decision, *wrap_all(lines, get_width()), NOTHING_STARTED, *_format_comparison(forecast, verbose=verbose)]
 
 
 def _format_inventions(inputs: Inputs) -> list[str]:
@@ -128,17 +134,20 @@ def _format_inventions(inputs: Inputs) -> list[str]:
     return [*lines, ""]
 
 
-def _format_comparison(forecast: Forecast) -> list[str]:
-    """Return the comparison with the known failures, the draft and the result."""
+def _format_comparison(forecast: Forecast, *, verbose: bool) -> list[str]:
+    """Return the differences, the comparison with the known failures, the draft and the result."""
     deployed = forecast.inputs.deployed
     is_judged = forecast.inputs.settings.fail_on_new
     losses = describe_losses(ENGLISH, deployed.losses, deployed.unused_confirmations, is_judged=is_judged)
     loss_lines = join_blocks([format_losses(listed, get_width()) for listed in losses])
+    differences = format_differences(deployed.listed_differences, verbose=verbose)
     if not forecast.inputs.compares_failures:
-        return ["", *loss_lines] if loss_lines else []
+        lines = join_blocks([differences, loss_lines])
+        return ["", *lines] if lines else []
     items = forecast.comparison
     baseline = forecast.baseline
-    lines = ["", *format_items(baseline, items, get_width())]
+    lines = ["", *differences, ""] if differences else [""]
+    lines += format_items(baseline, items, get_width())
     lines += format_assumptions(describe_assumptions(ENGLISH, baseline.new_assumptions), get_width())
     lines += format_queue_changes(describe_queue_changes(ENGLISH, baseline.queue_changes), get_width())
     if loss_lines:
@@ -186,7 +195,7 @@ def format_short_answer(forecast: Forecast) -> list[str]:
         losses=deployed.losses,
         unused_confirmations=deployed.unused_confirmations,
     )
-    blocks = format_answer(answer, get_width())
+    blocks = format_answer(answer, deployed.listed_differences, get_width())
     blocks.append(_format_draft(forecast))
     blocks.append(wrap_all([answer.result, *_list_remarks(forecast)], get_width()))
     return join_blocks(blocks)

@@ -14,7 +14,6 @@ import pytest
 
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.errors import ConsentRequired, HarnessError, MissingImages, UserInputError
-from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.output.experiments import format_duration
 from pytest_rmqha.plan.plan import build_plan
@@ -37,7 +36,7 @@ from pytest_rmqha.plugin.stash import (
     is_dry_run,
     is_in_charge,
 )
-from pytest_rmqha.results.model import FileChange, Shard
+from pytest_rmqha.results.model import Shard
 from pytest_rmqha.results.runs import records as runs_records
 from pytest_rmqha.results.runs import shards
 from pytest_rmqha.results.runs.records import Deselected
@@ -46,8 +45,6 @@ from pytest_rmqha.scenarios.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.settings import paths
 from pytest_rmqha.settings.settings import Settings
 
-MAX_CHANGED_LINES = 200
-"""The lines of one changed file that a manifest stores. A definitions export can differ in thousands."""
 Result = TypeVar("Result")
 _REQUESTED: pytest.StashKey[Settings] = pytest.StashKey()
 """The settings before their release series was first resolved for plain tests."""
@@ -314,14 +311,9 @@ def _record_facts(
     if chosen.by_change is not None:
         facts["selection"] = chosen.by_change
     if settings.config_base is not None:
-        facts["config_changes"] = [_truncate(change) for change in inputs.deployed.changes]
-
-
-def _truncate(change: FileChange) -> FileChange:
-    excess = len(change.lines) - MAX_CHANGED_LINES
-    if excess <= 0:
-        return change
-    return replace(change, lines=change.lines[:MAX_CHANGED_LINES], note=f"and {format_count(excess, 'more line')}")
+        facts["config_changes"] = list(inputs.deployed.changes)
+    if inputs.deployed.listed_differences is not None:
+        facts["differences"] = list(inputs.deployed.listed_differences)
 
 
 def uses_stack(items: Sequence[pytest.Item]) -> bool:

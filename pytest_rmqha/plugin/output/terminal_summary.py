@@ -83,7 +83,7 @@ def pytest_terminal_summary(
         write_lines(terminalreporter, summary.body)
         write_lines(terminalreporter, summary.conclusion, summary.colour)
         if has_plan(config) and config.stash[INPUTS].files.own:
-            write_lines(terminalreporter, format_outlook(config.stash[PLAN]))
+            write_lines(terminalreporter, format_outlook(config.stash[PLAN], verbose=get_verbosity(config) > 0))
 
 
 @contextlib.contextmanager

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.loss import select_failing
+from pytest_rmqha.model.setting_changes import ListedDifference
 from pytest_rmqha.report.ci.saved_plan import SavedPlan
 from pytest_rmqha.report.html.document import Document
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
@@ -16,6 +17,7 @@ from pytest_rmqha.report.wording.answer import TO_REMOVE, Answer, answer_plan, a
 from pytest_rmqha.report.wording.assumptions import AssumptionList
 from pytest_rmqha.report.wording.causes import CauseText
 from pytest_rmqha.report.wording.caveats import list_assumptions, list_note_lines, list_substitutions
+from pytest_rmqha.report.wording.differences import SUMMARY, describe_differences
 from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, is_partial
 from pytest_rmqha.report.wording.known_failures import StandingText, describe_groups, is_unconfirmed, select_details
 from pytest_rmqha.report.wording.losses import LossList, describe_losses, describe_run_losses
@@ -48,7 +50,7 @@ def format_markdown(doc: Document) -> str:
     verdict = doc.words(f"verdict_{doc.verdict}")
     paragraphs: list[str] = []
     if manifest.baseline:
-        paragraphs += _format_answer(doc.words, answer_run(doc.words, assessment))
+        paragraphs += _format_answer(doc.words, answer_run(doc.words, assessment), manifest.differences)
         paragraphs += _format_draft(doc.words, draft_run(assessment), otherwise=DRAFT)
         if draft_run(assessment) and is_partial(manifest):
             paragraphs.append(doc.words("known_partial_draft"))
@@ -60,6 +62,7 @@ def format_markdown(doc: Document) -> str:
     paragraphs.append(doc.describe_counts())
     if not manifest.baseline:
         paragraphs += _format_losses(describe_run_losses(doc.words, manifest))
+        paragraphs += _format_differences(doc.words, manifest.differences)
 
     if assessment.causes and not manifest.baseline:
         paragraphs += [f"### {doc.words('causes')}", *_format_causes(doc.words, doc.describe_causes())]
@@ -72,7 +75,8 @@ def format_markdown(doc: Document) -> str:
 
     notes = [f"- {_escape(note)}" for note in _list_notes(assessment)]
     paragraphs += [_collapse(doc.words("summary_notes"), "\n".join(notes))] if notes and manifest.baseline else notes
-    paragraphs += [_format_change(doc, change) for change in manifest.config_changes or ()]
+    if manifest.differences is None:  # an older run, or one that could not read the deployed files
+        paragraphs += [_format_change(doc, change) for change in manifest.config_changes or ()]
     paragraphs.append(f"{doc.words('run_again')}: {_format_code(manifest.again)}")
     return "\n\n".join(paragraphs) + "\n"
 
@@ -92,13 +96,15 @@ def format_plan_markdown(words: Words, plan: SavedPlan) -> str:
     if plan.exit_code not in (SAFE, UNSAFE) and not is_unconfirmed(plan.exit_code, plan.new_assumptions, plan.losses):
         messages = [*(error.message for error in plan.errors), *plan.obstacles]
         paragraphs = [f"## {answer.headline}", *map(_escape, messages), *_format_causes(words, answer.causes)]
+        paragraphs += _format_differences(words, plan.differences)
     elif plan.known_failures is None:
         exit_code = UNSAFE if items or select_failing(plan.losses) else SAFE
         answer = answer_plan(words, items, exit_code, losses=plan.losses)
         paragraphs = [f"## {answer.headline}", *_format_causes(words, answer.causes)]
-        paragraphs += [*_format_losses(describe_losses(words, plan.losses, is_judged=False)), words("plan_only_files")]
+        paragraphs += _format_losses(describe_losses(words, plan.losses, is_judged=False))
+        paragraphs += [*_format_differences(words, plan.differences), words("plan_only_files")]
     else:
-        paragraphs = [*_format_answer(words, answer), words("plan_only_files")]
+        paragraphs = [*_format_answer(words, answer, plan.differences), words("plan_only_files")]
         paragraphs += _format_draft(words, plan.draft, otherwise="jq -r .draft plan.json")
         paragraphs += _format_other_entries(words, None, items)
     if plan.selection:
@@ -106,12 +112,13 @@ def format_plan_markdown(words: Words, plan: SavedPlan) -> str:
     return "\n\n".join(paragraphs) + "\n"
 
 
-def _format_answer(words: Words, answer: Answer) -> Iterator[str]:
+def _format_answer(words: Words, answer: Answer, differences: Sequence[ListedDifference] | None) -> Iterator[str]:
     yield f"## {answer.headline}"
     yield from _format_causes(words, answer.causes)
     yield from _format_losses(answer.losses)
     for listed in answer.assumptions:
         yield from _format_assumptions(listed)
+    yield from _format_differences(words, differences)
     if answer.queue_changes:
         yield "### " + words("queue_changes")
         yield "\n".join(f"- {_format_code(text)}" for text in answer.queue_changes)
@@ -121,6 +128,15 @@ def _format_answer(words: Words, answer: Answer) -> Iterator[str]:
         yield words.note(RETIRED_REMAINS)
     yield from _format_groups(words, answer.to_remove)
     yield _escape(answer.result)
+
+
+def _format_differences(words: Words, differences: Sequence[ListedDifference] | None) -> Iterator[str]:
+    lines = describe_differences(words, differences, SUMMARY)
+    if differences:
+        yield "### " + words("differences")
+        yield _format_block([sanitise(line) for line in lines], "diff")
+    else:
+        yield from lines
 
 
 def _format_losses(lists: Sequence[LossList]) -> Iterator[str]:

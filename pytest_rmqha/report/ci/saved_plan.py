@@ -13,6 +13,7 @@ from pytest_rmqha.model.findings.known_failures import FailureKey
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.stored_differences import StoredAsAssumption
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
+from pytest_rmqha.model.setting_changes import ListedDifference
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing, find_cause
 
 
@@ -54,6 +55,8 @@ class SavedPlan(BaseModel):
     known_failures: tuple[ComparedFailure, ...] | None = None
     """None if the plan was not asked to compare."""
     draft: str = ""
+    differences: tuple[ListedDifference, ...] | None = None
+    """None if the plan had no deployed files to compare with."""
     queue_changes: tuple[QueueChange, ...] = ()
     new_assumptions: tuple[StoredAsAssumption, ...] = ()
     losses: tuple[Loss, ...] = ()

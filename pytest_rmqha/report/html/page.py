@@ -23,6 +23,7 @@ from pytest_rmqha.report.wording.assumptions import describe_assumptions
 from pytest_rmqha.report.wording.at_risk import explain_at_risk, list_risk_rows
 from pytest_rmqha.report.wording.campaign import sum_coverage
 from pytest_rmqha.report.wording.caveats import list_assumptions, list_substitutions
+from pytest_rmqha.report.wording.differences import describe_differences
 from pytest_rmqha.report.wording.losses import describe_run_losses
 from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.repeated_advice import omit_repeated_advice
@@ -62,6 +63,7 @@ def write(manifest: Manifest, folder: Path, *, lang: str | None = None, into: Pa
         known_failures=known_failures,
         answer_run=answer_run,
         describe_selection=describe_selection,
+        differences=describe_differences(doc.words, manifest.differences),
         new_assumptions=describe_assumptions(doc.words, known_failures.list_new_assumptions(manifest)),
         losses=describe_run_losses(doc.words, manifest),
         step_heads=STEP_HEADS,

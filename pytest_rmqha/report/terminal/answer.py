@@ -5,22 +5,26 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha.base.masking.words import sanitise
+from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.base.text.text_layout import wrap, wrap_all
+from pytest_rmqha.model.setting_changes import ListedDifference
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.causes import format_causes
 from pytest_rmqha.report.wording.answer import Answer
 from pytest_rmqha.report.wording.assumptions import AssumptionList
+from pytest_rmqha.report.wording.differences import TERMINAL, describe_differences
 from pytest_rmqha.report.wording.known_failures import format_groups
 from pytest_rmqha.report.wording.losses import LossList
 from pytest_rmqha.rollout.runbook import RETIRED_REMAINS
 
 
-def format_answer(answer: Answer, width: int) -> list[list[str]]:
+def format_answer(answer: Answer, differences: Sequence[ListedDifference] | None, width: int) -> list[list[str]]:
     """Return the headline, each cause, what else changes, and the entries to remove, as blocks of lines."""
     blocks = [wrap(answer.headline, width)]
     blocks += format_causes(answer.causes, width)
     blocks += [format_losses(listed, width) for listed in answer.losses]
     blocks += [format_assumptions([listed], width) for listed in answer.assumptions]
+    blocks.append(format_differences(differences))
     blocks.append(format_queue_changes(answer.queue_changes, width))
     if answer.retired:
         retired = _format_list(ENGLISH("retired_remains"), answer.retired, width)
@@ -50,6 +54,14 @@ def format_assumptions(lists: Sequence[AssumptionList], width: int) -> list[str]
         if listed.advice:
             lines += wrap(listed.advice, width)
     return lines
+
+
+def format_differences(differences: Sequence[ListedDifference] | None, *, verbose: bool = False) -> list[str]:
+    """Return the list of differences. Its lines are not wrapped, so that each keeps its sign."""
+    lines = describe_differences(ENGLISH, differences, None if verbose else TERMINAL)
+    if not differences:
+        return lines
+    return [f"{ENGLISH('differences')}:", *(f"  {escape(line)}" for line in lines)]
 
 
 def format_queue_changes(texts: Sequence[str], width: int) -> list[str]:

@@ -20,7 +20,13 @@ from pytest_rmqha.model.findings.difference import list_locations
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.report.html.document import describe_counts
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.terminal.answer import format_answer, format_assumptions, format_losses, format_queue_changes
+from pytest_rmqha.report.terminal.answer import (
+    format_answer,
+    format_assumptions,
+    format_differences,
+    format_losses,
+    format_queue_changes,
+)
 from pytest_rmqha.report.terminal.causes import format_causes
 from pytest_rmqha.report.terminal.fault_table import format_fault_table
 from pytest_rmqha.report.terminal.final_line import (
@@ -112,6 +118,7 @@ def format_summary(
     blocks += format_upgrade(assessment, width, verbose=verbose)
     blocks.append(_format_servers(manifest, width))
     blocks += [format_losses(listed, width) for listed in describe_run_losses(ENGLISH, manifest)]
+    blocks.append(format_differences(manifest.differences, verbose=verbose))
     blocks.append(_format_known_failures(assessment, document, width))
     blocks.append(_format_ending(assessment, document, width, has_advice=True))
     return [clean(line) for line in join_blocks(blocks)]
@@ -125,7 +132,7 @@ def is_answer_wanted(manifest: Manifest) -> bool:
 def _format_short_summary(assessment: Assessment, document: Path | None, width: int) -> list[str]:
     manifest = assessment.manifest
     answer = answer_run(ENGLISH, assessment)
-    blocks = format_answer(answer, width)
+    blocks = format_answer(answer, manifest.differences, width)
     if answer.causes:
         failed = [record for record in manifest.scenarios if record.outcome not in SUCCESSFUL]
         blocks += [format_rollout(record) for record in failed if record.runbook]

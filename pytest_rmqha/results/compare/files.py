@@ -1,23 +1,24 @@
-"""Finds the changed configuration files and lines: between two runs, or between deployed and proposed files."""
+"""Finds the changed configuration files by their checksums, and the changed settings in those that runs have saved."""
 
 from __future__ import annotations
 
-import contextlib
-import json
-from collections.abc import Callable, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from difflib import unified_diff
 from pathlib import Path
 from typing import NamedTuple
 
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.effective.comparison import SettingDifference, compare_settings
+from pytest_rmqha.deployment.effective.definitions import compare_declarations
+from pytest_rmqha.deployment.effective.files import FileReader
+from pytest_rmqha.deployment.effective.listing import list_differences
+from pytest_rmqha.deployment.effective.members import read_programs
 from pytest_rmqha.deployment.files.folder import compute_digests
-from pytest_rmqha.deployment.files.opaque import choose_syntax, mask_line
-from pytest_rmqha.formats.comments import strip_comment
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
+from pytest_rmqha.model.setting_changes import DECLARED, ListedDifference, Program
 from pytest_rmqha.results.model import FileChange, Manifest
 from pytest_rmqha.results.runs.identity import find_changed_inputs
-from pytest_rmqha.results.runs.saved_config import IMPORTED, masked, read_saved_text
+from pytest_rmqha.results.runs.saved_config import IMPORTED, read_saved_text
 
 # The values of ``FileChange.what``, which manifests store.
 CHANGED = "changed"
@@ -29,10 +30,6 @@ SILENT = "only in passwords or other masked text, comments, blanks or the order 
 NOT_SAVED = "its text is not in both runs' folders"
 NOT_COMPARABLE = "it may be the same: only one of the runs has a checksum of the unmasked file"
 NOT_SHOWN = "its lines are not shown, because secrets in this file cannot be masked reliably"
-NOW_EXECUTABLE = "it is now executable"
-NO_LONGER_EXECUTABLE = "it is no longer executable"
-
-DIFF_HEADER_LINES = 2
 
 
 class _FileKey(NamedTuple):
@@ -77,30 +74,11 @@ def compare_saved_files(first: Manifest, other: Manifest, before: Path, now: Pat
     return changes
 
 
-def deployed_changes(base: Configuration, now: Configuration, mask: Callable[[str], str]) -> list[FileChange]:
-    """Compare the files as the members read them, including the reference files that fill in for missing ones."""
-    old_files = _collect_files(base)
-    new_files = _collect_files(now)
-    old_checksums = {key: file.sha256 for key, file in old_files.items()}
-    new_checksums = {key: file.sha256 for key, file in new_files.items()}
-
-    changes = []
-    for change in _compare_checksums(old_checksums, new_checksums):
-        key = _FileKey(change.name, change.members[0])
-        old_text = masked(old_files[key], mask) if key in old_files else ""
-        new_text = masked(new_files[key], mask) if key in new_files else ""
-        changes.append(_add_lines(change, old_text, new_text, why_no_text=NOT_SHOWN))
-    return changes + _compare_modes(old_files, new_files)
-
-
-def _compare_modes(old: Mapping[_FileKey, ConfigFile], new: Mapping[_FileKey, ConfigFile]) -> list[FileChange]:
-    """Return a change for each script that has gained or lost the permission to execute."""
-    groups: dict[tuple[str, str], list[str]] = {}
-    for key in sorted(old.keys() & new.keys()):
-        if new[key].is_script and old[key].is_executable != new[key].is_executable:
-            note = NOW_EXECUTABLE if new[key].is_executable else NO_LONGER_EXECUTABLE
-            groups.setdefault((key.name, note), []).append(key.member)
-    return [FileChange(name, tuple(members), CHANGED, note=note) for (name, note), members in groups.items()]
+def list_changed_files(base: Configuration, now: Configuration) -> list[FileChange]:
+    """Name the members' files whose text differs, including the reference files that fill in for missing ones."""
+    old_checksums = {key: file.sha256 for key, file in _collect_files(base).items()}
+    new_checksums = {key: file.sha256 for key, file in _collect_files(now).items()}
+    return _compare_checksums(old_checksums, new_checksums)
 
 
 def _collect_checksums(manifest: Manifest) -> dict[_FileKey, str]:
@@ -143,22 +121,35 @@ def _add_lines(change: FileChange, old_text: str | None, new_text: str | None, *
     if old_text is None or new_text is None:
         return replace(change, note=why_no_text) if needs_note else change
 
-    old_lines = _list_significant_lines(change.name, old_text)
-    new_lines = _list_significant_lines(change.name, new_text)
-    diff = list(unified_diff(old_lines, new_lines, lineterm="", n=0))
-    lines = tuple(line for line in diff[DIFF_HEADER_LINES:] if not line.startswith("@@"))
+    differences = _compare_texts(_make_file(change.name, old_text), _make_file(change.name, new_text))
+    lines = tuple(line for difference in list_differences(differences) for line in _format_difference(difference))
     if needs_note and not lines:
         return replace(change, note=SILENT)
     return replace(change, lines=lines)
 
 
-def _list_significant_lines(name: str, text: str) -> list[str]:
-    """Return the lines without comments, passwords and blanks."""
-    if name.endswith(".json"):
-        # Definitions are often exported as a single line.
-        with contextlib.suppress(ValueError):
-            text = json.dumps(json.loads(text), indent=1, sort_keys=True, ensure_ascii=False)
-    # An earlier release saved opaque text too.
-    syntax = choose_syntax(ConfigFile(name=name, origin=Path(name), target=name, content=b"", mode=0))
-    lines = (mask_line(strip_comment(name, line).rstrip(), syntax) for line in text.splitlines())
-    return [line for line in lines if line]
+def _make_file(name: str, text: str) -> ConfigFile:
+    """Return a saved file as its program's only one. A drop-in takes the place of the main file."""
+    targets = {**BROKER_TARGETS, **BALANCER_TARGETS}
+    if name not in targets:
+        name = {".conf": "rabbitmq.conf", ".cfg": "haproxy.cfg"}.get(Path(name).suffix, name)
+    return ConfigFile(name=name, origin=Path(name), target=targets.get(name, name), content=text.encode(), mode=0)
+
+
+def _compare_texts(old: ConfigFile, new: ConfigFile) -> list[SettingDifference]:
+    """Compare the settings or, if they show nothing, the lines: the run has not saved what the file includes."""
+    if new.name.endswith(".json"):
+        return compare_declarations([old], [new])
+    readers = [FileReader(file=file, name=file.name, program=Program.FILE) for file in (old, new)]
+    differences = compare_settings(read_programs([old]), read_programs([new]))
+    return differences or compare_settings(*(reader.read_content() for reader in readers))
+
+
+def _format_difference(difference: ListedDifference) -> Iterator[str]:
+    if difference.before == difference.after:  # only masked text differs
+        return
+    scope = "" if difference.program is Program.FILE else difference.scope
+    name = scope if difference.key == DECLARED else ": ".join(filter(None, [scope, difference.key]))
+    for sign, value in (("-", difference.before), ("+", difference.after)):
+        if value is not None:
+            yield f"{sign}{name} = {value}" if value else f"{sign}{name}"

@@ -38,6 +38,7 @@ CONTROLLER_FIELDS = frozenset(
         "shard",
         "code_sha256",
         "config_changes",
+        "differences",
         "selection",
         "losses",
         "unused_confirmations",

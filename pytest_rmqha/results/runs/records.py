@@ -14,6 +14,7 @@ from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.replacement import Replacement
+from pytest_rmqha.model.setting_changes import ListedDifference
 from pytest_rmqha.results import model
 from pytest_rmqha.results.model import Deselected, Manifest, Measured, Reason, ScenarioRecord, requires_profile
 
@@ -46,6 +47,7 @@ class Facts(TypedDict, total=False):
     code_sha256: dict[str, str]
     config_commit: dict[str, object]
     config_changes: list[model.FileChange]
+    differences: list[ListedDifference]
     selection: ChangeSelection
     losses: list[Loss]
     unused_confirmations: list[str]

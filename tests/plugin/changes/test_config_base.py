@@ -78,17 +78,19 @@ def test_the_document_shows_the_lines_and_no_password(
     manifest = json.loads((folder / "manifest.json").read_text())
     validate(manifest)
     page = (folder / "verdict.html").read_text(encoding="utf-8")
-    assert (
-        "-cluster_partition_handling = pause_minority\n+cluster_partition_handling = ignore\n+cluster_name = ***-***"
-        in page
-    )
+    assert "~ cluster_partition_handling: pause_minority → ignore" in page
+    assert {each["key"]: each["after"] for each in manifest["differences"]} == {
+        "cluster_partition_handling": "ignore",
+        "default_pass": "***",
+        "cluster_name": "***-***",
+    }
     assert not [file for file in folder.rglob("*") if file.is_file() and b"S3cret" in file.read_bytes()]
 
 
 def test_the_document_shows_a_new_file(session: Session, pytester: pytest.Pytester, change: Change) -> None:
-    session(MEASURED, *change("conf.d/20-users.conf", "heartbeat = 20\ndefault_pass = n3wS3cret\n"))
+    session(MEASURED, *change("conf.d/20-users.conf", "heartbeat = 21\ndefault_pass = n3wS3cret\n"))
     [page] = (pytester.path / "reports").glob("*/verdict.html")
-    assert "<pre>+heartbeat = 20\n+default_pass = ***</pre>" in page.read_text(encoding="utf-8")
+    assert "21  (conf.d/20-users.conf:1)" in page.read_text(encoding="utf-8")
 
 
 def test_identical_files_are_not_a_change(session: Session, pytester: pytest.Pytester, change: Change) -> None:

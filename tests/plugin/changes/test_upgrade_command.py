@@ -94,7 +94,8 @@ def test_new_config_may_change_settings(plan, tmp_path):
     result = plan("shop --to 4.3 --new-config new")
 
     assert result.code == 0, result.text
-    assert "rabbitmq.conf of mq1, mq2, mq3 (changed)\n    +heartbeat = 17\n    +default_pass = ***\n" in result.out
+    assert "+ heartbeat: 17" in result.out
+    assert "+ default_pass: ***" in result.out
     assert "example-only-41" not in result.text
 
 

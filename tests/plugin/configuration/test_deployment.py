@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -15,7 +14,6 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.report.ci.annotations import Checkout
-from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import Manifest, StackIdentity
 from pytest_rmqha.results.runs.estimates import Estimates
 from pytest_rmqha.results.runs.identity import compare_stacks
@@ -145,24 +143,9 @@ def test_changed_service_settings_are_reported_without_their_secrets(session: Se
 
     manifest, folder = run(session, shop, "--rmq-config-base=deployed")
 
-    [change] = manifest.config_changes or ()
-    assert (change.members, change.lines) == (("mq1", "mq2", "mq3"), ("-mem_limit: 1g", "+mem_limit: 2g"))
-    assert change.note.endswith("environment.SHOP_CODE")
+    of_hosts = {each.key: (each.before, each.after) for each in manifest.differences or () if each.program == "host"}
+    assert of_hosts == {"mem_limit": ("1g", "2g"), "SHOP_CODE": ("***", "***")}
     assert "S3cret" not in (folder / "manifest.json").read_text()
-
-
-def test_a_changed_host_is_reported(shop: Path) -> None:
-    base = load_deployment(shop)
-    first, *others = base.topology.hosts
-    now = replace(base, topology=replace(base.topology, declared_hosts=(replace(first, interface="ens1"), *others)))
-
-    [change] = compare_services(base, now, str)
-
-    assert (change.name, change.members, change.lines) == (
-        "the host",
-        ("mq1",),
-        ("-interface: eth0", "+interface: ens1"),
-    )
 
 
 def test_a_base_that_cannot_be_imported_does_not_block_its_repair(session: Session, shop: Path) -> None:

@@ -154,7 +154,7 @@ def test_change_of_only_a_file_mode_is_a_change(rmqha, propose, tmp_path):
 
     assert answer.code == NO_VERDICT, answer.text
     assert "are the same as" not in answer.text
-    assert "probe.sh of east" in answer.text
+    assert "probe.sh on east\n      - executable" in answer.text
 
 
 @pytest.mark.slow

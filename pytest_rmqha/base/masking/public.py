@@ -19,6 +19,8 @@ _WORDS = re.compile(r"[A-Za-z]+(?:[._ -][A-Za-z]+)*\d{0,3}")
 """Matches what may be a word, an id or a file name of ours, such as ``pause_minority`` or ``sha256``."""
 _FIGURE = re.compile(r"20\d\d|[1-9]\d{1,2}00|[12]?567[12]|4369")
 """Matches a year, a round number, or a port of RabbitMQ."""
+_GENERATED = re.compile(r"(?=.*[a-z])(?=.*[A-Z]).*[A-Za-z]\d+[A-Za-z]")
+"""Matches what is no part of a name by chance, such as ``n3wS3cret``."""
 
 _names: frozenset[str] = frozenset()
 
@@ -36,6 +38,8 @@ def is_public(text: str, *, as_whole_word: bool) -> bool:
 
 @lru_cache(maxsize=1024)
 def _is_in_names(text: str, names: frozenset[str], as_whole_word: bool) -> bool:
+    if _GENERATED.match(text):
+        return text in names
     return any(text in name and _contains(name, text, as_whole_word) for name in names)
 
 

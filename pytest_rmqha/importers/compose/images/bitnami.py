@@ -37,6 +37,7 @@ from pytest_rmqha.importers.kubernetes.pod.bitnami import (
     format_plugins,
 )
 from pytest_rmqha.model.findings.difference import Effect
+from pytest_rmqha.model.queues.effective import has_reached
 
 GENERATED_SETTINGS = f"{INSTALLATION}/etc/rabbitmq/rabbitmq.conf"
 LAST_PUBLIC_SERIES = "4.1"
@@ -60,6 +61,8 @@ _UNTRANSLATED_VARIABLE = re.compile(
     r"RABBITMQ_(?:\w*SSL_\w+|ENABLE_LDAP|COMMUNITY_PLUGINS|DISK_FREE_LIMIT|(?!DEFINITIONS_FILE)\w+_FILE)"
 )
 """Matches ``RABBITMQ_SSL_CERTFILE`` or ``RABBITMQ_PASSWORD_FILE``, whose effect is not reproduced."""
+_LOCAL_USER_SINCE = "3.12.9"
+"""From this image on, the default user is in loopback_users by default (bitnami/containers 53114 and 53771)."""
 _SCRIPT_VARIABLE = re.compile(
     r"BITNAMI_\w+|RABBITMQ_(?:NODE_(?:NAME|PORT_NUMBER)|ERL_COOKIE|USERNAME|\w*PASSWORD|VHOSTS?|PLUGINS"
     r"|LOAD_DEFINITIONS|DEFINITIONS_FILE|FORCE_BOOT|CLUSTER_(?:PARTITION_HANDLING|REBALANCE\w*)"
@@ -187,14 +190,15 @@ def _translate(context: ImportContext, broker: Candidate) -> Candidate:
         context.notes.substitute(sentence, broker.name, effect=Effect.UNTESTED)
 
     moved = _move_mounts(context, broker)
+    version = _choose_version(context, broker.image)
     if BROKER_TARGETS["rabbitmq.conf"] not in moved.targets:
-        moved = _add_file(moved, BROKER_TARGETS["rabbitmq.conf"], _format_settings(variables))
+        moved = _add_file(moved, BROKER_TARGETS["rabbitmq.conf"], _format_settings(variables, version))
     if "RABBITMQ_PLUGINS" in variables and BROKER_TARGETS[PLUGINS_FILE] not in moved.targets:
         moved = _add_file(moved, BROKER_TARGETS[PLUGINS_FILE], format_plugins(variables))
 
     has_env_conf = BROKER_TARGETS["rabbitmq-env.conf"] in moved.targets
     moved = moved.replace_keys(environment=_translate_variables(variables, has_env_conf=has_env_conf))
-    return moved.replace_image(_choose_version(context, broker.image))
+    return moved.replace_image(version)
 
 
 def _choose_version(context: ImportContext, image: str) -> str:
@@ -281,7 +285,7 @@ def _add_file(broker: Candidate, target: str, text: str) -> Candidate:
     return replace(broker, project={**broker.project, "configs": declared}).replace_keys(configs=configs)
 
 
-def _format_settings(variables: Mapping[str, str]) -> str:
+def _format_settings(variables: Mapping[str, str], version: str) -> str:
     """Return the rabbitmq.conf that Bitnami's script generates, without the lines that repeat RabbitMQ's defaults."""
     user = _get_first(variables, "USERNAME", "DEFAULT_USER") or "user"
     settings = {"cluster_partition_handling": _get_first(variables, "CLUSTER_PARTITION_HANDLING") or "ignore"}
@@ -296,7 +300,8 @@ def _format_settings(variables: Mapping[str, str]) -> str:
     settings["listeners.tcp.default"] = _get_first(variables, "NODE_PORT_NUMBER")
     settings["management.tcp.ip"] = _get_first(variables, "MANAGEMENT_BIND_IP", "MANAGER_BIND_IP")
     settings["management.tcp.port"] = _get_first(variables, "MANAGEMENT_PORT_NUMBER", "MANAGER_PORT_NUMBER")
-    if web_access := _get_first(variables, "MANAGEMENT_ALLOW_WEB_ACCESS"):  # its default depends on the release
+    web_access = _get_first(variables, "MANAGEMENT_ALLOW_WEB_ACCESS")
+    if web_access or has_reached(version, _LOCAL_USER_SINCE):
         settings[f"loopback_users.{user}"] = "false" if web_access.lower() in _YES else "true"
 
     watermark = _get_first(variables, "VM_MEMORY_HIGH_WATERMARK")

@@ -107,6 +107,18 @@ def test_bitnami_reads_mounted_settings_as_its_scripts_do(tmp_path, file, mount,
     assert any("NOT TESTED" in text for text in deployment.assumptions) is (strategy == "ignore")
 
 
+@pytest.mark.parametrize(
+    ("tag", "web_access", "is_local"), [("3.12.8", "", None), ("3.13.7", "", "true"), ("3.13.7", "yes", "false")]
+)
+def test_bitnami_user_is_local_by_default_in_later_images(tmp_path, tag, web_access, is_local):
+    variables = {"RABBITMQ_USERNAME": "app", "RABBITMQ_MANAGEMENT_ALLOW_WEB_ACCESS": web_access}
+    services = make_bitnami_services(variables=variables)
+    for body in services.values():
+        body["image"] = f"bitnami/rabbitmq:{tag}"
+
+    assert read_values(load(tmp_path, services)).get("loopback_users.app") == is_local
+
+
 def test_bitnami_brokers_with_the_default_node_name_are_refused(tmp_path):
     with pytest.raises(UserInputError, match="node name of oak: got rabbit@localhost"):
         load(tmp_path, make_bitnami_services(variables={"RABBITMQ_NODE_NAME": ""}))

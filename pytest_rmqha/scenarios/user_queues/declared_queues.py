@@ -120,7 +120,8 @@ def _parse_queues(stage: Stage, entries: Sequence[Entry]) -> tuple[Queue, ...]:
     without_policy = [Queue.from_api(entry) for entry in entries if EFFECTIVE_POLICY not in entry]
     unknown = [queue for queue in without_policy if is_judged(stage, queue)]
     require(not unknown, f"no broker reported the policies of {format_list(unknown)}")
-    queues = [Queue.from_api(entry) for entry in entries]
+    release = stage.series.release or stage.series.version
+    queues = [Queue.from_api(entry, release) for entry in entries]
     return tuple(sorted(queues, key=str))
 
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from pytest_rmqha.testing import Count, Diagnosis, Location, Outcome, Severity, Verdict, check, format_list
 from pytest_rmqha.testing.diagnosis import locate
 from pytest_rmqha.testing.files import ConfigFile, Configuration, find_entry_line, read_definitions
-from pytest_rmqha.testing.queues import MAX_LOCATED, Inventory, build_routers, describe, quote_name
+from pytest_rmqha.testing.queues import MAX_LOCATED, Inventory, build_routers, describe, list_section, quote_name
 
 CHECK = "alternate_exchanges_exist"
 KEY = "alternate-exchange"
@@ -32,15 +32,22 @@ class MissingAlternate(NamedTuple):
 
 
 def check_alternates(inventory: Inventory, configuration: Configuration) -> list[Verdict]:
-    """Return one verdict, or none if no exchange has an alternate."""
+    """Return one verdict, or none if no declared exchange has an alternate.
+
+    A policy also reaches the built-in exchanges. Where only those have it, the application declares its own.
+    """
+    entries = list_section(configuration.definitions, "exchanges")
+    declared = {(entry.get("vhost"), entry.get("name")) for entry in entries}
     complete = []
     missing = []
     for vhost, router in build_routers(inventory).items():
         for name in router.exchanges:
             alternate = router.get_alternate(name)
+            if not alternate or (vhost, name) not in declared:
+                continue
             if alternate in router.exchanges:
                 complete.append(describe("exchange", vhost, name))
-            elif alternate:
+            else:
                 missing.append(MissingAlternate(vhost, name, alternate))
     if not complete and not missing:
         return []

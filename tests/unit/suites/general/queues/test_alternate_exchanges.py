@@ -12,11 +12,11 @@ from tests.support.inputs.definitions import exchange, export, inventory
 EVENTS = exchange("events", arguments={"alternate-exchange": "rest"})
 
 
-def check(*entries, unread=""):
+def check(*entries, unread="", built_in=()):
     text = json.dumps(export(*entries), indent=1)
     file = ConfigFile("definitions.json", Path("definitions.json"), "", text.encode(), 0o644)
     configuration = SimpleNamespace(definitions=[file], unread_definitions=unread)
-    return check_alternates(inventory(*entries), configuration), text.splitlines()
+    return check_alternates(inventory(*entries, *built_in), configuration), text.splitlines()
 
 
 def test_missing_alternate_fails_at_its_line():
@@ -37,3 +37,9 @@ def test_alternate_that_a_skipped_script_may_declare_is_undecided():
     (verdict,), _lines = check(EVENTS, unread="the effect of setup.sh")
 
     assert verdict.outcome is Outcome.UNDECIDED
+
+
+def test_exchange_that_the_files_do_not_declare_is_not_judged():
+    verdicts, _lines = check(built_in=[exchange("amq.direct", arguments={"alternate-exchange": "rest"})])
+
+    assert not verdicts

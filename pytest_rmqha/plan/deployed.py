@@ -32,7 +32,12 @@ from pytest_rmqha.results.compare.files import CHANGED, list_changed_files
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.rollout.duration import estimate_rollout
 from pytest_rmqha.rollout.steps import list_obstacles, plan_steps
-from pytest_rmqha.rules.changes.assumptions import AssumedStack, apply_confirmations, select_new_assumptions
+from pytest_rmqha.rules.changes.assumptions import (
+    AssumedStack,
+    apply_confirmations,
+    omit_replaced_certificates,
+    select_new_assumptions,
+)
 from pytest_rmqha.rules.changes.cut_routes import find_cut_routes
 from pytest_rmqha.rules.changes.effective_queues import EffectiveQueues
 from pytest_rmqha.rules.changes.lines import ChangedLines
@@ -204,6 +209,7 @@ class DeployedStack:
         if self.files:
             old_assumptions = backend.list_assumptions(self.files, self.settings)
             assumptions = select_new_assumptions(AssumedStack(self.files.topology, old_assumptions), tested)
+            assumptions = omit_replaced_certificates(assumptions, self.losses)
             if text := self._describe_other_changes(self.files):
                 assumptions.insert(0, _make_assumption("files outside the copy", text))
         else:

@@ -101,9 +101,9 @@ def resolve_entries(
             continue
         # The broker ignores a default type that does not support auto_delete.
         if entry.get("auto_delete") is True or not uses_default_type:
-            queue_type = _choose_type(get_queue_type(entry))
+            queue_type = choose_type(get_queue_type(entry))
         else:
-            queue_type = _choose_type(get_queue_type(entry), vhost_types.get(vhost), definitions.default_queue_type)
+            queue_type = choose_type(get_queue_type(entry), vhost_types.get(vhost), definitions.default_queue_type)
         matching = policies[vhost, name]
         queues.append(_resolve_queue(entry, queue_type, matching, operator_policies[vhost, name], definitions.release))
     return queues
@@ -132,7 +132,7 @@ def match_policies(policies: list[Entry], names_by_vhost: dict[str, set[str]]) -
     return by_queue
 
 
-def _choose_type(*candidates: object) -> str:
+def choose_type(*candidates: object) -> str:
     """Return the first type that is set. Erlang terms name it by its module, such as ``rabbit_quorum_queue``."""
     for candidate in candidates:
         if candidate and candidate != "undefined":

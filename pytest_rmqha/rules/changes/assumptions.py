@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.masking.known import clean, list_readings
 from pytest_rmqha.model.findings.difference import Difference, DifferenceKind
+from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.topology import BalancerSpec, Topology
 
 SEARCHED_FOLDERS = ("/bin", "/sbin", "/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin")
@@ -51,6 +52,12 @@ def _vouches_for(old: Difference, new: Difference) -> bool:
     path = PurePosixPath(old.subject)
     is_found_by_name = old.kind is DifferenceKind.PROGRAM and str(path.parent) in SEARCHED_FOLDERS
     return new.subject == old.subject or (is_found_by_name and new.subject == path.name)
+
+
+def omit_replaced_certificates(assumptions: Sequence[Difference], losses: Sequence[Loss]) -> list[Difference]:
+    """Leave out the certificates that a loss cites. They must not also be listed as not blocking."""
+    cited = {(DifferenceKind.CERTIFICATE, loss.after.text) for loss in losses if loss.after}
+    return [assumption for assumption in assumptions if (assumption.kind, assumption.subject) not in cited]
 
 
 def apply_confirmations(assumptions: Sequence[Difference], owners: Mapping[str, str]) -> Iterator[Difference]:

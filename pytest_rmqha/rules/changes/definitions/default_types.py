@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from pytest_rmqha.formats.definitions.declared_queues import choose_type
 from pytest_rmqha.formats.definitions.definitions import get_default_type
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.findings.loss import Loss, QuotedLine
@@ -52,11 +53,6 @@ def find_weaker_node_defaults(deployed: Revision, tested: Revision) -> Iterator[
             yield _describe("a vhost without its own", old_type, new_type, *lines)
 
     return compare_brokers(deployed, tested, compare)
-
-
-def choose_type(*candidates: str | None) -> str:
-    stated = [candidate for candidate in candidates if candidate and candidate != "undefined"]
-    return stated[0].removeprefix("rabbit_").removesuffix("_queue") if stated else "classic"
 
 
 def _get_own_type(side: Defined, vhost: str) -> str | None:

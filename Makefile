@@ -17,10 +17,13 @@ SETUP_STEPS := venv "environment programs"
 TEST_MARKERS ?=
 SELECTED_TESTS = -m "$(TEST_MARKERS)"
 OLDEST_PYTEST = $(shell sed -n 's/^ *"pytest>=\([0-9.]*\)".*/\1/p' pyproject.toml)
-OLDEST_FOLDER = $(CURDIR)/.cache/pytest-$(OLDEST_PYTEST)
+OLDEST_PYDANTIC = $(shell sed -n 's/^ *"pydantic>=\([0-9.]*\)".*/\1/p' pyproject.toml)
+OLDEST_FOLDER = $(CURDIR)/.cache/pytest-$(OLDEST_PYTEST)-pydantic-$(OLDEST_PYDANTIC)
 # Between them, they reach every function of plugin/pytest_internals.
 OLDEST_TESTS := $(addprefix tests/plugin/,installation/test_activation.py installation/test_guest.py runs/test_parallel.py \
   selection/test_plain_tests.py verdicts/test_command_output.py verdicts/test_fail_on_new.py verdicts/test_repetition.py)
+# These build the models of the user's files. The sessions above build that of the manifest.
+OLDEST_TESTS += $(addprefix tests/unit/,agreement/test_agreement.py campaign/test_schedule_reader.py importers/test_overrides.py)
 
 .PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants picture bench soak options rules scenarios claims report images apps engine environment sshd shellcheck clean
 .PHONY: check docs fast browser venv programs test-all test-slow test-browser test-images test-contract test-servers test-sabotage
@@ -92,8 +95,9 @@ test-all:  ## run everything in `make test` and `make test-slow`
 	@TEST_MARKERS="" scripts/steps.sh $(SETUP_STEPS) "unit lint docs test-images test-browser" "test-contract test-servers" test-sabotage
 
 # pytest-rerunfailures needs a newer pytest, and none of these tests uses it.
-test-oldest: environment  ## run the tests that depend most on pytest with the oldest version that pyproject.toml allows
+test-oldest: environment  ## run the tests that depend most on pytest and pydantic with the oldest versions that pyproject.toml allows
 	$(PY) -m pip install --quiet --disable-pip-version-check --no-deps --upgrade --target $(OLDEST_FOLDER) pytest==$(OLDEST_PYTEST)
+	$(PY) -m pip install --quiet --disable-pip-version-check --upgrade --target $(OLDEST_FOLDER) pydantic==$(OLDEST_PYDANTIC)
 	PYTHONPATH=$(OLDEST_FOLDER) $(PY) -c 'import pytest; assert pytest.__version__ == "$(OLDEST_PYTEST)", pytest.__version__'
 	PYTHONPATH=$(OLDEST_FOLDER) $(PY) -m pytest -q -n auto --dist loadgroup -p no:rerunfailures $(OLDEST_TESTS)
 

@@ -53,7 +53,16 @@ def select_effective_lines(serving: Sequence[Section], sections: Sequence[Sectio
         for line in defaults.lines:
             if line.words and any(_inherits_default(child, line.words, defaults) for child in children):
                 effective.append(Directive(line.number, line.words))
-    return sorted(effective)
+    return sorted(_apply_server_origins(effective, serving) if serving else effective)
+
+
+def _apply_server_origins(lines: Sequence[Directive], serving: Sequence[Section]) -> list[Directive]:
+    """Leave out each named ``default-server`` that no server uses, and add those that servers take from elsewhere."""
+    by_number = {line.number: line for line in lines if tuple(line.words[:2]) != ("default-server", "name")}
+    for section in serving:
+        for server in section.servers:
+            by_number.update({line.number: line for line in server.defaults if line.words[0] == "default-server"})
+    return list(by_number.values())
 
 
 def _inherits_default(child: Section, words: Sequence[str], defaults: Section) -> bool:

@@ -272,14 +272,48 @@ class Directive(NamedTuple):
     words: Sequence[str]
 
 
+class ServerLine(NamedTuple):
+    """A ``server``, ``server-template`` or ``default-server`` line. ``name`` and ``from`` came with HAProxy 3.5."""
+
+    name: str
+    """Empty for the unnamed ``default-server``, the only one from which a server inherits by itself."""
+    origin: str
+    """The word after ``from``, if any: ``none``, ``be:BACKEND`` or ``srv:BACKEND/NAME``."""
+    options: Sequence[str]
+
+
+def parse_server_line(words: Sequence[str]) -> ServerLine | None:
+    """Return the parts of the line, or None if it sets no options of servers."""
+    match words:
+        case ["default-server", "name", name, *options] | ["server", name, _, *options]:
+            pass
+        case ["server-template", name, _, _, *options]:
+            pass
+        case ["default-server", *options]:
+            name = ""
+        case _:
+            return None
+    if get_word(options, 0) == "from":
+        return ServerLine(name, origin=get_word(options, 1), options=options[2:])
+    return ServerLine(name, origin="", options=options)
+
+
+class _OptionSet(NamedTuple):
+    """The options of a server or a ``default-server``, and the lines that have set them."""
+
+    options: Sequence[str] = ()
+    lines: Sequence[Directive] = ()
+
+
 @dataclass(frozen=True)
 class BackendServer:
-    """A ``server`` or ``server-template``. ``options`` starts with those of preceding ``default-server`` lines."""
+    """A ``server`` or ``server-template``. ``options`` starts with those that it inherits from ``defaults``."""
 
     words: Sequence[str]
     address: str
     options: list[str]
     line: int
+    defaults: Sequence[Directive] = ()
 
     def find_last(self, *words: str) -> str:
         """Return whichever of the words, such as ``check`` and ``no-check``, comes last, or "" if there is none."""
@@ -339,6 +373,8 @@ class Section:
     name: str = ""
     inherits: Section | None = None
     lines: list[SectionLine] = field(default_factory=list)
+    neighbours: Mapping[str, Section] = field(default_factory=dict, repr=False)
+    """The backends and the ``defaults`` sections of its file, by name."""
 
     @cached_property
     def _lines_by_start(self) -> Mapping[tuple[str, ...], Sequence[SectionLine]]:
@@ -368,21 +404,52 @@ class Section:
 
     @cached_property
     def servers(self) -> list[BackendServer]:
-        """The servers, each with the options of the ``default-server`` lines above it. No caller may change them."""
-        default_options: list[str] = []
-        if self.inherits:
-            for directive in self.inherits.find_all("default-server"):
-                default_options += directive.words[1:]
+        """The servers, each with the options that it inherits. No caller may change them."""
+        return self._servers_and_option_sets[0]
 
+    @cached_property
+    def _servers_and_option_sets(self) -> tuple[list[BackendServer], Mapping[str, _OptionSet]]:
+        """The servers, and by name the final options of each server and ``default-server`` (HAProxy manual, 5.2)."""
+        option_sets = {"": self.inherits._get_option_set("")} if self.inherits else {}
         servers = []
         for line in self.lines:
-            match line.words:
-                case ["default-server", *options]:
-                    default_options += options
-                case ["server", _, address, *options] | ["server-template", _, _, address, *options]:
-                    options = default_options + options
-                    servers.append(BackendServer(words=line.words, address=address, options=options, line=line.number))
-        return servers
+            parsed = parse_server_line(line.words)
+            if parsed is None:
+                continue
+            is_default = line.starts_with("default-server")
+            if parsed.origin:
+                base = self._find_origin(parsed.origin, option_sets)
+            else:
+                base = option_sets.get(parsed.name if is_default else "", _OptionSet())
+            options = [*base.options, *parsed.options]
+            option_sets[parsed.name] = _OptionSet(options, (*base.lines, Directive(line.number, line.words)))
+            if not is_default:
+                address = line.words[_ADDRESS_INDEX[line.words[0]]]
+                servers.append(
+                    BackendServer(
+                        words=line.words, address=address, options=options, line=line.number, defaults=base.lines
+                    )
+                )
+        return servers, option_sets
+
+    def _get_option_set(self, name: str) -> _OptionSet:
+        return self._servers_and_option_sets[1].get(name, _OptionSet())
+
+    def _find_origin(self, origin: str, own_sets: Mapping[str, _OptionSet]) -> _OptionSet:
+        """Return the options that ``from`` names. There are none for ``none``, or for a name that HAProxy refuses."""
+        kind, _, path = origin.partition(":")
+        if kind == "be":
+            section_name, name = path, ""
+        elif kind == "srv":
+            section_name, _, name = path.rpartition("/")
+        else:
+            return _OptionSet()
+        if section_name in ("", self.name):
+            return own_sets.get(name, _OptionSet())
+        section = self.neighbours.get(section_name)
+        if section is None or section.lines[0].number > self.lines[0].number:
+            return _OptionSet()
+        return section._get_option_set(name)
 
     def qualify_names(self, server: BackendServer) -> list[str]:
         """Return the names of one of this section's servers as "backend/server"."""
@@ -527,13 +594,16 @@ def _parse_sections(file: ConfigFile, environment: tuple[tuple[str, str], ...]) 
     variables = dict(environment)
     sections = Sections([Section()])
     defaults: list[Section] = []
+    neighbours: dict[str, Section] = {}
     for number, text in enumerate(file.lines, 1):
         words = expand_words(text, variables)
         set_variables(words, variables)
         if words and _HEADING.fullmatch(words[0]):
             name = words[1] if len(words) > 1 and words[1] != "from" else ""
-            section = Section(kind=words[0], name=name, inherits=_find_defaults(words, defaults))
+            section = Section(kind=words[0], name=name, inherits=_find_defaults(words, defaults), neighbours=neighbours)
             sections.append(section)
+            if section.is_backend or section.kind == "defaults":
+                neighbours[name] = section
             if section.kind == "defaults":
                 defaults.append(section)
         sections[-1].lines.append(SectionLine(number, text, words))

@@ -120,7 +120,7 @@ class HaproxyLimits:
                 behind = self._read_path(inner, down, visited)
             else:
                 behind = self.broker_limits.get(slot.broker, UNLIMITED)
-            limits.append(Chain((self._read_server(backend, slot.server), behind)))
+            limits.append(Chain((self._read_server(slot.server), behind)))
         return Pool(tuple(limits))
 
     def _list_slots(self, backend: Section) -> list[_Slot]:
@@ -143,9 +143,9 @@ class HaproxyLimits:
             return [broker.service for broker in self.brokers[: len(server.names)]]
         return [server.address]
 
-    def _read_server(self, backend: Section, server: BackendServer) -> Limit:
-        maximum = self._read_value(_find_server_option(backend, server, "maxconn"), "maxconn")
-        minimum = self._read_value(_find_server_option(backend, server, "minconn"), "minconn")
+    def _read_server(self, server: BackendServer) -> Limit:
+        maximum = self._read_value(_find_server_option(server, "maxconn"), "maxconn")
+        minimum = self._read_value(_find_server_option(server, "minconn"), "minconn")
         if not isinstance(minimum, LimitLine):
             return maximum
         if not isinstance(maximum, LimitLine) or minimum.value is None:
@@ -201,10 +201,9 @@ def _select_serving(backend: Section, slots: Sequence[_Slot]) -> Sequence[_Slot]
     return slots if uses_all_backups else slots[:1]
 
 
-def _find_server_option(backend: Section, server: BackendServer, keyword: str) -> Directive | None:
-    """Return the line that gives a server this option: its own, or the last ``default-server`` above it."""
-    defaults = [directive for directive in backend.find_all("default-server") if directive.number < server.line]
-    for directive in reversed([*defaults, Directive(server.line, server.words)]):
+def _find_server_option(server: BackendServer, keyword: str) -> Directive | None:
+    """Return the line that gives a server this option: its own, or the last one from which it inherits."""
+    for directive in reversed([*server.defaults, Directive(server.line, server.words)]):
         if keyword in directive.words:
             return directive
     return None

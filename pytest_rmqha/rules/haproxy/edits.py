@@ -246,10 +246,15 @@ def move_address_to_bind(match: Match, _: Configuration) -> Iterator[Change]:
 def shut_down_sessions(match: Match, _: Configuration) -> Iterator[Change]:
     config = _get_config(match.context)
     for section in _list_amqp_backends(match.context):
-        if all(server.value_of("on-marked-down") for server in section.servers):
+        lacking = [server for server in section.servers if not server.value_of("on-marked-down")]
+        with_origin = [server for server in lacking if "from" in server.words[3:5]]  # no default-server reaches them
+        for server in with_origin:
+            yield append_words(config, server.line, SHUTDOWN_SESSIONS)
+        if lacking == with_origin:
             continue
         first_server = section.servers[0].line
         defaults = [line for line in section.lines if line.starts_with("default-server") and line.number < first_server]
+        defaults = [line for line in defaults if not line.starts_with("default-server", "name")]
         if defaults:
             yield append_words(config, defaults[-1].number, SHUTDOWN_SESSIONS)
         else:

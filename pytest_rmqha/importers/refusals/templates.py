@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.formats.placeholders import find_placeholder
 from pytest_rmqha.importers.common.listing import read_head
 from pytest_rmqha.importers.refusals.ansible import explain_ansible, find_ansible_files
 from pytest_rmqha.importers.refusals.collecting import advise_collecting
@@ -19,14 +20,8 @@ _MAIN_FILE_TEMPLATE = re.compile(
     r"\b(?P<stem>rabbitmq-env|rabbitmq|haproxy|keepalived)(?!admin)[^/]*\.(?:cfg|conf|config)" + _TEMPLATE_SUFFIX
 )
 """Matches ``haproxy.cfg.j2``, a template that must have a rendered counterpart."""
-_PLACEHOLDER = re.compile(
-    r"^[^#%!\n]*?"  # not in a comment
-    r"(?:\{\{-?\s*[A-Za-z_.][\w.]*\s*(?:\}\}|[|\[(])"  # {{ name }} or {{ name | filter
-    r"|\{%-?\s*(?:if|for|set)\b"  # {% for
-    r"|<%)",  # ERB
-    re.MULTILINE,
-)
-"""Recognises a template that has the name of a rendered file."""
+_COMMENT = re.compile(r"(?:[#!]|(?<![{<])%(?![}>])).*")
+"""Matches a comment of any of the programs, but not the ``%`` in ``{% if tls %}``."""
 
 
 def is_template(name: str) -> bool:
@@ -50,9 +45,16 @@ def _find_unrendered_templates(layout: Layout) -> list[str]:
 
     for group in layout.groups:
         for path in group.main.values():
-            if _PLACEHOLDER.search(read_head(path)):
-                templates.append(str(path.relative_to(layout.listing.folder)))
+            if number := _find_placeholder_line(path):
+                templates.append(f"{path.relative_to(layout.listing.folder)}:{number}")
     return templates
+
+
+def _find_placeholder_line(path: Path) -> int | None:
+    for number, line in enumerate(read_head(path).split("\n"), start=1):
+        if find_placeholder(_COMMENT.sub("", line)):
+            return number
+    return None
 
 
 def explain_templates(folder: Path, names: Sequence[str], files: Mapping[str, Path]) -> UserInputError:
@@ -61,4 +63,6 @@ def explain_templates(folder: Path, names: Sequence[str], files: Mapping[str, Pa
     if any(name.endswith(".j2") for name in names) or find_ansible_files(files):
         return explain_ansible(folder, got)
     collecting = advise_collecting(when="to copy the rendered files from the servers")
-    return UserInputError(f"deployment {folder}", got, "rendered files", [collecting])
+    has_lines = any(not is_template(name) for name in names)
+    note = "If a command of keepalived is meant to have these braces, move it into a script" if has_lines else ""
+    return UserInputError(f"deployment {folder}", got, "rendered files", [collecting], note=note)

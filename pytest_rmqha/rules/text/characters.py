@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.comments import is_cuttlefish
 from pytest_rmqha.formats.config_file import ConfigFile, find_file
+from pytest_rmqha.formats.placeholders import find_placeholder
 from pytest_rmqha.formats.rabbitmq.broker_settings import find_quoted_values
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.severity import Severity
@@ -40,13 +41,10 @@ _PASTED = re.compile(
 )
 """Matches Unicode spaces, and typographic quotes and dashes at the edge of a word, as in ``“killall –0 haproxy”``."""
 
-_TEMPLATE = re.compile(r"\{\{[^{}]*\}\}|\{%.*?%\}|<%.*?%>")
-"""Matches Jinja, Go template and ERB placeholders: ``{{ vip }}``, ``{% if tls %}``, ``<%= vip %>``."""
-
 
 @derived_once
 def is_template(file: ConfigFile) -> bool:
-    return any(_TEMPLATE.search(line) for _, line in file.bare_lines)
+    return any(find_placeholder(line) for _, line in file.bare_lines)
 
 
 def name_pasted_character(line: str) -> str:
@@ -78,9 +76,9 @@ def _select_files(context: Context, *endings: str) -> list[ConfigFile]:
 def find_templates(context: Context) -> Iterator[Place]:
     for file in _select_files(context, ".conf", ".cfg", ".config", ".json"):
         for number, line in file.bare_lines:
-            if placeholder := _TEMPLATE.search(line):
+            if placeholder := find_placeholder(line):
                 detail = "the file is an unrendered template, starting at this line; supply the rendered file"
-                yield Place(file=file, number=number, text=placeholder[0], detail=detail)
+                yield Place(file=file, number=number, text=placeholder, detail=detail)
                 break
 
 

@@ -18,6 +18,7 @@ from pytest_rmqha.formats.compose.env_files import (
 )
 from pytest_rmqha.formats.compose.interpolation import VARIABLE_NAME, interpolate_tree
 from pytest_rmqha.formats.compose.secrets import register_project_secrets
+from pytest_rmqha.formats.compose.shapes import reject_wrong_shapes
 from pytest_rmqha.formats.compose.syntax import (
     KeyPath,
     Tree,
@@ -105,6 +106,7 @@ class FileMerger:
             declared_services = (config.get("services") or {}).items()
         config["services"] = {}
         for name, body in declared_services:
+            reject_wrong_shapes(name, body, path)
             with expecting_syntax(f"service {name}", path):
                 config["services"][name] = self._read_service(body or {}, folder, variables)
 

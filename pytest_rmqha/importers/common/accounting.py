@@ -170,6 +170,8 @@ def _describe_file(path: Path, deployment: Deployment, *, is_mounted: bool) -> s
         remarks.append("lists the peers")
     if is_mounted:
         remarks.append("a broker has it, but reads it only if a script puts it in place")
+    if deployment.imported is None and path.suffix == ".json" and _is_broker_export(path):
+        remarks.append("if your cluster has these definitions, name the file under 'definitions:' in rmqha.yaml")
     name = os.path.relpath(path, deployment.folder)
     return f"{name} ({'; '.join(remarks)})" if remarks else name
 

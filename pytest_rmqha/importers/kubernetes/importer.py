@@ -12,13 +12,14 @@ from pytest_rmqha.deployment.deployment import Deployment, Service
 from pytest_rmqha.deployment.origin import find_boot_definitions
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile, Export, MemberFiles, find_file, read_file
+from pytest_rmqha.formats.definitions.definitions import is_written_by_broker
 from pytest_rmqha.formats.editing.derived import DerivedFile
 from pytest_rmqha.formats.rabbitmq.broker_environment import YES, get_variable, resolve_node_name
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.formats.rabbitmq.plugins import read_enabled_plugins
 from pytest_rmqha.importers.common.discovery import find_peers, format_node_list, uses_node_list
 from pytest_rmqha.importers.common.generated import PLUGINS_FILE, make_file
-from pytest_rmqha.importers.common.manual_setup import find_setup_files, has_setup_command
+from pytest_rmqha.importers.common.manual_setup import find_setup_files, has_setup_command, is_export
 from pytest_rmqha.importers.common.network import GATEWAY_OCTET, AddressPool
 from pytest_rmqha.importers.compose.container_settings import BITNAMI
 from pytest_rmqha.importers.compose.images.broker_image import (
@@ -103,7 +104,8 @@ def _build_deployment(source: Source, workload: BrokerWorkload, references: Refe
     pods, joined_by = _replace_discovery(pods, node_names, notes)
     first_pod = pods[workload.pod_names[0]]
     resources = topology.find_topology(references)
-    imported = _read_definitions(source, resources, references)
+    export_name = source.overrides.definitions or _find_export(first_pod, resources, references)
+    imported = _read_definitions(source.folder, export_name, resources, references)
     _note_omissions(workload, resources, references)
     skipped_setup = tuple(_list_skipped_setup(workload, first_pod, resources, references))
     if imported is None and not find_boot_definitions(first_pod) and not skipped_setup:
@@ -131,7 +133,7 @@ def _build_deployment(source: Source, workload: BrokerWorkload, references: Refe
         is_image_assumed=not workload.image and not source.overrides.version,
         differences=image_notes.differences + notes.differences,
         ignored=tuple(_list_ignored(workload, references)),
-        skipped_setup=() if source.overrides.definitions else skipped_setup,
+        skipped_setup=() if export_name else skipped_setup,
         main_file=workload.resource.path,
         orchestration=inspect_pods(workload, first_pod, node_names, references.manifests),
         published_ports=list_service_ports(workload, references.manifests),
@@ -268,13 +270,32 @@ def _disable_discovery_plugin(backend: BrokerSetting, files: MemberFiles) -> Mem
     return files
 
 
-def _read_definitions(source: Source, resources: Sequence[Resource], references: References) -> ConfigFile | None:
-    """Return the export that rmqha.yaml names, which has all that the resources declare, or else their definitions."""
-    if not source.overrides.definitions:
+def _find_export(files: MemberFiles, resources: Sequence[Resource], references: References) -> str:
+    """Return the name of the folder's only export, if the resources have no definitions that it would replace.
+
+    A file that was written by hand does not count: that the pods do not load it may be the defect.
+    """
+    if resources or find_boot_definitions(files):
+        return ""
+    folder = references.manifests.folder
+    paths = [path for path in references.manifests.paths if path.suffix == ".json" and is_export(path)]
+    exports = [path for path in paths if is_written_by_broker(read_file(path, target="", folder=folder))]
+    if len(exports) != 1 or len(list(find_clusters(references.manifests))) > 1:
+        return ""
+    name = _name(exports[0], references)
+    references.notes.assume(f"{name} is an export of this cluster. If it is not, move it out of the folder.")
+    return name
+
+
+def _read_definitions(
+    folder: Path, export_name: str, resources: Sequence[Resource], references: References
+) -> ConfigFile | None:
+    """Return the export, which has all that the resources declare, or else their definitions."""
+    if not export_name:
         return topology.assemble_definitions(resources, references)
-    file = read_file(source.folder / source.overrides.definitions, target="", folder=source.folder)
+    file = read_file(folder / export_name, target="", folder=folder)
     if resources:
-        references.notes.substitute(f"{source.overrides.definitions} replaces the topology operator's resources.")
+        references.notes.substitute(f"{export_name} replaces the topology operator's resources.")
     return replace(Export.copy_of(file), name="definitions.json")
 
 

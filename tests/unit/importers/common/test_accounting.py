@@ -36,7 +36,7 @@ def find_notes(folder, files, words="NOT TESTED"):
     ],
 )
 def test_unused_file_is_named(tmp_path, name, text):
-    assert f": {name}." in find_notes(tmp_path, {"compose.yaml": compose(), name: text})
+    assert f"NOT TESTED: {name}" in find_notes(tmp_path, {"compose.yaml": compose(), name: text})
 
 
 def test_used_and_unrelated_files_are_not_named(tmp_path):

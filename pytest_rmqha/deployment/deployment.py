@@ -10,7 +10,7 @@ from typing import Any
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
-from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, list_texts
+from pytest_rmqha.model.findings.difference import BROKER_IMAGE, BROKER_VERSION, Difference, DifferenceKind, list_texts
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.topology import Topology
@@ -171,9 +171,15 @@ class Orchestration:
     verdicts: tuple[Verdict, ...]
     risks: tuple[Note, ...]
     file: ConfigFile
-    """The file of the brokers' resource, to which all locations refer."""
+    """The file of the brokers' resource, to which the locations refer."""
     misnamed_service: Location | None = None
     """The ``serviceName``, if the pods' headless Service has another name."""
+    headless_service: SourceLine | None = None
+    """The line that makes the pods' Service headless, which may be in another file."""
+    volume_request: tuple[int, SourceLine] | None = None
+    """The bytes that the claim for the brokers' data requests, and the line that states them."""
+    has_start_script: bool = False
+    """Whether more than the official image's entrypoint runs before the broker."""
 
     def find_line(self, location: Location) -> SourceLine:
         return SourceLine(self.file, location.line or 0, location.text)
@@ -199,6 +205,8 @@ class Deployment:
     """Whether the run generates the Erlang cookie. Otherwise the services bring their own."""
     odd_cookies: Mapping[str, Path] = field(default_factory=dict)
     """By host, the cookie files of servers that differ from those of the other brokers."""
+    sysctl_files: Mapping[str, Sequence[ConfigFile]] = field(default_factory=dict, repr=False)
+    """By balancer, the files with the kernel settings of its server, in their order. They are not copied."""
     differences: tuple[Difference, ...] = ()
     """What the importer has guessed and substituted."""
     ignored: tuple[str, ...] = ()
@@ -250,6 +258,12 @@ class Deployment:
     @property
     def own_folder(self) -> Path | None:
         return self.folder if self.has_own_files else None
+
+    @property
+    def is_version_guessed(self) -> bool:
+        """Whether ``version`` comes from a floating tag or from a hint, such as a script that installs it."""
+        guesses = [difference for difference in self.differences if difference.kind is DifferenceKind.GUESS]
+        return any(guess.subject in (BROKER_IMAGE, BROKER_VERSION) for guess in guesses)
 
     @property
     def assumptions(self) -> tuple[str, ...]:

@@ -37,6 +37,8 @@ FROM_ENVIRONMENT = "environment"
 FROM_INI = "ini"
 FROM_MARKER = f"{exported.MARKER} of the configuration"
 DEFAULT = "default"
+ASSUMED = "assumed"
+"""The source of a release series that the files only suggest."""
 OF_IMAGE = "detected from "
 """The prefix of the source of a release series that was detected from an image or a deployment."""
 
@@ -181,6 +183,11 @@ class Settings:
     def is_series_assumed(self) -> bool:
         """Whether the user's files run on the default series. This is known once the series is resolved."""
         return not self.is_reference and self.sources["version"] == DEFAULT
+
+    @property
+    def is_store_assumed(self) -> bool:
+        """Whether the user's series has two metadata stores, and nothing states which of them the brokers use."""
+        return self.own_files is not None and not self.store and len(Series(self.version).stores) > 1
 
     def with_version(self, version: str) -> Settings:
         """Return the settings for brokers of this version, which must not be older than every known series."""

@@ -14,7 +14,7 @@ from pytest_rmqha.rules.definitions.routes import (
 )
 from pytest_rmqha.rules.definitions.streams import ACCEPT_OR_REPLACE, UNSYNCED_STREAM
 from pytest_rmqha.rules.definitions.unapplied_policies import VOIDED_POLICY, locate_unapplied
-from pytest_rmqha.rules.deployment.pods import KEEPS_DATA, STARTS_AGAIN
+from pytest_rmqha.rules.deployment.pods import FINDS_PEERS, KEEPS_DATA, STARTS_AGAIN
 from pytest_rmqha.rules.engine.remedies import REDECLARE
 from pytest_rmqha.rules.engine.stack_check import locate_defect
 from pytest_rmqha.rules.rabbitmq.local_users import ALLOW_REMOTE_LOGINS, LOCAL_USER

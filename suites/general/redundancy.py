@@ -6,14 +6,18 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from pytest_rmqha.testing import NOT_TESTED, Diagnosis, LeasedStack, Note, Outcome, Verdict, judge
-from pytest_rmqha.testing.diagnosis import KEEPS_DATA, STARTS_AGAIN, locate_defect
+from pytest_rmqha.testing.diagnosis import FINDS_PEERS, KEEPS_DATA, STARTS_AGAIN, locate_defect
 from pytest_rmqha.testing.run import Run
 
 NO_MAJORITY = (
     "network partitions and the other scenarios that need three brokers. Of two brokers, neither has a majority, "
     "so in a partition both may confirm messages that one of them later discards"
 )
-POD_RULES = {KEEPS_DATA: "deployment.pod-loses-data", STARTS_AGAIN: "deployment.pod-start-order"}
+POD_RULES = {
+    KEEPS_DATA: "deployment.pod-loses-data",
+    STARTS_AGAIN: "deployment.pod-start-order",
+    FINDS_PEERS: "deployment.service-hides-peers",
+}
 
 
 def judge_brokers(run: Run, note: Callable[..., None]) -> None:

@@ -151,6 +151,18 @@ deployment.pod-start-order:
   source: rabbitmq.com/docs/clustering, for 3.13 and 4.2
   note: OrderedReady deadlocks with a probe that needs a booted node.
 
+deployment.service-hides-peers:
+  source: kubernetes.io/docs/concepts/services-networking/dns-pod-service, and rabbitmq.com/docs/clustering
+  note: >-
+    A pod has a record only when it is ready, unless its Service sets publishNotReadyAddresses, and a restarted broker
+    boots only once it has reached its peers. It was not run on Kubernetes. It is a risk if the probe is not understood.
+
+deployment.standby-cannot-bind:
+  source: ip-sysctl in the documentation of Linux, and the manual of HAProxy for bind
+  note: >-
+    Binding a foreign address fails without ip_nonlocal_bind or "transparent". It is a risk if no file sets the value,
+    and nothing is reported if keepalived may start HAProxy only on the holder.
+
 deployment.shared-data-folder:
   source: rabbitmq.com/docs/production-checklist
   note: Nodes must never share a data directory.

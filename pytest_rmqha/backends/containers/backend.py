@@ -45,7 +45,7 @@ from pytest_rmqha.results.runs.folder import refuse_unwritable
 from pytest_rmqha.settings.folder_kinds import mentioning_config_option
 from pytest_rmqha.settings.image_spec import official_image
 from pytest_rmqha.settings.inputs import import_deployment
-from pytest_rmqha.settings.settings import Settings, image_overrides, list_image_specs
+from pytest_rmqha.settings.settings import ASSUMED, Settings, image_overrides, list_image_specs
 
 if TYPE_CHECKING:
     from pytest_rmqha.backends.containers.stack import Stack
@@ -93,6 +93,8 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
 
     settings = resolve_store(settings, topology)
     deployment = import_deployment(settings, topology)
+    if settings.is_series_detected and deployment.is_version_guessed and not settings.image:
+        settings = replace(settings, sources={**settings.sources, "version": ASSUMED})
     # What a floating tag means on this machine says nothing about the user's brokers.
     image_release = read_version(image) if image and is_official(image) else version
     settings = settings.with_release(settings.asked_patch, deployment.stated_version, image_release, deployment.version)

@@ -9,38 +9,42 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import PurePosixPath
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.deployment import Orchestration
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.config_file import MemberFiles
+from pytest_rmqha.formats.config_file import MemberFiles, SourceLine
 from pytest_rmqha.formats.rabbitmq.broker_environment import find_node_folder, get_variable
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.formats.rabbitmq.sizes import parse_size
 from pytest_rmqha.importers.kubernetes.pod.commands import list_command_lines
 from pytest_rmqha.importers.kubernetes.pod.volumes import find_mount
 from pytest_rmqha.importers.kubernetes.pod.workload import ERLANG_PORTS, STATEFUL_SET, BrokerWorkload
-from pytest_rmqha.importers.kubernetes.resources.resources import Manifests
+from pytest_rmqha.importers.kubernetes.resources.resources import Manifests, Resource
 from pytest_rmqha.importers.kubernetes.resources.values import Value
 from pytest_rmqha.model.findings.notes import CONDITION, KNOWN_RISK, Note
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.rules.deployment.pods import (
     ADD_SERVICE,
+    FINDS_PEERS,
     FORCED_BOOT,
     HIGH_WATERMARK,
     HOST_PATH,
     KEEPS_DATA,
     NOT_SPREAD,
+    PUBLISH_ALL_PODS,
     SHARED_CLAIM,
     STARTS_AGAIN,
     WATERMARK_KEY,
 )
 from pytest_rmqha.rules.deployment.single_points import ADD_BROKERS
 
-SEVERITIES = {KEEPS_DATA: Severity.LOSS, STARTS_AGAIN: Severity.OUTAGE}
+SEVERITIES = {KEEPS_DATA: Severity.LOSS, STARTS_AGAIN: Severity.OUTAGE, FINDS_PEERS: Severity.OUTAGE}
 OPERATOR_VOLUME = "persistence"
+OPERATOR_STORAGE = 10 * 1024**3
 OPERATOR_DATA = PurePosixPath("/var/lib/rabbitmq/mnesia")
 EPHEMERAL_VOLUMES = ("emptyDir", "ephemeral")
 LOSES_MESSAGES = "so pods that are replaced together lose every message"
@@ -73,13 +77,70 @@ def inspect_pods(
     workload: BrokerWorkload, files: MemberFiles, node_names: Mapping[str, str], manifests: Manifests
 ) -> Orchestration:
     """Return the findings. ``files`` are those of the first pod, and ``node_names`` has that of each pod."""
+    service = _find_headless_service(workload, manifests)
     return Orchestration(
         replicas=workload.replicas.locate(fix=ADD_BROKERS),
-        verdicts=(_check_data(workload, files, node_names), _check_start_order(workload)),
+        verdicts=(
+            _check_data(workload, files, node_names),
+            _check_start_order(workload),
+            *_check_peer_names(workload, service, node_names),
+        ),
         file=workload.replicas.file,
         risks=tuple(_list_risks(workload, files, node_names)),
         misnamed_service=_find_misnamed_service(workload, manifests),
+        headless_service=service.spec["clusterIP"].cite() if service else None,
+        volume_request=_find_volume_request(workload, _list_data_folders(files, node_names)[0]),
+        has_start_script=workload.is_bitnami or any("$" in line for line in list_command_lines(workload.container)),
     )
+
+
+def _find_headless_service(workload: BrokerWorkload, manifests: Manifests) -> Resource | None:
+    """Return the Service that gives the pods their names. That of the operator publishes every pod."""
+    if workload.is_operated or workload.resource.kind != STATEFUL_SET:
+        return None
+    for resource in manifests.list_documents("Service"):
+        with suppress(UserInputError):  # a template, for example
+            is_named = resource.kind == "Service" and resource.name == workload.service_name
+            if is_named and resource.may_be_in(workload.resource.namespace):
+                return resource if resource.spec["clusterIP"].text == "None" else None
+    return None
+
+
+def _check_peer_names(
+    workload: BrokerWorkload, service: Resource | None, node_names: Mapping[str, str]
+) -> Iterator[Verdict]:
+    """Fail if a pod has a name in DNS only once it is ready, and is ready only once its broker has found its peers."""
+    if service is None or len(node_names) == 1 or _forces_boot(workload):
+        return
+    host = next(iter(node_names.values())).partition("@")[2]
+    domains = [host.partition(".")[2], *workload.pod["dnsConfig"]["searches"].texts]
+    uses_service = any(domain.partition(".")[0] == workload.service_name for domain in domains)
+    if not uses_service or service.spec["publishNotReadyAddresses"].text.lower() not in ("", "false", "no", "off"):
+        return
+
+    needs = _list_needs_of_readiness(workload).values()
+    reason = "the Service gives a pod its name only when it is ready"
+    if True in needs:
+        reason += ", so after a full stop the brokers wait for peers that they cannot find"
+        yield _fail(FINDS_PEERS, reason, service.spec["clusterIP"], PUBLISH_ALL_PODS)
+    elif None in needs:
+        reason += ", and it is unknown whether one gets ready while its broker waits for its peers"
+        yield _fail(FINDS_PEERS, reason, service.spec["clusterIP"], PUBLISH_ALL_PODS, Outcome.UNDECIDED)
+
+
+def _find_volume_request(workload: BrokerWorkload, folder: PurePosixPath) -> tuple[int, SourceLine] | None:
+    mount = find_mount(workload.container, folder)
+    volume_name = mount.volume if mount else OPERATOR_VOLUME
+    request = workload.resource.spec["persistence"]["storage"]
+    for claim in workload.controller["volumeClaimTemplates"].items:
+        if claim["metadata"]["name"].text == volume_name:
+            request = claim["spec"]["resources"]["requests"]["storage"]
+    if workload.is_operated and volume_name == OPERATOR_VOLUME and not request:
+        return OPERATOR_STORAGE, request.cite()
+    try:
+        return request.read_bytes(), request.cite()
+    except UserInputError:  # there is no claim, or a placeholder, which the copy does not need
+        return None
 
 
 def _find_misnamed_service(workload: BrokerWorkload, manifests: Manifests) -> Location | None:
@@ -192,12 +253,7 @@ def _check_start_order(workload: BrokerWorkload) -> Verdict:
     reason = "after a full stop, the first pod waits for peers that start only when it is ready"
     if workload.is_operated:  # the operator's probes need a running broker
         return _fail(STARTS_AGAIN, reason, policy, REMOVE_ORDER)
-    probes = [workload.container[key] for key in ("readinessProbe", "startupProbe") if workload.container[key]]
-    needs = {probe: _needs_running_broker(probe, workload.container) for probe in probes}
-    hook = workload.container["lifecycle"]["postStart"]
-    hook_command = " ".join(hook["exec"]["command"].texts)
-    if _NEEDS_BOOT.search(hook_command):  # a pod is not ready before this hook has ended, which a time-out may ensure
-        needs[hook] = None
+    needs = _list_needs_of_readiness(workload)
     for probe, need in needs.items():
         if need:
             return _fail(STARTS_AGAIN, reason, probe, USE_PARALLEL)
@@ -208,6 +264,17 @@ def _check_start_order(workload: BrokerWorkload) -> Verdict:
             )
             return _fail(STARTS_AGAIN, doubt, probe, USE_PARALLEL, Outcome.UNDECIDED)
     return Verdict(Outcome.HELD, STARTS_AGAIN, "a pod is ready while its broker still waits for its peers")
+
+
+def _list_needs_of_readiness(workload: BrokerWorkload) -> dict[Value, bool | None]:
+    """Return whether each probe or hook keeps the pod unready until its broker has booted, if that is known."""
+    probes = [workload.container[key] for key in ("readinessProbe", "startupProbe") if workload.container[key]]
+    needs = {probe: _needs_running_broker(probe, workload.container) for probe in probes}
+    hook = workload.container["lifecycle"]["postStart"]
+    hook_command = " ".join(hook["exec"]["command"].texts)
+    if _NEEDS_BOOT.search(hook_command):  # a pod is not ready before this hook has ended, which a time-out may ensure
+        needs[hook] = None
+    return needs
 
 
 def _needs_running_broker(probe: Value, container: Value) -> bool | None:

@@ -6,7 +6,6 @@ from collections.abc import Iterator
 
 from pytest_rmqha.deployment.deployment import PublishedPort
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.config_file import SourceLine
 from pytest_rmqha.importers.kubernetes.pod.workload import BrokerWorkload
 from pytest_rmqha.importers.kubernetes.resources.resources import Manifests, Resource
 from pytest_rmqha.importers.kubernetes.resources.values import Value
@@ -31,7 +30,7 @@ def _read_resource(resource: Resource, workload: BrokerWorkload) -> Iterator[Pub
         # The operator's Service has a port for each listener.
         kind = resource.spec["service"]["type"]
         for entry in _name_entries(resource.name, kind.text):
-            yield PublishedPort(entry=entry, port=None, target=None, line=_cite(kind))
+            yield PublishedPort(entry=entry, port=None, target=None, line=kind.cite())
         return
     if resource.kind != "Service" or not resource.may_be_in(workload.resource.namespace):
         return
@@ -40,7 +39,7 @@ def _read_resource(resource: Resource, workload: BrokerWorkload) -> Iterator[Pub
         return
 
     if resource.spec["clusterIP"].text == "None":  # its name resolves to the pods, whatever ports it lists
-        line = _cite(resource.body["metadata"]["name"])
+        line = resource.body["metadata"]["name"].cite()
         yield PublishedPort(entry=f"the Service {resource.name}", port=None, target=None, line=line)
         return
 
@@ -51,9 +50,9 @@ def _read_resource(resource: Resource, workload: BrokerWorkload) -> Iterator[Pub
             continue
         for entry in _name_entries(resource.name, kind.text):
             number = port["port"].read_integer(0)
-            yield PublishedPort(entry=entry, port=number, target=target, line=_cite(port["port"]))
+            yield PublishedPort(entry=entry, port=number, target=target, line=port["port"].cite())
         if kind.text in OUTER_KINDS and (number := port["nodePort"].read_integer(0)):
-            yield PublishedPort(entry=NODES, port=number, target=target, line=_cite(port["nodePort"]))
+            yield PublishedPort(entry=NODES, port=number, target=target, line=port["nodePort"].cite())
 
 
 def _name_entries(service: str, kind: str) -> list[str]:
@@ -70,7 +69,3 @@ def _find_target(port: Value, workload: BrokerWorkload) -> int | None:
     if named_port := workload.container["ports"].find_item(target):
         target = named_port["containerPort"].text
     return int(target) if target.isdecimal() else None
-
-
-def _cite(value: Value) -> SourceLine:
-    return SourceLine(value.file, value.line, f"{value.key}: {value.text}" if value else "")

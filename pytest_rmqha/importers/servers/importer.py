@@ -49,14 +49,14 @@ from pytest_rmqha.importers.servers.folder.exports import find_export
 from pytest_rmqha.importers.servers.folder.layout import read_layout
 from pytest_rmqha.importers.servers.members.brokers import add_brokers
 from pytest_rmqha.importers.servers.members.hosts import build_hosts
-from pytest_rmqha.importers.servers.members.lent_files import remove_lent_files
 from pytest_rmqha.importers.servers.members.members import DraftMember, Members
+from pytest_rmqha.importers.servers.members.namesakes import add_namesakes
 from pytest_rmqha.importers.servers.members.network import ServerNetwork, assign_addresses
-from pytest_rmqha.importers.servers.members.proxies import add_proxies
+from pytest_rmqha.importers.servers.members.proxies import add_proxies, settle_proxies
 from pytest_rmqha.importers.servers.nginx import adapt_nginx_files, blank_default_site
 from pytest_rmqha.importers.servers.overrides import find_ineffective_keys
 from pytest_rmqha.importers.servers.targets import find_open_targets
-from pytest_rmqha.model.findings.difference import BALANCER_IMAGE, Effect
+from pytest_rmqha.model.findings.difference import BALANCER_IMAGE, BROKER_VERSION, Effect
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.releases import parse_version
 from pytest_rmqha.model.topology import (
@@ -129,8 +129,8 @@ def _find_members(members: Members) -> Members:
 def _add_members(members: Members) -> None:
     add_proxies(members)  # first, because their servers are a source of brokers
     add_brokers(members)
-    remove_lent_files(members.proxies)
-    remove_lent_files(members.brokers)
+    settle_proxies(members)
+    add_namesakes(members)
 
 
 def _reject_unreadable_lines(members: Members) -> None:
@@ -176,6 +176,12 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
             "keepalived.conf if the servers have one, or bind * to test the proxies without that address."
         )
     version = _choose_version(members, exported_version)
+    if exported_version and export is None and not overrides.version and members.is_copy:
+        members.notes.assume(
+            f"The brokers still run RabbitMQ {version}, from which their definitions were exported. "
+            f"If they do not, state 'version:' in {FILE_NAME}.",
+            subject=BROKER_VERSION,
+        )
 
     used_paths = {*members.used, listing.folder / FILE_NAME}
     if export:
@@ -190,6 +196,7 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
         skipped_setup=() if export else _list_skipped_setup(members),
         software=BrokerSoftware.DEBIAN_PACKAGE if overrides.build == DEBIAN else BrokerSoftware.UPSTREAM_PACKAGE,
         ignored=listing.summarise_unused(used_paths),
+        sysctl_files={service_names[proxy]: proxy.tree.read_sysctl_files() for proxy in members.proxies},
         odd_cookies=find_odd_cookies(members) if members.is_copy else {},
         unread_settings=_name_unread_settings(members, topology),
     )
@@ -210,7 +217,9 @@ def _choose_version(members: Members, exported_version: str) -> str:
     if named is None or explain_other_cluster(members.layout.listing.folder):  # it may be that cluster's version
         return stated_version or exported_version
     if not stated_version:
-        members.notes.assume(f"The brokers run RabbitMQ {named.version}, which {named.place} names.")
+        members.notes.assume(
+            f"The brokers run RabbitMQ {named.version}, which {named.place} names.", subject=BROKER_VERSION
+        )
     elif parse_version(stated_version)[:2] != parse_version(named.version)[:2]:
         members.notes.substitute(f"RabbitMQ {stated_version} replaces {named.version}, which {named.place} names.")
     return stated_version or named.version

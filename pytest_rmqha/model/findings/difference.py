@@ -17,6 +17,7 @@ CONFIRMED = "confirmed"
 
 # The subjects of the differences that an option can make obsolete.
 BROKER_IMAGE = "the brokers' image"
+BROKER_VERSION = "the brokers' version"
 BALANCER_IMAGE = "the balancers' image"
 FEATURE_FLAGS = "the feature flags"
 

@@ -22,6 +22,15 @@ def describe_assumed_series(series: str) -> str:
     return f"your brokers run RabbitMQ {series}, the default. Results differ by series: state yours with --rmq-version"
 
 
+def describe_assumed_store(store: str) -> str:
+    """Return the warning for a series with two metadata stores. An upgrade keeps the one that a cluster has."""
+    return (
+        f"your brokers keep their metadata in {store}, as a new cluster of this series does. They use khepri if "
+        "'rabbitmqctl list_feature_flags' shows khepri_db as enabled, and otherwise mnesia. "
+        "State yours with --rmq-store"
+    )
+
+
 def describe_asked_patch(asked: str, running: str = "") -> str:
     """Return the warning that a patch release selects only its series. ``running`` is the real one, if it is known."""
     if running:

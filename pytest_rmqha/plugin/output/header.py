@@ -82,12 +82,12 @@ def _describe_engine(config: pytest.Config) -> list[str]:
 
 def _describe_images(settings: Settings, files: Configuration) -> list[str]:
     origin = "from the Compose file" if files.deployment.compose_file else "from the deployment"
-    series_origin = settings.sources["version"]
     if files.deployment.is_image_assumed and not settings.image:
-        origin = series_origin = "assumed"
+        origin = "assumed"
     lines = [f"{role} image: {tag} ({origin})" for role, tag in list_compose_images(settings, files.topology)]
     if settings.is_series_detected:
-        lines.append(f"RabbitMQ series: {settings.series}, {series_origin}")
+        series = settings.version if settings.is_store_assumed else settings.series
+        lines.append(f"RabbitMQ series: {series}, {settings.sources['version']}")
     lines += [f"ASSUMED: {text}" for text in describe_series_assumptions(settings)]
     for patch in (settings.asked_patch, *settings.asked_upgrade_patches):
         if patch and settings.servers is None:

@@ -23,6 +23,7 @@ from pytest_rmqha.model.releases.support import (
     describe_asked_patch,
     describe_assumed_expectations,
     describe_assumed_series,
+    describe_assumed_store,
     describe_assumed_upgrade,
     describe_ended_support,
 )
@@ -192,6 +193,8 @@ def describe_series_assumptions(settings: Settings) -> list[str]:
         texts.append(describe_assumed_expectations(settings.series))
     if settings.is_series_assumed:
         texts.append(describe_assumed_series(settings.version))
+    if settings.is_store_assumed and settings.servers is None:
+        texts.append(describe_assumed_store(settings.series.store))
     for step in settings.upgrade_steps:
         if step.before.name != step.after.name and step.after.name not in SERIES:
             texts.append(describe_assumed_upgrade(step.before.name, step.after))

@@ -618,6 +618,22 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "Pod 全部停止后无法再次启动",
         "设置 podManagementPolicy: Parallel，用 --cascade=orphan 删除 StatefulSet，然后重新应用。",
     ),
+    "deployment.service-hides-peers": (
+        "Pod 全部停止后无法相互找到",
+        "在无头 Service 的 spec 中设置 publishNotReadyAddresses: true，然后应用。",
+    ),
+    "deployment.disk-limit-fills-volume": (
+        "磁盘告警从一开始就阻塞所有发布者",
+        "将 disk_free_limit 降至存储卷容量的一小部分，或申请更大的存储卷。",
+    ),
+    "deployment.standby-cannot-bind": (
+        "HAProxy 无法在备用负载均衡器上启动",
+        (
+            "在每台负载均衡器的 sysctl 文件中设置 net.ipv4.ip_nonlocal_bind = 1。"
+            "在运行中的负载均衡器上，还要执行 'sysctl --system'；若 HAProxy 已停止，则将其启动。"
+        ),
+    ),
+    "deployment.unread-variable": ("RabbitMQ 不读取某个环境变量", "将该设置写入 rabbitmq.conf，并删除该环境变量。"),
     "deployment.pods-not-spread": (
         "各节点的 Pod 可能位于同一个 Kubernetes 节点上",
         (
@@ -667,7 +683,8 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
         "队列默认不会被复制",
         (
             '节点不允许更改现有队列的类型，因此请迁移到带有 "x-queue-type": "quorum" 的新队列，'
-            "并将导出的定义加入文件夹。只有在发布者已迁走、消费者已消费完消息之后，才能删除旧队列。"
+            "并在 rmqha.yaml 的 'definitions:' 下指定导出的定义。"
+            "只有在发布者已迁走、消费者已消费完消息之后，才能删除旧队列。"
         ),
     ),
     "deployment.script-mirrors-in-vain": (
@@ -680,7 +697,7 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
     ),
     "deployment.narrow-mirroring": (
         "镜像策略可能遗漏队列",
-        f"放宽匹配模式，或将导出的定义加入文件夹，以便检查您的队列。{_SET_POLICY}",
+        f"放宽匹配模式，或在 rmqha.yaml 的 'definitions:' 下指定导出的定义，以便检查您的队列。{_SET_POLICY}",
     ),
     "deployment.script-not-executable": (
         "启动脚本不可执行",
@@ -739,6 +756,10 @@ FIX_VARIANTS_ZH: dict[tuple[str, Circumstance], str] = {
         "或在节点的 rabbit 列表中设置 {proxy_protocol, true}。"
         "此后节点会拒绝直接连接的客户端，对 AMQP 端口的检查也需要该协议头："
         "在其 connect 行添加 send-proxy，若没有该行，则为服务器添加 check-send-proxy。"
+    ),
+    ("deployment.unread-variable", remedies.ERLANG_TERMS): "将该设置写入节点的 Erlang 项式，并删除该环境变量。",
+    ("rabbitmq.partition-strategy", remedies.STRATEGY_IN_VARIABLE): (
+        "在节点的配置文件中将 cluster_partition_handling 设为 pause_minority，并至少部署三个节点。该环境变量不起作用。"
     ),
     ("deployment.removed-variable", remedies.ERLANG_TERMS): "将该设置移到节点的 Erlang 项式中，并删除该环境变量。",
     ("keepalived.master-cancels-nopreempt", remedies.DIVIDED_VIPS): f"{_USE_BACKUP}{_ENDS_DIVISION}",

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, BrokerSettings
+from pytest_rmqha.formats.rabbitmq.sizes import parse_size
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.rules.engine.context import Context
@@ -24,6 +27,8 @@ from pytest_rmqha.rules.engine.whole_deployment import (
 
 KEEPS_DATA = "pods_keep_their_data"
 STARTS_AGAIN = "pods_start_after_a_full_stop"
+FINDS_PEERS = "pods_find_their_peers"
+PUBLISH_ALL_PODS = "Set publishNotReadyAddresses: true in the spec of the headless Service, and apply it."
 NOT_SPREAD = (
     "nothing spreads the pods over nodes, so the loss of one node can stop a majority of the brokers. "
     "Add a podAntiAffinity on kubernetes.io/hostname"
@@ -32,6 +37,7 @@ FORCED_BOOT = "a pod forces its broker to boot, which the copy does not do, and 
 HOST_PATH = "the data is in a hostPath, so a pod that moves to another node starts empty"
 SHARED_CLAIM = "all pods share one claim, so their replicas are lost together with its volume"
 WATERMARK_KEY = "vm_memory_high_watermark.absolute"
+DISK_LIMIT = "disk_free_limit"
 HIGH_WATERMARK = (
     "the memory watermark is not below the container's memory limit. A broker can use more than its watermark, "
     "so a large backlog may get it killed"
@@ -137,16 +143,20 @@ def find_pods_without_own_claim(files: Configuration, _: Context) -> Iterator[Pl
     return _iter_risks(files, HOST_PATH, SHARED_CLAIM)
 
 
-def _with_watermark(size: str) -> FileTexts:
+def _with_setting(setting: str, spec_line: str) -> FileTexts:
     return text_file(
         "rabbitmq.yaml",
         "apiVersion: rabbitmq.com/v1beta1",
         "kind: RabbitmqCluster",
         "metadata: {name: rmq}",
         "spec:",
-        "  resources: {limits: {memory: 2Gi}}",
-        f"  rabbitmq: {{additionalConfig: {WATERMARK_KEY} = {size}}}",
+        spec_line,
+        f"  rabbitmq: {{additionalConfig: {setting}}}",
     )
+
+
+def _with_watermark(size: str) -> FileTexts:
+    return _with_setting(f"{WATERMARK_KEY} = {size}", "  resources: {limits: {memory: 2Gi}}")
 
 
 @finder_rule(
@@ -169,6 +179,80 @@ def _with_headless_service(name: str) -> FileTexts:
     spec = "spec: {clusterIP: None, selector: {app: rmq}}"
     service = text_file("service.yaml", "apiVersion: v1", "kind: Service", f"metadata: {{name: {name}}}", spec)
     return stateful_set() | service
+
+
+def _with_named_nodes(publishes_all_pods: bool) -> FileTexts:
+    variables = (
+        "[{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}, {name: RABBITMQ_USE_LONGNAME, value: 'true'},"
+        " {name: RABBITMQ_NODENAME, value: 'rabbit@$(POD).rmq.default'}]"
+    )
+    spec = f"spec: {{clusterIP: None, publishNotReadyAddresses: {str(publishes_all_pods).lower()}}}"
+    service = text_file("service.yaml", "apiVersion: v1", "kind: Service", "metadata: {name: rmq}", spec)
+    return stateful_set("args: [rabbitmq-server]", f"env: {variables}") | service
+
+
+@finder_rule(
+    id="deployment.service-hides-peers",
+    title="The pods cannot find each other after a full stop",
+    severity=Severity.OUTAGE,
+    claims={Certainty.DEFECT: always},
+    message="a pod gets its name in DNS only when it is ready, for which its broker must first reach its peers",
+    fix=PUBLISH_ALL_PODS,
+    example=Example(
+        before=_with_named_nodes(publishes_all_pods=False), after=_with_named_nodes(publishes_all_pods=True)
+    ),
+)
+@once_per_deployment
+def find_hidden_peers(files: Configuration, _: Context) -> Iterator[Place]:
+    orchestration = files.deployment.orchestration
+    if orchestration and (line := orchestration.headless_service):
+        for place in _iter_failures(files, FINDS_PEERS):
+            yield replace(place, file=line.file)
+
+
+def _with_disk_limit(size: str) -> FileTexts:
+    return _with_setting(f"{DISK_LIMIT}.absolute = {size}", "  persistence: {storage: 8Gi}")
+
+
+@finder_rule(
+    id="deployment.disk-limit-fills-volume",
+    title="The disk alarm blocks all publishers from the start",
+    severity=Severity.OUTAGE,
+    claims={Certainty.RISK: always},
+    depends_on="whether the volume is larger than its claim requests",
+    source="rabbitmq.com/docs/disk-alarms",
+    message="a volume that is no larger than the limit on free disk space never has that much free",
+    fix="Lower disk_free_limit to a fraction of the volume, or request a larger volume.",
+    example=Example(before=_with_disk_limit("8GiB"), after=_with_disk_limit("2GiB")),
+)
+@once_per_deployment
+def find_disk_limit_above_volume(files: Configuration, context: Context) -> Iterator[Place]:
+    orchestration = files.deployment.orchestration
+    setting, limit = _read_disk_limit(context.settings)
+    if setting is None or orchestration is None or orchestration.volume_request is None:
+        return
+    size, request = orchestration.volume_request
+    if not 0 < size <= limit:
+        return
+    detail = (
+        f"{setting.key} demands {limit / 1024**3:.3g} GiB of free space, but the claim for the data requests only "
+        f"{size / 1024**3:.3g} GiB, so the disk alarm never clears"
+    )
+    if setting.file.is_generated:  # the operator's default
+        yield make_place(request, BROKERS, detail)
+    else:
+        yield replace(Place.at_setting(setting, detail), subject=BROKERS)
+
+
+def _read_disk_limit(settings: BrokerSettings) -> tuple[BrokerSetting | None, float]:
+    """Return the setting and its bytes. A relative one is known only if the files state the total memory."""
+    if absolute := settings.values.get(f"{DISK_LIMIT}.absolute"):
+        return absolute, parse_size(absolute.value) or 0
+    relative = settings.values.get(f"{DISK_LIMIT}.relative")
+    if relative is None or not relative.value.replace(".", "", 1).isdecimal():
+        return None, 0
+    memory = parse_size(settings.get_value("total_memory_available_override_value") or "")
+    return relative, float(relative.value) * (memory or 0)
 
 
 @finder_rule(

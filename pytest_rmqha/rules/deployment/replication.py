@@ -77,8 +77,8 @@ def _has_replicating_default(files: Configuration, context: Context) -> bool:
     message="a queue that an application declares without a type has one copy, however many brokers there are",
     fix=(
         'Move to new queues with "x-queue-type": "quorum", because the broker refuses another type for an existing '
-        "queue, and add an export of the definitions to the folder. Delete an old queue only when its publishers have "
-        "moved and its consumers have emptied it."
+        "queue, and name an export of the definitions under 'definitions:' in rmqha.yaml. Delete an old queue only "
+        "when its publishers have moved and its consumers have emptied it."
     ),
     example=Example(before=compose_project(), after=compose_project() | text_file("setup.sh", _QUORUM_VHOST)),
 )
@@ -170,8 +170,8 @@ def _list_mirroring_policies(files: Configuration) -> list[SourceLine]:
     claims={Certainty.RISK: always},
     message="a classic queue whose name matches no mirroring policy has one copy",
     fix=(
-        "Widen the pattern, or add an export of the definitions to the folder, so that your queues are checked. "
-        f"{remedies.SET_POLICY}"
+        "Widen the pattern, or name an export of the definitions under 'definitions:' in rmqha.yaml, so that your "
+        f"queues are checked. {remedies.SET_POLICY}"
     ),
     example=Example(
         before=compose_project() | text_file("setup.sh", MIRROR_ALL.replace(".*", "^ha-")),

@@ -7,6 +7,7 @@ A broker's definitions only create what is missing: an import skips each queue a
 from __future__ import annotations
 
 from pytest_rmqha.base.derived import derived_once
+from pytest_rmqha.deployment.facts.unread_variables import list_unread_variables
 from pytest_rmqha.formats.haproxy.check_connections import is_checked_like_traffic
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSettings, is_settings_file
 from pytest_rmqha.model import releases
@@ -111,3 +112,14 @@ ERLANG_TERMS = Circumstance("the brokers are configured in Erlang terms", _uses_
 NO_SIZE_HINT = Circumstance("the release is older than 3.10", _lacks_size_hint)
 NO_NODE_TYPES = Circumstance("the release is 4.3 or later", _lacks_node_types)
 DIVIDED_VIPS = Circumstance("the balancers divide several VIPs among them", _has_divided_vips)
+
+
+def _has_strategy_in_variable(match: Match) -> bool:
+    files = match.context.stack.configuration
+    if files is None:
+        return False
+    variables = [variable for broker in files.brokers for variable in list_unread_variables(files, broker)]
+    return any(variable.setting == "cluster_partition_handling" for variable in variables)
+
+
+STRATEGY_IN_VARIABLE = Circumstance("an environment variable names the strategy", _has_strategy_in_variable)

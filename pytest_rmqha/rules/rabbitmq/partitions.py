@@ -66,6 +66,12 @@ def _never_pauses(match: Match) -> bool:
     claims={Certainty.DEFECT: _serves_on_both_sides},
     message="only pause_minority with three or more brokers keeps just the majority serving",
     fix="Use pause_minority with at least three brokers.",
+    fix_variants={
+        remedies.STRATEGY_IN_VARIABLE: (
+            "Set cluster_partition_handling to pause_minority in the brokers' configuration file, with at least three "
+            "brokers. The environment variable has no effect."
+        ),
+    },
     edit=edits.pause_minority,
     # autoheal sometimes gives up, and can keep the messages of either side.
     races=(Race("P2", (RECOVERS,)), Race("P3", ("what_a_minority_confirms_survives",)), Race("P7", (RECOVERS,))),

@@ -141,3 +141,18 @@ def test_default_series_is_named_before_its_images_are_built(tmp_path, monkeypat
     machine.get_images(settings, registry=None, say=events.append)
 
     assert events[0].startswith("ASSUMED: your brokers run RabbitMQ 3.10")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("series", "options", "is_guess"), [("4.2", (), True), ("4.2", ("--rmq-store=mnesia",), False), ("4.3", (), False)]
+)
+def test_store_that_is_only_a_default_is_called_assumed(deploy, series, options, is_guess):
+    output = deploy(f"rabbitmq:{series}-management", "", *options).stdout.str()
+
+    assert ("assumption: your brokers keep their metadata in khepri" in output) == is_guess
+    assert (f"RabbitMQ series: {series}, detected" in output) == is_guess
+
+
+def test_series_of_a_floating_tag_is_called_assumed(deploy):
+    deploy("rabbitmq:3-management", "").stdout.fnmatch_lines(["RabbitMQ series: 3.13*, assumed"])

@@ -18,7 +18,7 @@ from pytest_rmqha.base.text.escaping import has_control_character
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 from pytest_rmqha.formats.yaml_reader import describe_node, get_line, is_null, list_entries
 
 MAX_SHOWN = 60
@@ -161,6 +161,9 @@ class Value:
         else:
             text = self.key
         return Location(self.file.shown_path, self.line, text, fix=fix)
+
+    def cite(self) -> SourceLine:
+        return SourceLine(self.file, self.line, f"{self.key}: {self.text}" if self else "")
 
     def advise_spelling(self, known: Iterable[str], folder: Path) -> str | list[Advice]:
         """Return the correction to the known name that resembles this value, or else a sentence."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
@@ -56,6 +56,19 @@ _STREAM_BLOCK = re.compile(r"^[ \t]*stream\s*\{", re.MULTILINE)
 """Matches ``stream {``. Without that block, nginx is only a web server."""
 
 
+class Namesake(NamedTuple):
+    """A file that has the name of one which a configuration refers to, but not its path."""
+
+    key: str
+    """Its path below the shared folder, or below the host's."""
+    path: Path
+    is_in_own_folder: bool
+
+
+NamesakeChoice = Callable[[str, Path | None, Sequence[Namesake]], Path | None]
+"""Chooses a host's file for a target, from the shared file at that path, if there is one, and its namesakes."""
+
+
 class _MovedFile(NamedTuple):
     """A settings file in the folder, which the broker reads at ``target`` instead of the standard path."""
 
@@ -70,11 +83,12 @@ class _CopyableFiles(Tree):
     ``Tree`` are therefore narrowed, so that following such a path finds nothing.
     """
 
-    def __init__(self, layers: Sequence[Mapping[str, Path]], host: str) -> None:
+    def __init__(self, layers: Sequence[Mapping[str, Path]]) -> None:
         super().__init__(layers)
-        self._host = host
         self._requested_scripts: set[Path] = set()
-        self.found_by_name: dict[Path, list[set[str]]] = {}
+        self.has_namesakes = False
+        """Whether a script or a certificate that was asked for has a namesake in another folder."""
+        self.choose_namesake: NamesakeChoice | None = None
 
     def find_unfiltered(self, target: str) -> Path | None:
         """Return the file for an absolute path on the host, even if it is a part of the system."""
@@ -91,29 +105,32 @@ class _CopyableFiles(Tree):
         """
         if _SYSTEM_PATH.fullmatch(target):
             return None
-        name = PurePosixPath(target).name
-        path = self.find_unfiltered(target) or self._find_by_name(target)
-        if path and name.endswith(".sh"):
+        path = self.find_unfiltered(target)
+        if namesakes := self._list_namesakes(target, path):
+            self.has_namesakes = True
+            if self.choose_namesake:
+                path = self.choose_namesake(target, path, namesakes)
+        if path and target.endswith(".sh"):
             self._requested_scripts.add(path)
         return path
 
-    def _find_by_name(self, target: str) -> Path | None:
-        """Find a script or a certificate that is kept in another folder, such as ``scripts/`` or ``tls/HOST/``."""
+    def _list_namesakes(self, target: str, at_target: Path | None) -> list[Namesake]:
+        """List the scripts or certificates of this name in other folders, such as ``scripts/`` or ``tls/HOST/``."""
         name = PurePosixPath(target).name
         has_known_suffix = name.endswith(_SUFFIXES_FOUND_BY_NAME) and name != "definitions.json"
         if not has_known_suffix and not target.startswith(_FOLDERS_OF_OWN_SCRIPTS):
-            return None
-        for layer in reversed(self.layers):
-            keys = [key for key in layer if key.endswith(f"/{name}") and not key.startswith("etc/")]
-            if not has_known_suffix:
-                keys = [key for key in keys if not is_backup(key) and read_head(layer[key]).startswith("#!")]
-            keys = _select_among_siblings(keys, self._host)
-            paths = {layer[key] for key in keys}  # one file can have several keys
-            if len(paths) == 1:
-                (path,) = paths
-                self.found_by_name[path] = [_list_further_folders(key, target) for key in keys]
-                return path
-        return None
+            return []
+        shared_layer, own_layer, *_ = self.layers
+        if at_target in own_layer.values():
+            return []
+        namesakes = []
+        for layer in (shared_layer, own_layer):
+            for key, path in layer.items():
+                if not key.endswith(f"/{name}") or key.startswith("etc/") or path == at_target:
+                    continue
+                if has_known_suffix or (not is_backup(key) and read_head(path).startswith("#!")):
+                    namesakes.append(Namesake(key, path, is_in_own_folder=layer is own_layer))
+        return namesakes
 
     def below(self, target: str) -> dict[str, Path]:
         """Return the files of a folder on the host, unless it may hold much more than the program reads."""
@@ -144,44 +161,31 @@ class _CopyableFiles(Tree):
         return {target: path for target, path in paths.items() if path.name in script_text}
 
 
-def _select_among_siblings(keys: list[str], host: str) -> list[str]:
-    """Return the host's own of ``tls/lb1/site.pem`` and ``tls/lb2/site.pem``. Paths that differ more stay ambiguous."""
-    paths = [PurePosixPath(key).parts for key in keys]
-    differing = [parts for parts in itertools.zip_longest(*paths, fillvalue="") if len(set(parts)) > 1]
-    if len(differing) != 1:
-        return keys
-    short_name = strip_domain(host).lower()
-    folders = [strip_domain(folder).lower() for folder in differing[0]]
-    return [key for key, folder in zip(keys, folders, strict=True) if folder == short_name] or keys
-
-
-def _list_further_folders(key: str, target: str) -> set[str]:
-    return set(PurePosixPath(key).parent.parts) - set(PurePosixPath(target).parts)
-
-
 class HostFiles:
     """Reads the files of one host, and adds the path of each to ``used``, so that the rest can be listed as ignored."""
 
     def __init__(self, layout: Layout, host: str, used: set[Path]) -> None:
-        self._tree = _CopyableFiles(layout.build_layers(host), host)
+        self._tree = _CopyableFiles(layout.build_layers(host))
         self._folder = layout.listing.folder
         self._used = used
-
-    @property
-    def found_by_name(self) -> Mapping[Path, Sequence[set[str]]]:
-        """The files that were not at the path which refers to them, with the other folders of each of their places."""
-        return self._tree.found_by_name
 
     def select(
         self, role: str, hostname: str, variables: Mapping[str, str], fragments: Sequence[Path] = ()
     ) -> MemberFiles:
         """Return the files that a "broker" or a "balancer" reads. HAProxy is taken to load the ``fragments`` too."""
-        short_name = strip_domain(hostname)
-        environment = {"HOSTNAME": hostname, **variables}
         if drop_ins := _place_among_drop_ins([*self._find_further_haproxy_files(variables), *fragments]):
             self._tree.add_layer(drop_ins)
-        files = self._collect(role, short_name, environment)
+        return self._read_files(role, strip_domain(hostname), {"HOSTNAME": hostname, **variables})
 
+    def add_namesakes(self, role: str, files: MemberFiles, choose: NamesakeChoice) -> MemberFiles:
+        """Return the result of ``select`` with the scripts and certificates that are kept in other folders."""
+        if not self._tree.has_namesakes:
+            return files
+        self._tree.choose_namesake = choose
+        return self._read_files(role, files.host, files.environment)
+
+    def _read_files(self, role: str, short_name: str, environment: Mapping[str, str]) -> MemberFiles:
+        files = self._collect(role, short_name, environment)
         moved_files = self._find_moved_settings(files, environment) if role == "broker" else {}
         if moved_files:  # collect again with these at their standard paths, to follow the references in them
             layer = {standard.removeprefix("/"): moved.path for standard, moved in moved_files.items()}

@@ -19,6 +19,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.keepalived.vrrp import is_ipv4
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
+from pytest_rmqha.formats.sysctl import NONLOCAL_BIND, find_nonlocal_bind
 from pytest_rmqha.importers.common.network import (
     DEFAULT_INTERFACE,
     NOWHERE,
@@ -34,9 +35,6 @@ from pytest_rmqha.model.topology import HostSpec
 _DEFAULT_HOSTS_FILE = "127.0.0.1 localhost\n"
 _HOST_NAME = re.compile(r"\w[\w.-]*")
 """Matches ``mq1.example.org``, but not ``*`` or the path of a socket."""
-NONLOCAL_BIND = "net.ipv4.ip_nonlocal_bind"
-_NONLOCAL_BIND_LINE = re.compile(r"^[ \t-]*net[./]ipv4[./]ip_nonlocal_bind\s*=\s*(\d)", re.MULTILINE)
-"""Captures the value in ``net.ipv4.ip_nonlocal_bind = 1``, which lets a standby HAProxy bind the VIP."""
 
 
 def build_hosts(members: Members, network: ServerNetwork) -> tuple[HostSpec, ...]:
@@ -160,7 +158,8 @@ def _choose_nonlocal_bind(
 ) -> str | None:
     """Return the value of the sysctl, or None to leave it unset. It is guessed only without any sysctl file."""
     if sysctl_files := proxy.tree.read_sysctl_files():
-        return _read_nonlocal_bind(sysctl_files)
+        value, _ = find_nonlocal_bind(sysctl_files) or (None, None)
+        return value
 
     possible_vips = set(network.all_vips)
     if network.vip:  # an unknown name that HAProxy binds is taken for the VIP's
@@ -170,14 +169,6 @@ def _choose_nonlocal_bind(
     reason = "HAProxy binds the VIP, and the folder has neither sysctl.conf nor sysctl.d"
     members.notes.assume(f"{NONLOCAL_BIND} is 1, because {reason}.")
     return "1"
-
-
-def _read_nonlocal_bind(sysctl_files: Sequence[ConfigFile]) -> str | None:
-    """Return the last value that the files give to ``ip_nonlocal_bind``, if any."""
-    values: list[str] = []
-    for file in sysctl_files:
-        values += _NONLOCAL_BIND_LINE.findall(file.text)
-    return values[-1] if values else None
 
 
 def _find_interface(

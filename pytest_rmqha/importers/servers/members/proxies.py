@@ -12,7 +12,10 @@ from pytest_rmqha.base.text.advice import (
 )
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import find_file
+from pytest_rmqha.formats.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
 from pytest_rmqha.formats.haproxy.parser import find_amqp_sections
+from pytest_rmqha.formats.keepalived.vrrp import read_vrrp
+from pytest_rmqha.formats.rabbitmq.listeners import PLUGIN_PORTS, amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.importers.common.listing import Listing, read_head
 from pytest_rmqha.importers.common.network import list_source_addresses
 from pytest_rmqha.importers.overrides import StatedRole, draft_roles
@@ -25,8 +28,11 @@ from pytest_rmqha.importers.servers.folder.main_files import (
     is_backup,
 )
 from pytest_rmqha.importers.servers.members.members import SHARED_FILES_ONLY, DraftMember, Members
+from pytest_rmqha.importers.servers.members.upstreams import split_address
+from pytest_rmqha.model.findings.difference import Effect
 from pytest_rmqha.model.findings.notes import format_list
 
+_SSH_PORT = 22
 _CONDITIONAL_HOST = re.compile(r"^\s*@\^?([\w.-]+)\s", re.MULTILINE)
 """Captures ``lb1`` in ``@lb1 priority 101`` or ``@^lb1 priority 100``. A shared keepalived.conf names its hosts so."""
 _HAPROXY_SERVER = re.compile(r"^[ \t]*server[ \t]+\S+[ \t]+\S", re.MULTILINE)
@@ -48,13 +54,62 @@ def add_proxies(members: Members) -> None:
         else:
             members.proxies.append(proxy)
 
+    for proxy in members.proxies:
+        proxy.claim_address(list_source_addresses(proxy.vrrp_statements), members.proxies)
+
+
+def settle_proxies(members: Members) -> None:
+    """Leave out the proxies of other services, which can be told only once the brokers and their ports are known."""
+    if members.brokers:
+        _drop_proxies_without_amqp(members)
     if len(members.proxies) == 1:
         members.notes.assume(
             "There is one proxy, because the folder has one set of its files. If there are more, give each a "
             "sub-folder, or name them under roles in rmqha.yaml."
         )
-    for proxy in members.proxies:
-        proxy.claim_address(list_source_addresses(proxy.vrrp_statements), members.proxies)
+
+
+def _drop_proxies_without_amqp(members: Members) -> None:
+    """One that shares a VIP with a proxy for AMQP stays, because clients can reach it. So does one with a role."""
+    stated = members.overrides.list_names(StatedRole.PROXY)
+    kept = [proxy for proxy in members.proxies if proxy.name in stated or _may_carry_amqp(members, proxy)]
+    vips = {vip for proxy in kept for vip in _list_vips(proxy)}
+    dropped = [proxy for proxy in members.proxies if proxy not in kept and vips.isdisjoint(_list_vips(proxy))]
+    if not dropped:
+        return
+
+    members.proxies = [proxy for proxy in members.proxies if proxy not in dropped]
+    for proxy in dropped:
+        _mark_unused(members, proxy)
+    members.used.update(file.origin for member in members.everyone for file in member.files)
+    members.notes.assume(
+        f"HAProxy on {format_list([proxy.name for proxy in dropped])} forwards no AMQP, so it is not the entry point. "
+        "If your clients connect there, add the files with its AMQP listener.",
+        effect=Effect.UNTESTED,
+    )
+
+
+def _may_carry_amqp(members: Members, proxy: DraftMember) -> bool:
+    """Return whether it has an AMQP port, or forwards TCP to a port of a broker that has no evident purpose."""
+    if not proxy.is_haproxy:
+        return True
+    broker_files = [broker.files for broker in members.brokers]
+    if find_amqp_sections(proxy.sections, amqp_ports(broker_files)):
+        return True
+    other_ports = {_SSH_PORT, *PLUGIN_PORTS, *DEFAULT_MANAGEMENT_PORTS}
+    other_ports.update(management_ports(broker_files), plugin_ports(broker_files))
+    for section in proxy.sections:
+        for server in section.servers:
+            host, port = split_address(server.address)
+            is_unknown = not host or not port.isdecimal()  # as with a variable that is not set
+            if not section.is_http and (is_unknown or (members.find_broker(host) and int(port) not in other_ports)):
+                return True
+    return False
+
+
+def _list_vips(proxy: DraftMember) -> set[str]:
+    vrrp = read_vrrp(proxy.files, proxy.files.host)
+    return {vip for instance in vrrp.instances for vip in instance.vips} if vrrp else set()
 
 
 def _list_possible_hosts(members: Members) -> list[str]:

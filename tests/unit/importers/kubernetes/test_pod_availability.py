@@ -148,3 +148,24 @@ def test_watermark_that_reaches_the_memory_limit_is_a_risk(tmp_path, example, re
 
     assert failures == []
     assert ["watermark" in risk.text for risk in risks] == ([True] if is_risk else [])
+
+
+@pytest.mark.parametrize(
+    ("published", "probe", "outcome"),
+    [
+        ("false", PROBE, Outcome.BROKEN),
+        ("null", "exec: {command: [rabbitmq-diagnostics, check_running]}", Outcome.BROKEN),
+        ("false", "exec: {command: [/scripts/ready]}", Outcome.UNDECIDED),
+        ("false", "exec: {command: [rabbitmq-diagnostics, -q, ping]}", None),
+        ("true", PROBE, None),
+    ],
+)
+def test_service_must_name_pods_that_wait_for_their_peers(tmp_path, published, probe, outcome):
+    folder = copy_resources(tmp_path, "statefulset", (PROBE, probe))
+    spec = f"spec:\n  clusterIP: None\n  publishNotReadyAddresses: {published}\n"
+    (folder / "service.yaml").write_text(f"apiVersion: v1\nkind: Service\nmetadata: {{name: orders-nodes}}\n{spec}")
+
+    failures = [verdict for verdict in load(folder).deployment.orchestration.verdicts if verdict.locations]
+
+    places = [(verdict.outcome, quote(folder, verdict.locations[0])) for verdict in failures]
+    assert places == ([(outcome, "clusterIP: None")] if outcome else [])

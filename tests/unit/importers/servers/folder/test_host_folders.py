@@ -34,7 +34,7 @@ def get_texts(deployment, host, targets=(CERTIFICATE, SCRIPT)):
 
 
 @each_layout
-@pytest.mark.parametrize("folder", ["lb1", "tls/lb1.example.org"])
+@pytest.mark.parametrize("folder", ["lb1", "tls/lb1.example.org", "lb1-scripts", "certs_LB1"])
 def test_balancer_gets_no_file_from_the_folder_of_another(tmp_path, layout, folder):
     files = make_files(folder)
 
@@ -133,3 +133,56 @@ def test_folder_of_a_program_is_not_that_of_a_host_with_its_name(tmp_path):
     deployment = write_and_load(tmp_path, files)
 
     assert get_texts(deployment, "mq2", [target]) == ["for all"]
+
+
+@pytest.mark.parametrize("shared", ["common", "."])
+def test_own_file_wins_and_the_other_host_gets_the_shared_one(tmp_path, shared):
+    deployment = write_and_load(tmp_path, LAYOUTS["folders"] | make_files(shared) | make_files("tls/lb1"))
+
+    assert set(get_texts(deployment, "lb1")) == set(make_files("tls/lb1").values())
+    assert set(get_texts(deployment, "lb2")) == set(make_files(shared).values())
+
+
+def test_folder_of_an_ignored_host_serves_no_other(tmp_path):
+    files = {"lb3/keepalived.conf": KEEPALIVED, "rmqha.yaml": "roles: {lb3: ignore}\n"} | make_files("tls/lb3")
+
+    deployment = write_and_load(tmp_path, LAYOUTS["folders"] | files)
+
+    assert get_texts(deployment, "lb1") == get_texts(deployment, "lb2") == []
+
+
+def test_folder_that_is_named_after_a_server_label_serves_only_that_broker(tmp_path):
+    files = {
+        "rabbitmq.conf": f"ssl_options.keyfile = {KEY}\n{DISCOVERY}",
+        "haproxy.cfg": make_haproxy({"first": "mq1", "second": "mq2", "third": "mq3"}),
+        "tls/first/server.key": "of mq1",
+    }
+
+    deployment = write_and_load(tmp_path, files)
+
+    assert {host: get_texts(deployment, host, [KEY]) for host in BROKERS} == {"mq1": ["of mq1"], "mq2": [], "mq3": []}
+
+
+def test_longest_host_name_owns_a_folder(tmp_path):
+    files = {"haproxy.cfg": HAPROXY, "lb/keepalived.conf": KEEPALIVED, "lb-2/keepalived.conf": KEEPALIVED}
+
+    deployment = write_and_load(tmp_path, files | make_files("lb-2-files"))
+
+    assert get_texts(deployment, "lb") == []
+    assert len(get_texts(deployment, "lb-2")) == 2
+
+
+def test_host_that_gets_no_file_is_told_why(tmp_path):
+    deployment = write_and_load(tmp_path, LAYOUTS["folders"] | make_files("lb1-files"))
+
+    assert any(text.startswith("lb2:") and "lb1-files/notify.sh" in text for text in deployment.assumptions)
+
+
+@each_layout
+def test_file_at_the_advised_path_ends_an_ambiguity(tmp_path, layout):
+    files = make_files("one") | make_files("two") | {f"lb1{CERTIFICATE}": "own"}
+
+    deployment = write_and_load(tmp_path, layout | files)
+
+    assert get_texts(deployment, "lb1", [CERTIFICATE]) == ["own"]
+    assert get_texts(deployment, "lb2", [CERTIFICATE]) == []

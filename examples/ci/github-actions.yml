@@ -95,11 +95,11 @@ jobs:
     timeout-minutes: 10
     steps:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
-      # The deployed configuration, which shows whether the change has cut a route.
-      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
-          ref: ${{ github.base_ref }}
-          path: deployed
+          fetch-depth: 2
+      # The deployed configuration, which shows what the change takes away. It is the merge commit's first parent,
+      # because the base branch may have moved on since.
+      - run: git worktree add --detach deployed HEAD^
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.13"
@@ -124,11 +124,10 @@ jobs:
         shard: [1, 2, 3]
     steps:
       - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
-      # The deployed configuration, from which the change is rolled out.
-      - uses: actions/checkout@d23441a48e516b6c34aea4fa41551a30e30af803 # v6.1.0
         with:
-          ref: ${{ github.base_ref }}
-          path: deployed
+          fetch-depth: 2
+      # The deployed configuration, from which the change is rolled out.
+      - run: git worktree add --detach deployed HEAD^
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.13"

@@ -54,10 +54,11 @@ plan: # needs no Docker
   rules: &merge_requests
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
   script:
-    # Fetch the target branch, which shows what the change takes away and what it can affect. The whole gate runs if
-    # the agreement, rmqha.lock or this file differs from its copy there.
+    # Fetch the commit on which the change builds, which shows what it takes away and what it can affect. That is the
+    # first parent of a merged result, and otherwise the merge base. The target branch may have moved on since.
+    # The whole gate runs if the agreement, rmqha.lock or this file differs from its copy there.
     - &fetch_deployed |
-      git fetch --quiet --depth=1 origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
+      git fetch --quiet --depth=1 origin "${CI_MERGE_REQUEST_TARGET_BRANCH_SHA:-${CI_MERGE_REQUEST_DIFF_BASE_SHA:?}}"
       mkdir deployed
       git archive FETCH_HEAD | tar -x -C deployed
       if [ -e "deployed/$RMQ_DEPLOYMENT" ]; then export RMQ_CONFIG_BASE="deployed/$RMQ_DEPLOYMENT" RMQ_AFFECTED=1; fi

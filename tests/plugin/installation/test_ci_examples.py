@@ -6,12 +6,14 @@ the merge, the annotations and the summary are real. tests/live/pipelines runs e
 
 from __future__ import annotations
 
+import filecmp
 import json
 import re
 import shlex
 import shutil
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +25,7 @@ from tests.support.manifests import scenario
 from tests.support.pipelines.github import GitHubRun
 from tests.support.pipelines.gitlab import GitLabRun
 from tests.support.pipelines.repository import BRANCH, add_unreplicated_queue, append_line, commit, create_repository
-from tests.support.pipelines.runner import EXAMPLES, ROOT, Runner
+from tests.support.pipelines.runner import EXAMPLES, ROOT, Runner, git
 from tests.support.run_folders import old_manifest, write_run
 
 SHARDS = 3
@@ -215,6 +217,39 @@ def test_new_agreement_and_new_pin_select_every_scenario(runner: Runner, service
 
     selection = json.loads((runner.jobs["plan"].workspace / "plan.json").read_text())["selection"]
     assert (selection["areas"], selection["left_out"]) == (["agreement", "harness"], [])
+
+
+def add_user_to_main(repository: Path, name: str) -> None:
+    git(repository, "switch", "--quiet", "main")
+    file = repository / "config" / "definitions.json"
+    definitions = json.loads(file.read_text())
+    definitions["users"].append({**definitions["users"][0], "name": name})
+    definitions["permissions"].append({**definitions["permissions"][0], "user": name})
+    file.write_text(json.dumps(definitions, indent=2))
+    commit(repository)
+    git(repository, "switch", "--quiet", BRANCH)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_merged_main", [False, True])
+@pytest.mark.parametrize(
+    "service", [GitHubRun, GitLabRun, partial(GitLabRun, merges_results=True)], ids=["GitHub", "GitLab", "merged"]
+)
+def test_change_is_not_blamed_for_what_main_has_gained(runner: Runner, service: Any, has_merged_main: bool) -> None:
+    append_line(runner.repository, "config/rabbitmq.conf", "log.console.level = info")
+    add_user_to_main(runner.repository, "billing")
+    if has_merged_main:
+        git(runner.repository, "merge", "--quiet", "--no-edit", "main")
+    pipeline = service(runner)
+    add_user_to_main(runner.repository, "shipping")
+
+    pipeline.run(only=["changes", "plan"])
+
+    assert runner.exit_codes["plan"] == 0, runner.format_logs()
+    workspace = runner.jobs["plan"].workspace
+    deployed_files = (workspace / "deployed" / "config").glob("*.*")
+    changed = [file.name for file in deployed_files if not filecmp.cmp(file, workspace / "config" / file.name)]
+    assert changed == ["rabbitmq.conf"]
 
 
 def test_default_branch_runs_the_whole_gate() -> None:

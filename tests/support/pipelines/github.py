@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.support.pipelines.runner import Job, Runner, git
+from tests.support.pipelines.runner import Job, Runner
 
 WORKFLOW = ".github/workflows/rabbitmq.yml"
 EXPRESSION = re.compile(r"\$\{\{ (.*?) \}\}")  # ${{ matrix.shard }}
@@ -71,6 +71,7 @@ class GitHubRun:
         self._runner = runner
         self._event = event
         self._workflow = runner.read_pipeline(WORKFLOW, "github-actions.yml")
+        self._merged = runner.merge() if event == "pull_request" else None
         self._attempt = 0
         self._results: dict[str, dict[str, str]] = {}
 
@@ -129,7 +130,7 @@ class GitHubRun:
     def _run_job(self, job: Job, definition: Mapping[str, Any], values: Mapping[str, str]) -> dict[str, str]:
         """Run the steps, and return the job's outputs."""
         expressions = Expressions(values, job.workspace)
-        actions = Actions(self._runner, job, self.artifacts, self._event)
+        actions = Actions(self._runner, job, self.artifacts, self._merged)
         for step in definition["steps"]:
             if not expressions.permits(step, after_success=job.exit_code == 0):
                 continue
@@ -160,19 +161,19 @@ class GitHubRun:
 class Actions:
     """Imitates GitHub's actions for one job, with folders."""
 
-    def __init__(self, runner: Runner, job: Job, artifacts: Path, event: str) -> None:
+    def __init__(self, runner: Runner, job: Job, artifacts: Path, merged: Path | None) -> None:
         self.path = os.environ["PATH"]
         self._runner = runner
         self._job = job
         self._artifacts = artifacts
-        self._event = event
+        self._merged = merged
         self._files_to_cache: dict[Path, Path] = {}
 
     def run(self, uses: str, inputs: Mapping[str, str]) -> None:
         path = self._job.workspace / inputs.get("path", "")
         match uses.partition("@")[0]:
             case "actions/checkout":
-                self._check_out(inputs.get("ref"), path)
+                self._check_out(inputs.get("ref"), path, int(inputs.get("fetch-depth", 1)))
             case "actions/setup-python":
                 self._set_up_python()
             case "actions/cache":
@@ -199,12 +200,11 @@ class Actions:
         if entry.exists():
             file.hardlink_to(entry)
 
-    def _check_out(self, ref: str | None, folder: Path) -> None:
-        if ref or self._event != "pull_request":
-            self._runner.check_out(ref or self._runner.branch, folder)
-            return
-        self._runner.check_out(self._runner.base, folder)
-        git(folder, "merge", "--quiet", "--no-ff", "--no-edit", f"origin/{self._runner.branch}")
+    def _check_out(self, ref: str | None, folder: Path, depth: int) -> None:
+        if ref or self._merged is None:
+            self._runner.check_out(ref or self._runner.branch, folder, depth=depth)
+        else:
+            self._runner.check_out_merge(self._merged, folder, depth=depth)
 
     def _set_up_python(self) -> None:
         """Provide this machine's Python, whatever version was asked for."""

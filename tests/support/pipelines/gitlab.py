@@ -17,13 +17,16 @@ IS_MERGE_REQUEST = '$CI_PIPELINE_SOURCE == "merge_request_event"'
 
 
 class GitLabRun:
-    def __init__(self, runner: Runner) -> None:
+    def __init__(self, runner: Runner, *, merges_results: bool = False) -> None:
         self.artifacts = runner.make_folder("artifacts")
         """It has a folder for each stage, and in that one for each job. A retry replaces the job's folder."""
         self.published = self.artifacts / "deploy" / "verdict" / "verdict"
         self.registry = PackageRegistry()
         self._runner = runner
         self._pipeline = runner.read_pipeline(PIPELINE, "gitlab-ci.yml")
+        self._merged = runner.merge() if merges_results else None
+        self._target = git(self._merged, "rev-parse", "HEAD^").strip() if self._merged else ""
+        self._merge_base = git(runner.repository, "merge-base", runner.base, runner.branch).strip()
         self._job_ids = count(9_000_000_001)
 
     def run(self, only: Collection[str] = ()) -> bool:
@@ -60,7 +63,10 @@ class GitLabRun:
 
     def _run_job(self, name: str, definition: Mapping[str, Any], node: Mapping[str, str]) -> None:
         job = self._runner.start_job(name)
-        self._runner.check_out(self._runner.branch, job.workspace)
+        if self._merged:
+            self._runner.check_out_merge(self._merged, job.workspace, depth=1)
+        else:
+            self._runner.check_out(self._runner.branch, job.workspace)
         stage = definition["stage"]
         for earlier_stage in STAGES[: STAGES.index(stage)]:
             for folder in self.artifacts.glob(f"{earlier_stage}/*"):
@@ -71,6 +77,8 @@ class GitLabRun:
             "CI_JOB_ID": str(next(self._job_ids)),
             "CI_JOB_TOKEN": self.registry.token,
             "CI_MERGE_REQUEST_TARGET_BRANCH_NAME": self._runner.base,
+            "CI_MERGE_REQUEST_TARGET_BRANCH_SHA": self._target,
+            "CI_MERGE_REQUEST_DIFF_BASE_SHA": self._merge_base,
             "CI_PIPELINE_ID": "2100000007",
             "CI_PROJECT_ID": "42",
             "no_proxy": "127.0.0.1",

@@ -90,8 +90,24 @@ class Runner:
         print(f"{name}: {job.log_file}", flush=True)
         return job
 
-    def check_out(self, branch: str, folder: Path) -> None:
-        git(self.work, "clone", "--quiet", "--branch", branch, self.repository.as_uri(), folder)
+    def check_out(self, commit: str, folder: Path, *, depth: int = 1, origin: Path | None = None) -> None:
+        """Make a shallow checkout without any branch, as both services do."""
+        git(self.work, "init", "--quiet", folder)
+        git(folder, "remote", "add", "origin", (origin or self.repository).as_uri())
+        git(folder, "fetch", "--quiet", "--no-tags", f"--depth={depth}", "origin", commit)
+        git(folder, "checkout", "--quiet", "--detach", "FETCH_HEAD")
+
+    def merge(self) -> Path:
+        """Return a clone whose HEAD is the request's merge commit as of now. It stands for the service's own copy."""
+        folder = self.make_folder("merged")
+        git(self.work, "clone", "--quiet", "--branch", self.base, self.repository.as_uri(), folder)
+        git(folder, "checkout", "--quiet", "--detach")
+        git(folder, "merge", "--quiet", "--no-ff", "--no-edit", f"origin/{self.branch}")
+        return folder
+
+    def check_out_merge(self, merged: Path, folder: Path, *, depth: int) -> None:
+        self.check_out("HEAD", folder, depth=depth, origin=merged)
+        git(folder, "remote", "set-url", "origin", self.repository.as_uri())
 
     def run_script(self, job: Job, script: str, variables: Mapping[str, str]) -> int:
         """Run a script until a command fails, add its output to the job's log, and return its exit code."""

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
+from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits, is_met
-from pytest_rmqha.formats.haproxy.parser import Section
+from pytest_rmqha.formats.haproxy.parser import Section, get_word
 
 ACCEPT = "accept"
 TCP_ACTIONS = (ACCEPT, "reject", "silent-drop")
@@ -21,6 +22,9 @@ _RULE = re.compile(
 """Matches ``tcp-request connection reject if !office`` and ``http-request auth``. Captures rule set and action."""
 _STATUS = re.compile(r" (?:deny_status|status|code) (\d{3})\b")
 """Matches the status in ``http-request deny deny_status 429`` and ``redirect scheme https code 301``."""
+_STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})\b")
+"""Matches ``HTTP/1.0 404 Not Found``."""
+_REDIRECTS = {"errorloc": 302, "errorloc302": 302, "errorloc303": 303}
 
 
 class NoResponse(Enum):
@@ -82,6 +86,20 @@ def list_reached_rules(section: Section, client: ClientTraits) -> Iterator[Reach
         if rule.applies and not rule.refuses:
             finished_sets.add(rule_set)
         yield rule
+
+
+def list_replacements(refusals: Collection[Refusal], section: Section, files: Sequence[ConfigFile]) -> Iterator[int]:
+    """Yield the statuses of the redirects and pages that the section sends in place of these refusals."""
+    for _, words in section.find_all():
+        status = get_word(words, 1)
+        if not status.isdecimal() or int(status) not in refusals:
+            continue
+        if words[0] in _REDIRECTS:
+            yield _REDIRECTS[words[0]]
+        elif words[0] == "errorfile":
+            pages = [file for file in files if file.target == get_word(words, 2)]
+            if pages and (status_line := _STATUS_LINE.match(pages[0].content)):
+                yield int(status_line[1])
 
 
 def list_reached_tcp_rules(section: Section, client: ClientTraits) -> Iterator[ReachedRule]:

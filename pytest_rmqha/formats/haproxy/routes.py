@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_haproxy_config
-from pytest_rmqha.formats.haproxy.access_rules import NoResponse, Refusal, list_reached_rules
+from pytest_rmqha.formats.haproxy.access_rules import NoResponse, Refusal, list_reached_rules, list_replacements
 from pytest_rmqha.formats.haproxy.address_lists import find_address_lists
 from pytest_rmqha.formats.haproxy.binds import (
     FAMILY,
@@ -136,8 +136,13 @@ def find_refusals(
             continue
         if "strict-sni" in bind.options:
             refusals.add(NoResponse.CLOSED)
-        for section in _collect_passed_sections(client, bind.section, sections):
-            refusals |= _collect_refusals(client, section, lifted_lines)
+        passed_sections = _collect_passed_sections(client, bind.section, sections)
+        of_rules: set[Refusal] = set()
+        for section in passed_sections:
+            of_rules |= _collect_refusals(client, section, lifted_lines)
+        refusals |= of_rules
+        for section in passed_sections:
+            refusals.update(list_replacements(of_rules, section, files))
     return refusals
 
 

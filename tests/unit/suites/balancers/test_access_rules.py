@@ -1,8 +1,13 @@
 """An access rule that keeps the test client from the management API is no failure of the stack."""
 
+from pathlib import Path
+
 import pytest
 
 from pytest_rmqha.errors import ConnectionClosed, PortRefused, RequestTimeout, UnexpectedResponse
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.haproxy.conditions import ClientTraits
+from pytest_rmqha.formats.haproxy.routes import find_refusals
 from suites.shared import logins
 from tests.support.inputs.balancer_copies import load_servers
 from tests.support.inputs.unset_variables import with_backend
@@ -13,6 +18,7 @@ GUARDED_BACKEND = f"backend guarded\n{ONLY_ADMINISTRATORS}"
 IF_TEST_CLIENT = "if { src 198.18.5.0/24 }"
 UNLESS_HOST = "unless { hdr(host) mq.example }"
 FORBIDDEN = UnexpectedResponse("Forbidden", 403)
+FOUND = UnexpectedResponse("Found", 302)
 UNAVAILABLE = UnexpectedResponse("Service Unavailable", 503)
 UNAUTHORISED = UnexpectedResponse("Unauthorized", 401)
 CLOSED = ConnectionClosed("the connection failed")
@@ -46,6 +52,12 @@ SILENT = RequestTimeout("no response in time")
         (15672, f"http-request deny deny_status 404 {UNLESS_HOST}", UnexpectedResponse("Not Found", 404), True),
         (15672, f"http-request deny deny_status 404 {UNLESS_HOST}", FORBIDDEN, False),
         (15672, f"http-request deny deny_status 503 {UNLESS_HOST}", UNAVAILABLE, False),
+        (15672, f"{ONLY_ADMINISTRATORS}\nerrorloc 403 /denied", FOUND, True),
+        (15672, f"{ONLY_ADMINISTRATORS}\nerrorloc302 403 /denied", FOUND, True),
+        (15672, f"{ONLY_ADMINISTRATORS}\nerrorloc303 403 /denied", UnexpectedResponse("See Other", 303), True),
+        (15672, f"{ONLY_ADMINISTRATORS}\nerrorloc 503 /sorry", FOUND, False),
+        (15672, "errorloc 403 /denied", FOUND, False),
+        (15672, f"errorloc 403 /denied\ndefault_backend guarded\n{GUARDED_BACKEND}", FOUND, True),
         (15672, f"http-request auth {UNLESS_HOST}", UNAUTHORISED, True),
         (15672, f"http-request tarpit {UNLESS_HOST}", SILENT, True),
         (15672, f"redirect scheme https code 301 {UNLESS_HOST}", UnexpectedResponse("Moved Permanently", 301), True),
@@ -71,3 +83,14 @@ def test_failed_login_is_excused_only_by_a_rule_of_its_port(tmp_path, port, line
     stub(stage, "name_through_the_vip", side_effect=answers)
 
     assert logins.is_kept_out(stage) is is_kept_out
+
+
+@pytest.mark.parametrize(("line", "status"), [("errorloc 403 /denied", 302), ("errorfile 403 /etc/hidden.http", 404)])
+def test_defaults_can_replace_the_answer_of_a_refusal(line, status):
+    text = f"defaults\n mode http\n {line}\nlisten management\n bind :15672\n http-request deny\n server a a:15672\n"
+    files = [
+        ConfigFile("haproxy.cfg", Path("haproxy.cfg"), "/etc/haproxy/haproxy.cfg", text.encode(), 0o644),
+        ConfigFile("hidden.http", Path("hidden.http"), "/etc/hidden.http", b"HTTP/1.0 404 Not Found\r\n\r\n", 0o644),
+    ]
+
+    assert status in find_refusals(files, {}, ClientTraits(port=15672), ())

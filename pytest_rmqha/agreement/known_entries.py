@@ -137,7 +137,7 @@ class EffectEntry(Section):
     at_least: Number | None = Field(None, description="the fewest connections that are accepted")
     messages: Count | None = Field(
         None,
-        description="the most messages that may be lost, unread or otherwise harmed; without this field, any number",
+        description="the most messages that may be lost, unread or otherwise harmed; without it, none may be lost",
     )
     cut_short: Truth = Field(
         False, description="true if the run stops waiting for the outage to end, so that its length is not known"
@@ -189,7 +189,7 @@ class CauseEntry(Section):
 
 
 class SingleEntry(Section):
-    """One defect or failure, of any extent."""
+    """One defect or failure, of any extent. It accepts no lost message."""
 
     model_config = ConfigDict(json_schema_extra={"anyOf": [{"required": list(form)} for form in SINGLE_FORMS]})
 

@@ -342,6 +342,11 @@ TEXTS: Mapping[str, str] = {
     "known_messages": "{n} messages",
     "known_messages_one": "{n} message",
     "known_milder": "its entry accepts only a milder failure",
+    "known_uncounted": "its entry states no number of messages, and so excuses no loss",
+    "known_replacement": (
+        "This replaces the effects and single entries that state no number of messages. Append it to the agreement, "
+        "or else the whole draft, which includes it:"
+    ),
     "known_hosts": "on {n} hosts",
     "known_hosts_one": "on {n} host",
     "known_everywhere": "on all hosts",

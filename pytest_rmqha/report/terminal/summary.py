@@ -42,7 +42,7 @@ from pytest_rmqha.report.wording.assumptions import describe_assumptions
 from pytest_rmqha.report.wording.campaign import sum_coverage
 from pytest_rmqha.report.wording.causes import describe_cause_briefly, name_scenario
 from pytest_rmqha.report.wording.caveats import list_note_lines
-from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, is_partial
+from pytest_rmqha.report.wording.known_draft import DRAFT, draft_run, format_replacements, is_partial
 from pytest_rmqha.report.wording.known_failures import format_items
 from pytest_rmqha.report.wording.load import list_load_rows
 from pytest_rmqha.report.wording.losses import describe_run_losses
@@ -178,7 +178,11 @@ def _format_known_failures(assessment: Assessment, document: Path | None, width:
 def _format_draft(assessment: Assessment, document: Path | None, width: int) -> list[str]:
     if not document or not draft_run(assessment):
         return []
-    lines = [*wrap(ENGLISH("known_draft"), width), f"  {document.with_name(DRAFT)}"]
+    lines = []
+    baseline = assessment.manifest.baseline
+    if baseline and (replacements := format_replacements(baseline, assessment.known_failures)):
+        lines += [*wrap(ENGLISH("known_replacement"), width), "", *replacements.splitlines(), ""]
+    lines += [*wrap(ENGLISH("known_draft"), width), f"  {document.with_name(DRAFT)}"]
     return lines + wrap(ENGLISH("known_partial_draft"), width) if is_partial(assessment.manifest) else lines
 
 

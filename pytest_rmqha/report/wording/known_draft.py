@@ -65,6 +65,12 @@ def format_draft(baseline: Baseline, items: Sequence[ComparedFailure], losses: S
     return "".join(entries)
 
 
+def format_replacements(baseline: Baseline, items: Sequence[ComparedFailure]) -> str:
+    """Return the part of the draft that replaces the entries without a number of messages, or ""."""
+    causes = draft_causes(baseline, [item for item in items if item.lacks_count])
+    return "".join(_format_cause(baseline, cause, drafted) for cause, drafted in causes.items())
+
+
 def draft_confirmations(assumptions: Sequence[Difference]) -> list[str]:
     """Return the entries of ``known_failures`` for those of the assumptions that a command can confirm."""
     confirmable = [assumption for assumption in assumptions if not assumption.remedy]
@@ -84,6 +90,8 @@ def _format_cause(baseline: Baseline, cause: str, drafted: DraftEntry) -> str:
     fields: dict[str, object] = {"cause": cause}
     if listed:
         comment += " (continued)"
+    elif former := drafted.replaces:
+        fields |= {"owner": former.owner, "reason": former.reason, "expires": date.fromisoformat(former.expires)}
     else:
         expires = date.fromisoformat(baseline.day) + DRAFT_LIFETIME
         fields |= {"owner": PLACEHOLDER, "reason": PLACEHOLDER, "expires": expires}

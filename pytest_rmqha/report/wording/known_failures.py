@@ -121,6 +121,8 @@ def explain_item(words: Words, item: ComparedFailure) -> str:
 
 
 def _explain_excess(words: Words, item: ComparedFailure, entry: KnownFailure) -> list[str]:
+    if item.lacks_count:
+        return [*filter(None, [item.message]), words("known_uncounted")]
     if not item.key.rule and entry.extent == NO_EXTENT:  # it has no figure to compare with
         return [*filter(None, [item.message]), words("known_milder")]
     unit = "" if item.key.rule else " s"

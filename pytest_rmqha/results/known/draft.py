@@ -22,6 +22,8 @@ class DraftEntry:
 
     subjects: list[tuple[str, Extent]] = field(default_factory=list)
     effects: dict[FailureKey, Extent] = field(default_factory=dict)
+    replaces: KnownFailure | None = None
+    """An entry that lacks a number of messages. Its owner, reason and date still apply."""
 
 
 def draft_causes(baseline: Baseline, items: Sequence[ComparedFailure]) -> dict[str, DraftEntry]:
@@ -43,6 +45,10 @@ def draft_causes(baseline: Baseline, items: Sequence[ComparedFailure]) -> dict[s
             drafted.subjects.append((key.subject, extent))
         else:
             drafted.effects[key] = widest[key]
+    for item in items:
+        for cause in item.causes:
+            if item.lacks_count and cause in causes:
+                causes[cause].replaces = item.entry
     return causes
 
 

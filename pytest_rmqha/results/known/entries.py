@@ -52,6 +52,10 @@ class ComparedFailure:
     extent: Extent = NO_EXTENT
     fix_variant: str = ""
     """For a defect: the remedy that replaces the rule's usual one, if any."""
+    may_be_loss: bool = False
+    """Whether it concerns lost or missing messages, which only an entry with a number of messages accepts."""
+    lacks_count: bool = False
+    """Whether its entry would cover it, if that stated a number of messages."""
 
 
 def find_cause(rule_id: str) -> str:
@@ -99,11 +103,18 @@ class Entries:
         """Return the item with its entry. It keeps its standing unless a candidate covers it, or has expired."""
         self.mark_used(candidates)
         covering = [entry for entry in candidates if entry.covers(item.extent)]
+        if item.may_be_loss and covering:
+            if all(entry.extent.messages is None for entry in candidates):
+                causes = tuple(dict.fromkeys(map(name_cause, covering)))  # the draft continues their entries
+                return replace(item, entry=covering[0], causes=causes, lacks_count=True)
+            covering = [entry for entry in covering if entry.extent.messages is not None]
         valid = [entry for entry in covering if self._baseline.day <= entry.expires]
         if deciding := valid or covering:
             causes = item.causes if item.key.rule else tuple(dict.fromkeys(map(name_cause, deciding)))
             return replace(item, standing=if_covered if valid else Standing.EXPIRED, entry=deciding[0], causes=causes)
         same_value = [entry for entry in candidates if entry.extent.value == item.extent.value]
+        if item.may_be_loss:
+            same_value = [entry for entry in same_value if entry.extent.messages is not None]
         exceeded = same_value or candidates
         return replace(item, entry=exceeded[-1]) if exceeded else item
 

@@ -156,6 +156,7 @@ class Failures:
             causes=self._find_causes(record, observation) if has_failed else (key.scenario,),
             listed_as=listed_as,
             extent=replace(extent, hosts=self._names.count_hosts(key.subject, failed)),
+            may_be_loss=observation.may_be_loss,
         )
 
     def _find_causes(self, record: ScenarioRecord, observation: Observation) -> tuple[str, ...]:
@@ -212,7 +213,7 @@ class Failures:
         return None
 
     def _find_single(self, observation: Observation) -> list[KnownFailure]:
-        """Return the single entries. They state no extent, so none accepts an outage that does not end."""
+        """Return the single entries. They state no extent, so none accepts a loss or an endless outage."""
         key = observation.key
         single = self._entries.find_single(key)
         if observation.is_milder:
@@ -244,7 +245,7 @@ class Failures:
             keys.append(replace(observation.key, check="", subject=""))
         for blocker, key in product(self._blockers, keys):
             if blocked := self._entries.find_single(replace(key, blocked_by=blocker)):
-                item = replace(item, key=replace(item.key, blocked_by=blocker))
+                item = replace(item, key=replace(item.key, blocked_by=blocker), may_be_loss=False)
                 return self._entries.judge(item, blocked, Standing.UNGUARDED)
         return self._entries.judge(item, as_failure, Standing.UNGUARDED)
 

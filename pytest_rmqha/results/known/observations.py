@@ -8,7 +8,8 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from itertools import zip_longest
 
-from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS
+from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS, PHANTOM, REPEAT
+from pytest_rmqha.checkers.messages.ordering import ORDER
 from pytest_rmqha.model.findings.known_failures import NO_EXTENT, WAITS, Extent, FailureKey
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.findings.verdict import FINISHES, LOGS, RECOVERS, SAFETY_IS_CHECKED
@@ -30,6 +31,8 @@ METRICS_OF_WAITS = {
     "new_connections_are_served_within": "connecting",
 }
 """These checks record no metric if the wait had not ended when the workload did."""
+COUNTS_OF_DELIVERED = (ORDER, PHANTOM, REPEAT)
+"""These checks count messages that have arrived."""
 FAILURE_TYPES = ("InvariantNotUpheld", "AssertionError", "Failed")
 
 
@@ -54,6 +57,13 @@ class Observation:
     extent: Extent = NO_EXTENT
     is_milder: bool = False
     """Whether the subject names a milder kind of failure, which an entry without a subject covers too."""
+
+    @property
+    def may_be_loss(self) -> bool:
+        """Whether confirmed messages were lost, or may have been."""
+        if self.seen is Seen.UNACCOUNTED:  # even if they were not counted
+            return True
+        return bool(self.extent.messages) and self.key.check not in COUNTS_OF_DELIVERED
 
 
 def name_test(nodeid: str) -> str:

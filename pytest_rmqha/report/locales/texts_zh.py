@@ -321,7 +321,7 @@ TEXTS: Mapping[str, str] = {
     "known_messages_one": "{n} 条消息",
     "known_milder": "对应条目只接受较轻的失败",
     "known_uncounted": "对应条目未写明消息数量，因此不接受任何消息丢失",
-    "known_replacement": "以下内容取代未写明消息数量的影响项和单项条目。请将其追加到约定文件末尾，或追加已包含它的完整草稿：",
+    "known_replacement": "以下内容取代未写明消息数量的条目。请将它或包含它的完整草稿追加到约定文件末尾：",
     "known_hosts": "涉及 {n} 台主机",
     "known_hosts_one": "涉及 {n} 台主机",
     "known_everywhere": "涉及所有主机",

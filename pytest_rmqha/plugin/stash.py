@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import pytest
 
 from pytest_rmqha.model.findings.finding import Finding
@@ -24,7 +26,7 @@ PLAN: pytest.StashKey[Plan] = pytest.StashKey()
 ENGINE: pytest.StashKey[str] = pytest.StashKey()
 """The header line that says where the stack runs; set only if the session needs a stack."""
 RUN: pytest.StashKey[Run] = pytest.StashKey()
-PREFLIGHT: pytest.StashKey[list[Finding]] = pytest.StashKey()
+PREFLIGHT: pytest.StashKey[Sequence[Finding]] = pytest.StashKey()
 """The warnings about the files; set once the programs have accepted them."""
 ASSESSMENT: pytest.StashKey[Assessment] = pytest.StashKey()
 """The assessment of the final manifest; not set after a usage error."""

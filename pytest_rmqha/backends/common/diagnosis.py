@@ -4,8 +4,8 @@ A diagnosis never changes a verdict. Evidence that cannot be read is left out, a
 
 1. The *suspects* are chosen. The other hosts with a suspect's role count as *healthy*; the first is its *partner*.
 2. Each suspect's log and state are quoted, without what its partner shows too.
-3. Configuration lines are ranked: those that a symptom's rule blames, and those that differ from the partner's.
-   A healthy host's line is listed only if it has the same defect as a suspect's.
+3. Configuration lines are ranked: those that a failed boot names, those that a symptom's rule blames, and those that
+   differ from the partner's. A healthy host's line is listed only if it has the same defect as a suspect's.
 """
 
 from __future__ import annotations
@@ -28,10 +28,12 @@ from pytest_rmqha.backends.common.failed_checks import (
     select_requesting_checks,
 )
 from pytest_rmqha.backends.common.quotes import BalancerState, Quote, quote_broker, quote_haproxy, quote_keepalived
+from pytest_rmqha.backends.common.reported_lines import locate_in_broker
 from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.base.timeline import Timeline
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.checkers.audit.exit_reasons import MAX_REASON
+from pytest_rmqha.checkers.audit.logs import find_failed_boots
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.errors import HarnessError
@@ -301,6 +303,7 @@ class _Case:
             return tuple(dict.fromkeys([*self._locate_failed_checks(), *blamed.lines]))
         differing = self._locate_differences(blamed)
         most_likely_first = [
+            *self._locate_boot_errors(),
             *self._locate_failing_checks(),
             *self._locate_checks_that_withhold_vip(),
             *blamed.only_on_suspects,
@@ -311,6 +314,11 @@ class _Case:
         ]
         locations = most_likely_first or self._locate_blind_checks()
         return tuple(dict.fromkeys(locations))  # a line that is in two groups keeps its first place
+
+    def _locate_boot_errors(self) -> Iterator[Location]:
+        for host in self.suspects:
+            if host in self.brokers and (errors := find_failed_boots(self._read_log(host, self.since))):
+                yield from locate_in_broker(errors[-1], self.stack.config_files[host])
 
     def _locate_failed_checks(self) -> Iterator[Location]:
         for host, names in self.failed_checks.items():

@@ -6,11 +6,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TypeVar
 
+from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.leads import Lead
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode, Link
 from pytest_rmqha.results.model import Check, Error, ScenarioRecord
-from pytest_rmqha.rules.leads.complaints import find_complaints
+from pytest_rmqha.rules.leads.complaints import find_complaints, locate_failed_checks
 from pytest_rmqha.rules.leads.ranking import StackFiles, find_leads
 
 _Problem = TypeVar("_Problem", Check, Error)
@@ -27,9 +28,10 @@ def _lead_with_complaints(problem: _Problem, warnings: Sequence[Finding], files:
     """A rule that has found the same line keeps it, because it knows the remedy."""
     if problem.broken_link is None:
         return problem
-    suspects = list(problem.locations)
-    leading = []
-    for complaint in find_complaints(problem.broken_link.mode, warnings, files):
+    suspects: list[Location] = list(problem.locations)
+    leading: list[Location] = []
+    complaints = find_complaints(problem.broken_link.mode, warnings, files)
+    for complaint in (*complaints, *locate_failed_checks(problem.broken_link, files)):
         at_same_line = [suspect for suspect in suspects if suspect.position == complaint.position]
         known = [replace(suspect, text=complaint.text, is_reported=True) for suspect in at_same_line if suspect.rule]
         leading += known or [complaint]

@@ -86,7 +86,7 @@ def _overlaps(bind: Bind, host: str, port: int) -> bool:
     id="deployment.proxy-with-one-broker",
     title="HAProxy knows only one of the brokers",
     rank=FIRST,
-    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.UNUSED_BROKER, Symptom.SESSIONS, Symptom.STALL],
+    symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.UNUSED_BROKER, Symptom.SESSIONS, Symptom.STALL, Symptom.NOT_RETRIED],
     severity=Severity.OUTAGE,
     claims={Certainty.DEFECT: always},
     message="this is the only broker to which this HAProxy can send clients",
@@ -139,4 +139,5 @@ def _keeps_vip_without_broker(balancer: Context) -> bool:
         return False
     if any(inventory.other_weights for inventory in inventories):
         return False
-    return all(check.is_understood for inventory in inventories for check in inventory.checks)
+    checks = [check for inventory in inventories for check in inventory.checks]
+    return all(check.is_understood and not check.page_conditions for check in checks)

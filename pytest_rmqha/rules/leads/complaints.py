@@ -1,4 +1,4 @@
-"""Selects the warnings of keepalived and HAProxy that can explain a broken link.
+"""Finds the lines about which keepalived or HAProxy has said something that can explain a broken link.
 
 A program that warns about a line goes on without it. That can explain a failure if the line governs the way in which
 the link has failed. Any other warning stays one.
@@ -9,23 +9,31 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from pytest_rmqha.base.masking.known import clean_log
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config, get_member
+from pytest_rmqha.formats.config_file import ConfigFile, find_file, find_haproxy_config, get_member
+from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.formats.haproxy.parser import read_sections
 from pytest_rmqha.formats.keepalived import parser as keepalived
 from pytest_rmqha.formats.keepalived.vrrp import read_vrrp
 from pytest_rmqha.model.findings.finding import Finding
-from pytest_rmqha.model.findings.links import FailureMode
+from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
 from pytest_rmqha.rules.leads.governing import GOVERNORS
 from pytest_rmqha.rules.leads.ranking import StackFiles
 from pytest_rmqha.rules.leads.settings import Scope
+from pytest_rmqha.rules.leads.trails import follow_checks
 from pytest_rmqha.rules.leads.vocabulary import KEEPALIVED_KEYWORDS, Component
 from pytest_rmqha.rules.preflight.checker_output import HAPROXY_CHECK, KEEPALIVED_CHECK
 
 LEAST_SIMILARITY = 0.8
+FAILED_EVERYWHERE = "keepalived's check failed on every balancer at once"
+FIX_SHARED_FAILURE = (
+    "Keep the check from failing on all balancers together: let it ask a page that HAProxy answers itself, and that "
+    "fails for want of brokers only while another balancer has one, as 'Health checks' in the manual shows."
+)
 
 _PROGRAMS = {KEEPALIVED_CHECK: Component.KEEPALIVED, HAPROXY_CHECK: Component.HAPROXY}
 _NAMES = {Component.KEEPALIVED: "keepalived", Component.HAPROXY: "HAProxy"}
@@ -34,8 +42,12 @@ _ROUTINE = re.compile(r"Truncating auth_pass|duplicate|deprecated|will still be 
 _UNKNOWN_KEYWORD = re.compile(r"Unknown keyword '(?:vrrp_)?(?P<word>.+)'")
 """Matches ``Unknown keyword 'nopremt'``."""
 _OPENS_UNKNOWN_BLOCK = "Unexpected '{'"
-_OWNER = re.compile(r"^\((?P<instance>[^\s()]+)\)|\b(?:proxy|backend|frontend) '(?P<proxy>[^']+)'")
-"""Matches ``(VI_1)`` at the start of a warning of keepalived, and ``backend 'amqp'`` in one of HAProxy."""
+_INSTANCE = re.compile(r"\((?P<name>[^\s()]+)\)")
+"""Matches ``(VI_1)``, with which keepalived begins a warning about an instance."""
+_DROPPED_CHECK = re.compile(r"(?:Disabling track|ignoring tracked) script (?P<name>\S+)")
+"""Matches in ``Disabling track script chk due to insecure``."""
+_IGNORED_RULES = re.compile(r"'(?P<proxy>[^']+)' uses (?P<keyword>[\w-]+) rules without")
+"""Matches in ``backend 'amqp' uses tcp-check rules without 'option tcp-check', so the rules are ignored``."""
 
 
 class _Complaint(NamedTuple):
@@ -61,6 +73,19 @@ def find_complaints(mode: FailureMode, warnings: Sequence[Finding], stack: Stack
     return list(dict.fromkeys(locations))
 
 
+def locate_failed_checks(broken: BrokenLink, stack: StackFiles) -> list[Location]:
+    """Return the line that decides a check, if keepalived has given up the VIP for it on every balancer."""
+    balancers = {host for host, files in stack.members.items() if find_file(files, "keepalived.conf")}
+    if broken.mode is not FailureMode.VIP_UNHELD or not broken.failed_checks or set(broken.hosts) != balancers:
+        return []
+    locations = []
+    for host in broken.hosts:
+        if stop := next(follow_checks(stack.members[host], broken.failed_checks), None):
+            location = locate(stop.file, stop.line, stop.quote, FAILED_EVERYWHERE, FIX_SHARED_FAILURE)
+            locations.append(replace(location, is_reported=True))
+    return list(dict.fromkeys(locations))
+
+
 def _group_by_line(warnings: Sequence[Finding], stack: StackFiles) -> list[_Complaint]:
     by_line: dict[tuple[str, int], _Complaint] = {}
     for warning in warnings:
@@ -73,35 +98,40 @@ def _group_by_line(warnings: Sequence[Finding], stack: StackFiles) -> list[_Comp
 
 
 def _find_lines(warning: Finding, stack: StackFiles) -> Iterator[tuple[ConfigFile, int]]:
-    """Yield the line that the warning states, or else those whose section and keyword it names."""
+    """Yield the line that the warning states, or else those that it describes."""
     for files in stack.members.values():
         for file in files:
-            if str(file.origin) == warning.file:
-                yield from [(file, warning.line)] if warning.line else _find_named_lines(warning.text, files)
+            if str(file.origin) != warning.file:
+                continue
+            if warning.line:
+                yield file, warning.line
+            elif warning.source == KEEPALIVED_CHECK:
+                yield from _find_keepalived_lines(warning.text, files)
+            else:
+                yield from _find_ignored_rules(warning.text, files)
 
 
-def _find_named_lines(text: str, files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int]]:
-    owner = _OWNER.search(text)
-    if owner is None:
+def _find_keepalived_lines(text: str, files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int]]:
+    """Yield the command of a check that is dropped, or the setting of an instance that the warning names first."""
+    if check := _DROPPED_CHECK.search(text):
+        wanted = (check["name"], "script")
+    elif instance := _INSTANCE.match(text):
+        wanted = (instance["name"], next((word for word in text.split() if word in KEEPALIVED_KEYWORDS), ""))
+    else:
         return
-    member = get_member(files)
-    words = set(re.findall(r"[\w-]+", text[owner.end() :]))
-    for statement in keepalived.read(files, member.host).statements:
-        if statement.outer_name == owner["instance"] and statement.keyword == _find_first_keyword(text):
+    for statement in keepalived.read(files, get_member(files).host).statements:
+        if (statement.outer_name, statement.keyword) == wanted:
             yield statement.line.file.place(statement.line.number)
+
+
+def _find_ignored_rules(text: str, files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int]]:
+    ignored = _IGNORED_RULES.search(text)
     config = find_haproxy_config(files)
-    for section in read_sections(config, member.environment) if config else ():
-        if config and section.name == owner["proxy"]:
-            yield from (config.place(line.number) for line in section.lines[1:] if _is_rule_in(line.words, words))
-
-
-def _find_first_keyword(text: str) -> str:
-    return next((word for word in text.split() if word in KEEPALIVED_KEYWORDS), "")
-
-
-def _is_rule_in(directive: Sequence[str], words: set[str]) -> bool:
-    """Return whether a warning with these words is about this rule, as in "uses tcp-check rules without ..."."""
-    return "rules" in words and bool(directive) and directive[0] != "option" and directive[0] in words
+    if ignored is None or config is None:
+        return
+    for section in read_sections(config, get_member(files).environment):
+        if section.name == ignored["proxy"]:
+            yield from (config.place(line.number) for line in section.find_all(ignored["keyword"]))
 
 
 def _governs(complaint: _Complaint, mode: FailureMode, stack: StackFiles) -> bool:

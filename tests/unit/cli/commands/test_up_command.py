@@ -16,6 +16,7 @@ from pytest_rmqha.backends.containers import stack as container_stack
 from pytest_rmqha.base.waiting import await_match, seconds
 from pytest_rmqha.cli.commands import up
 from pytest_rmqha.execution import lifecycle
+from pytest_rmqha.model.findings.finding import WARNING, Finding
 
 
 class Stack:
@@ -35,9 +36,9 @@ class Stack:
             os.kill(os.getpid(), signal.SIGTERM)
             await_match(lambda: False, bool, what="the brokers", within=seconds(5))
 
-    def run_preflight(self, *_: object) -> list[str]:
+    def run_preflight(self, *_: object) -> list[Finding]:
         self.operations.append("checked")
-        return ["/srv/mq/haproxy.cfg: a warning"]
+        return [Finding("/srv/mq/haproxy.cfg", 0, WARNING, "a short timeout")]
 
     def mark_as_kept(self, *_: object) -> list[str]:
         self.operations.append("kept")
@@ -77,7 +78,7 @@ def test_own_files_are_checked_and_the_stack_stays(
 ) -> None:
     stack, code = run_up(monkeypatch, tmp_path, strikes=False)
     assert (code, stack.operations) == (0, ["checked", "up", "version", "kept"])
-    assert "preflight: haproxy.cfg: a warning" in capsys.readouterr().out
+    assert "preflight: haproxy.cfg: warning: a short timeout" in capsys.readouterr().out
 
 
 def test_a_sigterm_in_the_bring_up_leaves_nothing(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -148,3 +148,10 @@ def test_malformed_weight_is_ignored():
     script = "vrrp_script chk {\n script /bin/true\n weight --5\n}\n"
 
     assert read(script + instance("A", 6, TRACKS)).tracked.weights == {}
+
+
+@pytest.mark.parametrize(("later", "unknown"), [(CHECK, {"chk"}), ("", set())])
+def test_missing_include_does_not_hide_a_check_that_is_defined_too_late(later: str, unknown: set[str]) -> None:
+    password = "  authentication {\n    include /etc/keepalived/auth_pass.conf\n  }\n"
+
+    assert read(instance("A", 6, password + TRACKS) + later).tracked.unknown.keys() == unknown

@@ -9,7 +9,7 @@ from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
 from pytest_rmqha.results.links.leads import add_complaints
 from pytest_rmqha.results.model import Check, Manifest
 from pytest_rmqha.results.verdict.assessment import assess
-from pytest_rmqha.rules.leads.complaints import find_complaints
+from pytest_rmqha.rules.leads.complaints import find_complaints, locate_failed_checks
 from pytest_rmqha.rules.leads.ranking import StackFiles
 from tests.support.member_files import make_config_file
 from tests.support.summaries import make_failed_record
@@ -34,6 +34,9 @@ vrrp_instance web {
     track_script {
         gone
     }
+}
+vrrp_script chk {
+    script "curl -f http://127.0.0.1:15672/"
 }
 """,
 )
@@ -88,6 +91,20 @@ def test_unknown_block_is_named_in_place_of_the_lines_that_it_has_cut_off():
     warnings = [warn(KEEPALIVED, 4, "Unexpected '{' - ignoring"), warn(KEEPALIVED, 9, "Unknown keyword 'track_script'")]
 
     assert [location.line for location in find_complaints(FailureMode.VIP_NOT_MOVED, warnings, STACK)] == [4]
+
+
+def test_check_that_keepalived_drops_is_found_by_its_name():
+    warnings = [warn(KEEPALIVED, 0, "Disabling track script chk due to insecure")]
+
+    assert [location.line for location in find_complaints(FailureMode.VIP_NOT_MOVED, warnings, STACK)] == [20]
+
+
+@pytest.mark.parametrize(("hosts", "lines"), [(("lb1", "lb2"), [20]), (("lb2",), [])])
+def test_check_that_fails_on_every_balancer_is_located(hosts, lines):
+    stack = StackFiles({host: MemberFiles([KEEPALIVED], host=host) for host in ("lb1", "lb2")})
+    broken = BrokenLink(FailureMode.VIP_UNHELD, hosts, failed_checks=("chk",))
+
+    assert [location.line for location in locate_failed_checks(broken, stack)] == lines
 
 
 def list_causes(*suspects):

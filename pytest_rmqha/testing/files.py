@@ -18,6 +18,7 @@ from pytest_rmqha.formats.config_file import (
 )
 from pytest_rmqha.formats.definitions.dead_letter_routes import EXCHANGE, ROUTING_KEY, DeadLetterRoute
 from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
+from pytest_rmqha.formats.definitions.permissions import get_pattern, get_topic_pattern
 from pytest_rmqha.formats.definitions.published_routes import list_published_routes, resolve_client_routers
 from pytest_rmqha.formats.haproxy.access_rules import NoResponse, Refusal
 from pytest_rmqha.formats.haproxy.binds import (

@@ -21,6 +21,8 @@ from pytest_rmqha.testing.files import (
     ON_BROKER,
     Loss,
     Revision,
+    get_pattern,
+    get_topic_pattern,
     list_published_routes,
     match_name,
     resolve_client_routers,
@@ -67,10 +69,10 @@ class Permissions:
             return None
         if right.action is Action.LOG_IN:
             return []
-        conditions = [(self.by_login[login].get(right.action) or "^$", right.name)]
+        conditions = [(get_pattern(self.by_login[login], right.action), right.name)]
         topic = self.topics[login].get(right.name)
         if topic is not None and right.key is not None:
-            conditions.append((_expand(topic.get(right.action) or "^$", login), right.key))
+            conditions.append((get_topic_pattern(topic, right.action), right.key))
         return conditions
 
     def allows(self, login: Login, right: Right) -> bool | None:
@@ -89,11 +91,6 @@ class Permissions:
 
 def _get_login(entry: Entry) -> Login:
     return Login(str(entry.get("user")), str(entry.get("vhost")))
-
-
-def _expand(pattern: str, login: Login) -> str:
-    """Replace the variables of a topic permission, which would otherwise name the stand-in."""
-    return pattern.replace("{username}", login.user).replace("{vhost}", login.vhost)
 
 
 @dataclass
@@ -225,10 +222,10 @@ def _find_refused(
     path = f"{quote(login.vhost, safe='')}/{stand_in}"
     password = secrets.token_hex(16)
     with create_stand_in(stage, stand_in, password):
-        patterns = {action: f"{running.by_login[login][action] or '^$'}|^{ABSENT_NAME}$" for action in ACTIONS}
+        patterns = {action: f"{get_pattern(running.by_login[login], action)}|^{ABSENT_NAME}$" for action in ACTIONS}
         api.ask("PUT", f"permissions/{path}", patterns, TIMEOUT)
         for exchange, topic in running.topics[login].items():
-            patterns = {action: _expand(topic[action], login) for action in TOPIC_ACTIONS}
+            patterns = {action: get_topic_pattern(topic, action) for action in TOPIC_ACTIONS}
             api.ask("PUT", f"topic-permissions/{path}", {"exchange": exchange, **patterns}, TIMEOUT)
         return api.try_rights(stand_in, password, login.vhost, rights)
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from pytest_rmqha.base.user_patterns import select_names
 from pytest_rmqha.formats.definitions.definitions import Entry
+from pytest_rmqha.formats.definitions.permissions import get_pattern
 from pytest_rmqha.model.queues.queue import describe
 from pytest_rmqha.rules.changes.definitions.defined import Defined
 
@@ -75,11 +76,6 @@ class Access:
     def _feeds(self, vhost: str, exchange: str, queues: AbstractSet[str]) -> bool:
         witnesses = self._old.witnesses.get((vhost, exchange), [])
         return any(queue.name in queues for witness in witnesses for queue in witness.queues)
-
-
-def get_pattern(permission: Entry, right: str) -> str:
-    """Return the pattern of a right. The broker reads an empty one as ``^$``, which matches no name."""
-    return str(permission.get(right) or "^$")
 
 
 def _select_usable(permission: Entry, names: set[str]) -> set[str]:

@@ -17,6 +17,7 @@ from pytest_rmqha.formats.definitions.declared_queues import (
     resolve_queues,
 )
 from pytest_rmqha.formats.definitions.definitions import Entry, get_default_type
+from pytest_rmqha.formats.definitions.permissions import get_pattern
 from pytest_rmqha.formats.definitions.users import get_tags
 from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.findings.loss import Loss, QuotedLine
@@ -24,7 +25,6 @@ from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.example_names import list_examples
 from pytest_rmqha.model.queues.queue import Queue, quote_name
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
-from pytest_rmqha.rules.changes.definitions.access import get_pattern
 from pytest_rmqha.rules.changes.definitions.broker_fed import is_delay_queue
 from pytest_rmqha.rules.changes.definitions.default_types import is_weaker, map_default_types
 from pytest_rmqha.rules.changes.definitions.defined import Defined, cite

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_rmqha.base.user_patterns import match_name, select_names
+from pytest_rmqha.formats.definitions.permissions import get_pattern
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.example_names import list_alternatives, list_examples
 from pytest_rmqha.model.queues.queue import quote_name
-from pytest_rmqha.rules.changes.definitions.access import RIGHTS, Access, Objects, get_pattern
+from pytest_rmqha.rules.changes.definitions.access import RIGHTS, Access, Objects
 from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
 from pytest_rmqha.rules.changes.subjects import make_digest, name_all
 from pytest_rmqha.rules.engine.entries import DefinedEntry

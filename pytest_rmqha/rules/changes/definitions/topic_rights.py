@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_rmqha.base.user_patterns import match_name, select_names
+from pytest_rmqha.formats.definitions.permissions import get_pattern, get_topic_pattern
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.model.queues.example_names import list_examples
 from pytest_rmqha.model.queues.queue import describe, quote_name
 from pytest_rmqha.model.queues.routing import Route
-from pytest_rmqha.rules.changes.definitions.access import get_pattern
 from pytest_rmqha.rules.changes.definitions.defined import Defined, cite
 from pytest_rmqha.rules.changes.subjects import name_all
-from pytest_rmqha.rules.engine.entries import DefinedEntry
 
 EVERY_KEY = ".*"
 """What a user without a topic permission may use."""
@@ -28,8 +27,8 @@ def compare_topic_rights(old: Defined, new: Defined) -> Iterator[Loss]:
             continue
         before = old_restrictions.get((user, vhost, exchange))
         for right, use in _USES.items():
-            old_pattern = _expand(before, right) if before else EVERY_KEY
-            new_pattern = _expand(after, right)
+            old_pattern = get_topic_pattern(before.entry, right) if before else EVERY_KEY
+            new_pattern = get_topic_pattern(after.entry, right)
             if old_pattern == new_pattern or match_name(get_pattern(permission.entry, right), exchange) is False:
                 continue
             keys = _list_keys(right, old_pattern, (vhost, exchange), old, new)
@@ -49,14 +48,6 @@ def compare_topic_rights(old: Defined, new: Defined) -> Iterator[Loss]:
 def _is_topic(side: Defined, vhost: str, exchange: str) -> bool:
     defined = side.exchanges.get((vhost, exchange))
     return defined.entry.get("type") == "topic" if defined else exchange == "amq.topic"
-
-
-def _expand(restriction: DefinedEntry, right: str) -> str:
-    """Return the pattern with the values of its variables."""
-    pattern = get_pattern(restriction.entry, right)
-    for variable, key in (("{username}", "user"), ("{vhost}", "vhost")):
-        pattern = pattern.replace(variable, str(restriction.entry.get(key)))
-    return pattern
 
 
 def _list_keys(right: str, old_pattern: str, place: tuple[str, str], old: Defined, new: Defined) -> set[str]:

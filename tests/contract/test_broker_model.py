@@ -63,10 +63,9 @@ class Trial:
 def start_broker(small_run: SmallRun, series: str, settings: list[str]) -> Iterator[AmqpEndpoint]:
     images = require_present(image_specs(remove_patch(series), {"broker": IMAGE} if IMAGE else {}, roles=["broker"]))
     password = secrets.token_hex(12)
-    lines = [*settings, *observation.SETTINGS, f"default_user = {USER}", f"default_pass = {password}", ""]
+    lines = [*settings, f"default_user = {USER}", f"default_pass = {password}", ""]
     files = [
         FileToPut("/etc/rabbitmq/rabbitmq.conf", "\n".join(lines).encode(), 0o644),
-        FileToPut("/etc/rabbitmq/advanced.config", f"{observation.ADVANCED_CONFIG}\n".encode(), 0o644),
         FileToPut("/etc/rabbitmq/enabled_plugins", b"[rabbitmq_management].\n", 0o644),
     ]
     try:
@@ -90,7 +89,7 @@ def run_trial(api: Management, amqp: AmqpEndpoint, settings: list[str]) -> Trial
     trial.observation.refresh()
     deadline = time.monotonic() + SETTLES_WITHIN
     while trial.compare().disagreements and time.monotonic() < deadline:
-        time.sleep(observation.TICK)
+        time.sleep(1)
         trial.observation.refresh()
     return trial
 

@@ -24,10 +24,8 @@ PUBLISHED = 8
 MAX_DELIVERIES = 5
 """How often a message is requeued at most. That exceeds every delivery limit that a case sets."""
 TIMEOUT = 120
-TICK = 1.0
+TICK = 5.0
 """The seconds between a queue's reports, at which a quorum queue also notices that it has expired."""
-SETTINGS = (f"collect_statistics_interval = {TICK * 1000:.0f}", "loopback_users = none")
-ADVANCED_CONFIG = f"[{{rabbit, [{{quorum_tick_interval, {TICK * 1000:.0f}}}]}}]."
 POLICY_SECTIONS = ("policies", "parameters")
 
 
@@ -66,7 +64,7 @@ class Observation:
 
     def refresh(self) -> None:
         # That a queue does not expire shows only with time.
-        time.sleep(max(0.0, self._loaded_at + SHORT_EXPIRY / 1000 + 2 * TICK - time.monotonic()))
+        time.sleep(max(0.0, self._loaded_at + SHORT_EXPIRY / 1000 + 1.5 * TICK - time.monotonic()))
         for vhost in self.vhosts:
             with self._connect(vhost) as connection:
                 channel = connection.channel()

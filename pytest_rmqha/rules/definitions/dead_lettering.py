@@ -12,8 +12,10 @@ from pytest_rmqha.formats.definitions.declared_queues import DeclaredQueue, Entr
 from pytest_rmqha.formats.definitions.definitions import Entry
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.model.queues.effective import get_unsupported_keys
 from pytest_rmqha.model.queues.queue import DEAD_LETTER_STRATEGY, Queue, quote_name
 from pytest_rmqha.model.queues.routing import DEFAULT_EXCHANGE, Router
+from pytest_rmqha.rules.definitions.unapplied_policies import VOIDED_POLICY
 from pytest_rmqha.rules.engine import remedies
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.entries import DefinedEntry, find_policy_doubt, list_defined
@@ -111,17 +113,63 @@ def find_hidden_dead_lettering(context: Context) -> Iterator[Place]:
             hidden = _find_hidden_policy(queue, declared, context)
             if hidden is None:
                 continue
-            doubt = find_policy_doubt(declared, context)
-            if _drops_when_full(queue):
-                effect = "drops its oldest messages when it is full"
-            else:
-                effect = "drops the messages that are rejected or expire"
-                doubt = doubt or "whether its messages are ever rejected or expire"
+            effect, doubt = _describe_drops(queue, declared, context)
             _vhost, hidden_name = get_name(hidden)
             relation = "may be chosen over" if hidden in declared.candidates else "outranks"
             policies = f"the policy {quote_name(queue.policy)} {relation} {quote_name(hidden_name)}"
             detail = f"{policies}, so {queue} has no dead-letter exchange, and {effect}"
             yield replace(source.place("name", detail, depends_on=doubt), subject=str(queue))
+
+
+def _describe_drops(queue: Queue, declared: DeclaredQueue, context: Context) -> tuple[str, str]:
+    """Return what a queue without a dead-letter exchange drops, and what that harm depends on."""
+    doubt = find_policy_doubt(declared, context)
+    if _drops_when_full(queue):
+        return "drops its oldest messages when it is full", doubt
+    return "drops the messages that are rejected or expire", doubt or "whether its messages are ever rejected or expire"
+
+
+def _build_quorum_policy(definition: dict[str, object]) -> FileTexts:
+    return definitions_json(
+        queues=[{"vhost": "/", "name": "orders", "arguments": {"x-queue-type": "quorum", "x-max-length": 100000}}],
+        policies=[{"vhost": "/", "name": "dlx", "pattern": "^orders", "definition": definition}],
+    )
+
+
+@finder_rule(
+    id=VOIDED_POLICY,
+    title="A queue ignores a whole policy because of one key",
+    severity=Severity.LOSS,
+    claims={Certainty.DEFECT: always},
+    source="rabbit_queue_type.erl",
+    message="the broker does not apply a policy to a queue whose type lacks one of its keys",
+    fix=f"Remove that key from the policy, or give the queues of this type a policy without it. {remedies.SET_POLICY}",
+    example=Example(
+        before=_build_quorum_policy({EXCHANGE: "failed", "max-age": "7D"}),
+        after=_build_quorum_policy({EXCHANGE: "failed"}),
+    ),
+)
+def find_voided_dead_lettering(context: Context) -> Iterator[Place]:
+    """Yield each key that keeps a policy's dead-letter exchange from a queue."""
+    policies = {get_name(policy.entry): policy for policy in list_defined(context, "policies")}
+    for declared in context.stack.queues:
+        queue = declared.queue
+        if not declared.voided or queue.type == "stream" or queue.setting(EXCHANGE) is not None:
+            continue
+        for entry in declared.voided:
+            policy = policies.get(get_name(entry))
+            if policy is None or EXCHANGE not in policy.settings:
+                continue
+            if _receives_dead_letters(queue, policy.settings, context):
+                continue
+            effect, doubt = _describe_drops(queue, declared, context)
+            _vhost, name = get_name(policy.entry)
+            for key in sorted(policy.settings.keys() & get_unsupported_keys(queue.type, queue.release)):
+                detail = (
+                    f"a {queue.type} queue does not support {key}, so {queue} ignores the policy {quote_name(name)} "
+                    f"with its dead-letter exchange, and {effect}"
+                )
+                yield replace(policy.place(key, detail, depends_on=doubt), subject=str(queue))
 
 
 def _find_hidden_policy(queue: Queue, declared: DeclaredQueue, context: Context) -> Entry | None:

@@ -159,7 +159,7 @@ def find_queues_without_route(context: Context) -> Iterator[Place]:
         for declared in source.list_queues(context):
             queue = declared.queue
             section = "policies" if queue.policy else "queues"
-            if source.section != section or queue.setting(EXCHANGE) is not None:
+            if source.section != section or queue.setting(EXCHANGE) is not None or queue.type == "stream":
                 continue
             detail = "neither an argument nor a policy sets a dead-letter exchange"
             if queue.policy:

@@ -21,6 +21,7 @@ from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.catalogue import ALL_RULES
 from pytest_rmqha.rules.definitions.routes import LOST_ROUTE, UNBOUND_ROUTE
+from pytest_rmqha.rules.definitions.unapplied_policies import VOIDED_POLICY
 from pytest_rmqha.rules.engine.rule import Match, Rule
 from pytest_rmqha.rules.engine.stack_check import (
     check_configuration,
@@ -69,6 +70,7 @@ def list_stated_matches(
     excused = _name_lossy_queues(files, lossy)
     routes: dict[str, DeadLetterRoute] = {}
     lost_routes = []
+    voided_subjects = set()
     for match in match_configuration(rules, files, series):
         if match.rule.id == LOST_ROUTE and match.subject not in formerly_bound:
             continue
@@ -77,6 +79,10 @@ def list_stated_matches(
             continue
         if match.rule.id == LOST_ROUTE:
             lost_routes.append(match)
+            continue
+        if match.rule.id == VOIDED_POLICY and match.subject in formerly_bound:
+            voided_subjects.add(match.subject)
+            yield replace(match, depends_on=""), FindingKind.DEFECT
             continue
         if match.rule.id == UNBOUND_ROUTE:
             routes = routes or _name_unbound_routes(match.context.stack)
@@ -88,7 +94,8 @@ def list_stated_matches(
                 continue
         # One warning may cover several subjects, but a known failure of one must not cover the others.
         yield match, None if match.is_duplicate and not match.subject else match.kind
-    for match in _describe_lost_routes(lost_routes):
+    unexplained = [match for match in lost_routes if match.subject not in voided_subjects]
+    for match in _describe_lost_routes(unexplained):
         yield match, FindingKind.DEFECT
 
 

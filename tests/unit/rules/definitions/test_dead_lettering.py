@@ -4,7 +4,8 @@ import pytest
 
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.rules.definitions.dead_lettering import DOWNGRADED
-from tests.unit.rules.engine.test_stack_findings import list_stated, policy, quorum
+from pytest_rmqha.rules.engine.stack_findings import list_findings
+from tests.unit.rules.engine.test_stack_findings import list_stated, policy, quorum, read_stack
 
 DEAD_LETTERS = {"dead-letter-exchange": "", "dead-letter-routing-key": "failed"}
 AT_LEAST_ONCE = {**DEAD_LETTERS, "dead-letter-strategy": "at-least-once"}
@@ -46,6 +47,18 @@ def test_policy_that_outranks_dead_lettering_is_named(tmp_path, pattern, definit
     findings = find(tmp_path, policy(DEAD_LETTERS, "dlx"), policy(definition, "cap", priority=10, pattern=pattern))
 
     assert findings == [("hidden-dead-lettering", kind, "queue orders in vhost /") for kind in kinds]
+
+
+@pytest.mark.parametrize(("formerly_bound", "kind"), [([], "risk"), (["queue orders in vhost /"], "defect")])
+def test_key_that_voids_dead_lettering_is_the_only_cause(tmp_path, formerly_bound, kind):
+    policies = [policy({**DEAD_LETTERS, "max-age": "7D"})]
+    stack = read_stack(tmp_path, queues=[quorum("orders"), quorum("failed")], policies=policies)
+
+    findings = list_findings(*stack, formerly_bound=formerly_bound)
+
+    (finding,) = [finding for finding in findings if finding.kind and finding.rule.startswith("definitions.")]
+    assert (finding.rule, finding.kind) == ("definitions.voided-policy", kind)
+    assert "max-age" in (tmp_path / "definitions.json").read_text().splitlines()[finding.line - 1]
 
 
 def test_lossy_queue_may_lack_its_dead_lettering(tmp_path):

@@ -7,6 +7,8 @@ TOPOLOGY ?= $(or $(RMQ_TOPOLOGY),3node)
 PROFILE ?= $(or $(RMQ_PROFILE),gate)
 N ?= 10
 DEADLINE ?= $(or $(RMQ_DEADLINE),120)
+MODEL_SERIES ?= 3.8 3.10 4.0 4.3
+MODEL_CASES ?= 500
 RESULTS := reports/allure-results
 PY := .venv/bin/python
 PYTEST := .venv/bin/pytest
@@ -25,7 +27,7 @@ OLDEST_TESTS := $(addprefix tests/plugin/,installation/test_activation.py instal
 # These build the models of the user's files. The sessions above build that of the manifest.
 OLDEST_TESTS += $(addprefix tests/unit/,agreement/test_agreement.py campaign/test_schedule_reader.py importers/test_overrides.py)
 
-.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants picture bench soak options rules scenarios claims report images apps engine environment sshd shellcheck clean
+.PHONY: help verify nightly matrix test lint unit live sabotage audit model servers lines mutants picture bench soak options rules scenarios claims report images apps engine environment sshd shellcheck clean
 .PHONY: check docs fast browser venv programs test-all test-slow test-browser test-images test-contract test-servers test-sabotage
 .PHONY: test-oldest
 
@@ -154,6 +156,10 @@ audit: images  ## prove that every promise notices a lost message and a skipped 
 	@.venv/bin/rmqha images build --version=4.3
 	@$(PY) -m scripts.apps pika
 	@$(PY) -m scripts.audit $(STAGES)
+
+model: engine environment  ## compare the model of the broker with real ones (MODEL_SERIES="3.10 4.3" MODEL_CASES=500 MODEL_SEED=1)
+	@for series in $(if $(MODEL_IMAGE),,$(MODEL_SERIES)) 3.10; do .venv/bin/rmqha images build --version=$$series || exit; done
+	MODEL_SERIES="$(MODEL_SERIES)" MODEL_CASES=$(MODEL_CASES) $(PYTEST) tests/contract/test_broker_model.py -q
 
 live: images sshd  ## measure each fault at the affected peer (not part of `make test-all`)
 	$(PYTEST) tests/live -v

@@ -103,6 +103,10 @@ definitions.undefined-reference:
 definitions.unmirrored-queue:
   mutants: [R15, P05, P08, P09]
 
+definitions.voided-policy:
+  source: RabbitMQ 3.10.8 and 4.2.5 in tests/contract/test_broker_model.py, and rabbit_queue_type.erl
+  note: The queue reports no such policy, and drops its dead letters. Without a length limit, it is a risk.
+
 definitions.wrong-encoding:
   source: RabbitMQ 3.10.8 and 4.3.5, rabbit_json.erl and rabbit_definitions.erl
   note: The strict thoas replaced jsx, and only late releases call strip_bom.

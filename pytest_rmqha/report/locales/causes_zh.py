@@ -516,6 +516,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
             f"则在协议的 lossy_queues 中列出该队列。{_SET_POLICY}"
         ),
     ),
+    "definitions.voided-policy": (
+        "队列因为一个键而忽略了整个策略",
+        f"从策略中删除该键，或为这类队列另设一个不含该键的策略。{_SET_POLICY}",
+    ),
     "definitions.held-dead-letter-cycle": (
         "死信循环导致消息永远得不到投递",
         (

@@ -7,34 +7,21 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config, get_member, is_drop_in
-from pytest_rmqha.formats.definitions.definitions import read_definitions
+from pytest_rmqha.deployment.effective.comparison import compare_settings
+from pytest_rmqha.deployment.effective.definitions import EntryLine, compare_declarations
+from pytest_rmqha.deployment.effective.members import read_member
+from pytest_rmqha.deployment.effective.setting import Setting
+from pytest_rmqha.formats.config_file import ConfigFile, get_member
 from pytest_rmqha.formats.haproxy.parser import PROXIES as PROXY_KINDS
 from pytest_rmqha.formats.haproxy.parser import Section, read_balancer_sections
-from pytest_rmqha.formats.keepalived.parser import read
+from pytest_rmqha.model.setting_changes import DECLARED, Program
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, RolloutStep
 
-CLIENT_KEYWORDS = (
-    ("balance",),
-    ("description",),
-    ("log",),
-    ("log-format",),
-    ("maxconn",),
-    ("retries",),
-    ("option", "clitcpka"),
-    ("option", "dontlognull"),
-    ("option", "redispatch"),
-    ("option", "srvtcpka"),
-    ("option", "tcpka"),
-    ("option", "tcplog"),
-    ("timeout", "client"),
-    ("timeout", "client-fin"),
-    ("timeout", "queue"),
-    ("timeout", "server"),
-    ("timeout", "server-fin"),
-    ("timeout", "tunnel"),
+CLIENT_SETTINGS = re.compile(
+    r"balance|description|log|log-format|maxconn|retries|option (clitcpka|dontlognull|redispatch|srvtcpka|tcpka|tcplog)"
+    r"|timeout (client|client-fin|queue|server|server-fin|tunnel)"
 )
-"""The lines of haproxy.cfg that concern only the connections of clients, and the log."""
+"""The keys of HAProxy that concern only the connections of clients, and the log."""
 ROUTING_SECTIONS = ("exchanges", "queues", "bindings", "policies")
 """Only a check that asks about queues depends on these sections of the definitions."""
 GRANTING_SECTIONS = ("users", "vhosts", "permissions", "topic_permissions")
@@ -43,8 +30,6 @@ ASKS_ABOUT_QUEUES = re.compile(r"aliveness-test|api/queues|(quorum|sync)[-_]crit
 """For example, "GET /api/health/checks/node-is-quorum-critical"."""
 ON_SAME_HOST = re.compile(r"(ipv[46]@)?(127\.|localhost|\[?::1\b)|/|unix@|abnsz?@")
 """For example, "127.0.0.1:5673" or "abns@tls"."""
-
-_Lines = list[Sequence[str]]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -69,20 +54,25 @@ def find_reach(step: RolloutStep, old: Configuration, new: Configuration) -> Rea
 
     before = old.members[step.member]
     after = new.members[step.member]
-    if not step.reloads or _changes_other_files(step, before, after):
+    differences = compare_settings(read_member(before), read_member(after))
+    settings = [difference.setting for difference in differences]
+    programs = {setting.program for setting in settings}
+    if not step.reloads or Program.FILE in programs:  # a script, a certificate, or a file that is not understood
         return Reach(backends=all_backends, has_tracked_checks=True, has_election=True)
 
-    has_election = _list_keepalived_statements(before) != _list_keepalived_statements(after)
-    old_sections = _describe_sections(before)
-    new_sections = _describe_sections(after)
-    changed = {key for key in old_sections | new_sections if old_sections.get(key) != new_sections.get(key)}
-    if all(kind in PROXY_KINDS for kind, _name in changed):
-        backends = all_backends.intersection(name for _kind, name in changed)
+    has_election = Program.KEEPALIVED in programs
+    changed = {setting.scope.outermost for setting in settings if _may_concern_checks(setting)}
+    if all(scope.kind in PROXY_KINDS for scope in changed):
+        backends = all_backends.intersection(scope.name for scope in changed)
         if changed:
             backends |= _list_chained_backends([*_read_sections(before), *_read_sections(after)])
     else:
         backends = all_backends
     return Reach(backends=backends, has_tracked_checks=has_election or bool(changed), has_election=has_election)
+
+
+def _may_concern_checks(setting: Setting) -> bool:
+    return setting.program is Program.HAPROXY and not CLIENT_SETTINGS.fullmatch(setting.key)
 
 
 def _read_sections(balancer: Sequence[ConfigFile]) -> list[Section]:
@@ -109,12 +99,15 @@ def _may_fail_checks(old: Configuration, new: Configuration) -> bool:
     """Return whether a check of HAProxy or of keepalived can depend on what the new definitions change."""
     if _asks_about_queues(old) or _asks_about_queues(new):
         return True
-    before = _list_entries(old)
-    after = _list_entries(new)
-    removed_from = {section for section, _entry in before - after}
-    added_to = {section for section, _entry in after - before}
-    changed_sections = removed_from | added_to.difference(GRANTING_SECTIONS)
-    return not changed_sections.issubset(ROUTING_SECTIONS)
+    differences = compare_declarations(old.definitions, new.definitions)
+    added = {each.setting.scope for each in differences if each.old is None and each.setting.key == DECLARED}
+    for difference in differences:
+        line = difference.setting.line
+        assert isinstance(line, EntryLine)
+        only_grants = line.section in GRANTING_SECTIONS and difference.setting.scope in added
+        if line.section not in ROUTING_SECTIONS and not only_grants:
+            return True
+    return False
 
 
 def _asks_about_queues(configuration: Configuration) -> bool:
@@ -122,43 +115,3 @@ def _asks_about_queues(configuration: Configuration) -> bool:
         if any(ASKS_ABOUT_QUEUES.search(file.bare_text) for file in balancer):
             return True
     return False
-
-
-def _list_entries(configuration: Configuration) -> set[tuple[str, str]]:
-    """Return the section and the text of each entry of the definitions."""
-    entries: set[tuple[str, str]] = set()
-    for file in configuration.definitions:
-        for section, objects in read_definitions(file).items():
-            entries.update((section, str(sorted(entry.items()))) for entry in objects)
-    return entries
-
-
-def _changes_other_files(step: RolloutStep, before: Sequence[ConfigFile], after: Sequence[ConfigFile]) -> bool:
-    """Return whether the step changes a script, a certificate or another file that is not parsed here."""
-    parsed: set[str] = set()
-    for balancer in (before, after):
-        parsed.update(file.target for file in read(balancer).files)
-        parsed.update(file.target for file in balancer if is_drop_in(file, "balancer"))
-        if haproxy_config := find_haproxy_config(balancer):
-            parsed.add(haproxy_config.target)
-    return not parsed.issuperset([*step.removed, *(file.target for file in step.files)])
-
-
-def _list_keepalived_statements(balancer: Sequence[ConfigFile]) -> _Lines:
-    loaded = read(balancer)
-    statements: _Lines = [(*statement.block, *statement.words) for statement in loaded.statements]
-    return statements + [(line.text,) for line in loaded.unparsed]
-
-
-def _describe_sections(balancer: Sequence[ConfigFile]) -> dict[tuple[str, str], _Lines]:
-    """Return the lines that a check may depend on, by kind and name of section. A proxy has those of its defaults."""
-    sections: dict[tuple[str, str], _Lines] = {}
-    for section in _read_sections(balancer):
-        if section.kind != "defaults":
-            lines = sections.setdefault((section.kind, section.name), [])
-            lines += [line.words for line in section.find_all() if line.words and not _concerns_clients(line.words)]
-    return sections
-
-
-def _concerns_clients(words: Sequence[str]) -> bool:
-    return any(tuple(words[: len(keyword)]) == keyword for keyword in CLIENT_KEYWORDS)

@@ -27,6 +27,7 @@ from pytest_rmqha.model.setting_changes import Program
 
 LINE = "line"
 CONTENT = "content"
+EXECUTABLE = "executable"
 CERTIFICATE_SUFFIXES = (".pem", ".crt", ".key")
 
 _HOLDS_SECRETS = re.compile(r"pass|secret|token|cookie|credential|shadow|vault|key(?!board)|\bid_|\.p12|\.pfx", re.I)
@@ -53,7 +54,7 @@ class FileReader:
     def read_form(self) -> Iterator[Setting]:
         """Yield what can keep a program from using the file, whatever its text."""
         forms = {
-            "executable": self.file.is_executable,
+            EXECUTABLE: self.file.is_executable,
             "byte order mark": self.file.content.startswith(codecs.BOM_UTF8),
             "carriage returns": b"\r" in self.file.content,
         }

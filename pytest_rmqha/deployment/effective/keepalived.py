@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.deployment.effective.setting import Quote, Scope, Setting, declare
 from pytest_rmqha.deployment.files.opaque import find_in_setting, find_in_text
 from pytest_rmqha.formats.config_file import MemberFiles
-from pytest_rmqha.formats.keepalived.parser import Statement, read
+from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement, read
 from pytest_rmqha.model.setting_changes import Program
 
+GAPS = Scope("what could not be read")
+PARAMETER = "parameter"
+
+_DEFINITION = re.compile(r"\$\w+=")  # $VIP=192.0.2.10
 _UNORDERED_BLOCKS = ("unicast_peer", "track_script", "authentication", "notification_email")
 
 
@@ -30,7 +35,28 @@ def read_keepalived(files: MemberFiles, member: str) -> Sequence[Setting]:
             unordered.append(setting)
         else:
             ordered.append(setting)
-    return (*declarations.values(), *ordered, *sorted(unordered, key=lambda setting: setting.value))
+    return (
+        *declarations.values(),
+        *ordered,
+        *sorted(unordered, key=lambda setting: setting.value),
+        *_read_gaps(files, member),
+    )
+
+
+def _read_gaps(files: MemberFiles, member: str) -> Iterator[Setting]:
+    """Yield the lines that could not be read or followed. If there are any, they may use any parameter."""
+    loaded = read(files, files.host)
+    if loaded.is_complete:
+        return
+    lines = [("line", line) for line in (*loaded.unparsed, *loaded.unavailable_includes)]
+    for file in loaded.files:
+        definitions = [(number, text.strip()) for number, text in file.bare_lines if _DEFINITION.search(text)]
+        lines += [(PARAMETER, ReadLine(file, number, text)) for number, text in definitions]
+    for key, line in lines:
+        quote = Quote(line.text, find_in_text) if line.text.startswith("include") else None
+        yield Setting(
+            member=member, program=Program.KEEPALIVED, scope=GAPS, key=key, value=line.text, line=line, quote=quote
+        )
 
 
 def read_commands(files: MemberFiles) -> str:

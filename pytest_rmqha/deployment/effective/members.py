@@ -47,5 +47,4 @@ def _list_understood(files: MemberFiles) -> list[ConfigFile]:
         understood += [file for file in files if file.name == "enabled_plugins"]
     if config := find_haproxy_config(files):
         understood += config.parts if isinstance(config, JoinedFiles) else [config]
-    loaded = keepalived.read(files, files.host)
-    return [*understood, *loaded.files] if loaded.is_complete else understood
+    return [*understood, *keepalived.read(files, files.host).files]

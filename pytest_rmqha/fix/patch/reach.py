@@ -11,9 +11,10 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.effective.comparison import compare_settings
+from pytest_rmqha.deployment.effective.haproxy import get_scope, read_haproxy
 from pytest_rmqha.formats.editing.changes import NotEditable
 from pytest_rmqha.formats.haproxy.binds import WILDCARD_HOSTS, list_destinations, read_binds
-from pytest_rmqha.formats.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.formats.haproxy.parser import Section, find_amqp_sections
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, list_sync_partners
 from pytest_rmqha.model.findings.problems import Symptom
@@ -104,30 +105,19 @@ def read_balancer_contexts(files: Configuration) -> dict[str, Context]:
 
 def _compare_haproxy(old: Context, new: Context) -> Iterator[str]:
     """Yield a doubt for each changed section that does not serve the brokers alone. A new one has no clients yet."""
-    new_sections = {(section.kind, section.name): section for section in new.sections}
+    differences = compare_settings(read_haproxy(old.member, ""), read_haproxy(new.member, ""))
+    changed = {difference.setting.scope.outermost for difference in differences}
+    remaining = set(map(get_scope, new.sections))
     for section in old.sections:
-        if section.kind == "defaults":  # its heirs are compared
+        if get_scope(section) not in changed:
             continue
-        counterpart = new_sections.get((section.kind, section.name))
-        if counterpart is None:
+        if get_scope(section) not in remaining:
             yield f"it removes HAProxy's section {section.name}"
-        elif _list_effective_words(section) != _list_effective_words(counterpart):
-            if section.kind == "global":
-                yield "it changes a global setting of HAProxy"
-            for destination in _list_other_destinations(section, old):
-                yield f"it also changes the traffic to HAProxy's {destination.kind} {destination.name}"
-
-
-@derived_once
-def _list_effective_words(section: Section) -> list[list[str]]:
-    """Return the lines that apply to the section. An address in its heading counts as a bind line."""
-    lines = []
-    for number, words in select_effective_lines([section], [section]):
-        if number != section.lines[0].number:
-            lines.append(words)
-        elif section.is_frontend and len(words) > 2:
-            lines.append(["bind", *words[2:]])
-    return [list(words) for words in lines if words]
+            continue
+        if section.kind == "global":
+            yield "it changes a global setting of HAProxy"
+        for destination in _list_other_destinations(section, old):
+            yield f"it also changes the traffic to HAProxy's {destination.kind} {destination.name}"
 
 
 def _list_other_destinations(section: Section, context: Context) -> list[Section]:

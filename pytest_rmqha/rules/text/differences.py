@@ -1,20 +1,27 @@
-"""Compares the files of two hosts that have the same role, leaving out what is expected to differ."""
+"""Compares the settings of two hosts that have the same role, leaving out what is expected to differ."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.values import Values
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.deployment.effective.comparison import SettingDifference, compare_settings
+from pytest_rmqha.deployment.effective.files import EXECUTABLE
+from pytest_rmqha.deployment.effective.haproxy import SERVER
+from pytest_rmqha.deployment.effective.keepalived import PARAMETER
+from pytest_rmqha.deployment.effective.members import read_member
+from pytest_rmqha.deployment.effective.renames import NAME, follow_renames
+from pytest_rmqha.deployment.effective.setting import Line, Setting, mask_value
 from pytest_rmqha.deployment.files.passwords import extract_secrets
-from pytest_rmqha.formats.config_file import ConfigFile, get_member
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_file_at, get_member
 from pytest_rmqha.formats.findings import locate
-from pytest_rmqha.formats.keepalived.parser import read
-from pytest_rmqha.rules.text.line_diff import MissingLine, NumberedLine, diff_lines
+from pytest_rmqha.formats.keepalived.parser import ReadLine
+from pytest_rmqha.model.setting_changes import DECLARED, Program
 
 Members = Mapping[str, Sequence[ConfigFile]]
 MAX_QUOTE = 100
@@ -22,8 +29,7 @@ MAX_QUOTE = 100
 _MAIN_FILES = ("rabbitmq.conf", "haproxy.cfg", "keepalived.conf")
 _COMPARED_SUFFIXES = (".conf", ".cfg", ".config", ".json", "enabled_plugins")
 """Scripts are compared too. Keys, certificates and password files are never quoted."""
-_EXPECTED_TO_DIFFER = re.compile(r"(router_id|priority|state) \S+|[{}]")
-"""Matches the lines that are not compared, such as ``priority 150`` and a lone brace."""
+_EXPECTED_TO_DIFFER = ("router_id", "priority", "state", NAME, PARAMETER)
 
 
 @dataclass(frozen=True)
@@ -44,7 +50,10 @@ def compare(members: Members, host: str, partner: str) -> list[FileDifference]:
     Comments, spacing, the order of lines, each host's own name and address, and keepalived's ``router_id``,
     ``priority`` and ``state`` are ignored.
     """
-    return list(_Comparison(members, host, partner).find_differences())
+    by_place: dict[tuple[str, bool], FileDifference] = {}
+    for difference in _Comparison(members, host, partner).find_differences():  # a line can hold several settings
+        by_place.setdefault((difference.location.position, difference.is_missing), difference)
+    return list(by_place.values())
 
 
 class _Comparison:
@@ -62,51 +71,76 @@ class _Comparison:
                 self.swapped[other_name] = own_name
 
     def find_differences(self) -> Iterator[FileDifference]:
-        own_files = _select_compared_files(self.own)
-        other_files = _select_compared_files(self.other)
-        for target, file in own_files.items():
-            yield from self._compare_file(file, other_files.get(target))
-        for target in sorted(other_files.keys() - own_files.keys()):
-            if main := _find_main_file(own_files.values(), target):
-                yield self._report_missing(main, number=1, what=target)
-
-    def _compare_file(self, file: ConfigFile, partner_file: ConfigFile | None) -> Iterator[FileDifference]:
-        """Compare a file with the partner's file at the same path, if there is one."""
-        is_start_script = file.is_script and self.own.is_broker
-        if is_start_script and (partner_file is None or partner_file.origin.name != file.origin.name):
-            return  # the first broker and those that join it have different start scripts
-
-        if partner_file and _lost_execute_permission(file, partner_file):
-            location = locate(file, 1, "not executable", f"executable on {self.partner}", "Make the script executable.")
-            yield FileDifference(location, file.target)
-
-        may_depend_on_host = "/keepalived/" in file.target  # even one shared file can have @host conditions
-        if partner_file != file or may_depend_on_host:
-            partner_lines = _read_lines(partner_file, self.other) if partner_file else []
-            diff = diff_lines(_read_lines(file, self.own), partner_lines, self._swap_hosts)
-            for extra in diff.extra:
-                yield self._report_extra(file, extra.line, extra.counterpart)
-            yield from self._report_gaps(file, diff.missing)
-
-    def _report_gaps(self, file: ConfigFile, missing: Sequence[MissingLine]) -> Iterator[FileDifference]:
-        """Yield one difference for each group of consecutive missing lines."""
-        texts_by_place: dict[int, list[str]] = {}
-        for line in missing:
-            texts_by_place.setdefault(line.after, []).append(line.text)
-        for number, texts in texts_by_place.items():
-            quoted = self._quote(*texts)
+        theirs, own = follow_renames(self._read(self.other), self._read(self.own), commands="")
+        missing: dict[tuple[ConfigFile, int], list[str]] = {}
+        for difference in compare_settings(self._omit_shared(theirs, own), self._omit_shared(own, theirs)):
+            setting = difference.setting
+            if setting.key in _EXPECTED_TO_DIFFER:
+                continue
+            if setting.program is Program.FILE and not _get_line(setting).number:
+                yield from self._compare_whole_file(difference)
+            elif difference.new:
+                yield self._report_extra(difference.new, difference.old)
+            elif place := self._find_place(setting, own):
+                missing.setdefault((place.file, place.number), []).append(_read_missing_text(setting))
+        for (file, number), texts in missing.items():
+            quoted = self._quote(*dict.fromkeys(texts))
             yield self._report_missing(file, number, f'"{quoted}"')
 
-    def _report_extra(self, file: ConfigFile, line: NumberedLine, counterpart: str | None) -> FileDifference:
-        quoted = self._quote(line.text)
+    def _read(self, files: Sequence[ConfigFile]) -> list[Setting]:
+        return [setting for setting in read_member(files) if setting.line and self._is_compared(setting.line.file)]
+
+    def _is_compared(self, file: ConfigFile) -> bool:
+        if file.is_script and self.own.is_broker:  # the first broker and those that join it have different scripts
+            own, theirs = (find_file_at(files, file.target) for files in (self.own, self.other))
+            return own is not None and theirs is not None and own.origin.name == theirs.origin.name
+        return file.is_script or file.name.endswith(_COMPARED_SUFFIXES)
+
+    def _omit_shared(self, settings: Sequence[Setting], others: Sequence[Setting]) -> list[Setting]:
+        """Leave out what the other host has too, in any order, and what it has with the two hosts swapped."""
+        shared = set(others)
+        return [setting for setting in settings if setting not in shared and self._swap(setting) not in shared]
+
+    def _swap(self, setting: Setting) -> Setting:
+        scope = setting.scope._replace(name=self._swap_hosts(setting.scope.name))
+        return replace(setting, scope=scope, key=self._swap_hosts(setting.key), value=self._swap_hosts(setting.value))
+
+    def _compare_whole_file(self, difference: SettingDifference) -> Iterator[FileDifference]:
+        """Report a file, or a script's permission to execute, that only the partner has."""
+        if difference.new:
+            return
+        key = difference.setting.key
+        target = _get_line(difference.setting).file.target
+        file = find_file_at(self.own, target)
+        if key == EXECUTABLE and file and file.is_script:
+            location = locate(file, 1, "not executable", f"executable on {self.partner}", "Make the script executable.")
+            yield FileDifference(location, target)
+        elif key == DECLARED and not file and (main := _find_main_file(self.own, target)):
+            yield self._report_missing(main, number=1, what=target)
+
+    def _find_place(self, missing: Setting, own: Sequence[Setting]) -> Line | None:
+        """Return where the host would have one of the partner's settings: in its section, or else in its file."""
+        for setting in own:
+            if (setting.program, setting.scope, setting.key) == (missing.program, missing.scope, DECLARED):
+                line = _get_line(setting)
+                return SourceLine(line.file, line.number or 1, "")
+        if missing.program is Program.FILE:  # the whole file is reported
+            return None
+        target = _get_line(missing).file.target
+        file = find_file_at(self.own, target) or _find_main_file(self.own, target)
+        return SourceLine(file, 1, "") if file else None
+
+    def _report_extra(self, setting: Setting, counterpart: Setting | None) -> FileDifference:
+        quoted = self._quote(_read_text(setting))
         if counterpart is None:
             why = f"not on {self.partner}"
-        elif self._quote(counterpart) == quoted:  # the difference is masked or truncated
+        elif self._quote(_read_text(counterpart)) == quoted:  # the difference is masked or truncated
             why = f"{self.partner} has another value"
         else:
-            why = f"{self.partner} has {self._quote(counterpart)}"
+            why = f"{self.partner} has {self._quote(_read_text(counterpart))}"
         fix = f"Make this line match {self.partner}, unless the difference is intended."
-        return FileDifference(locate(file, line.number, quoted, why, fix), file.target)
+        line = _get_line(setting)
+        return FileDifference(locate(line.file, line.number or 1, quoted, why, fix), line.file.target)
 
     def _report_missing(self, file: ConfigFile, number: int, what: str) -> FileDifference:
         why = f"present on {self.partner}"
@@ -126,14 +160,6 @@ class _Comparison:
         return truncate(text, MAX_QUOTE)
 
 
-def _lost_execute_permission(file: ConfigFile, partner_file: ConfigFile) -> bool:
-    return file.is_script and partner_file.is_executable and not file.is_executable
-
-
-def _select_compared_files(files: Sequence[ConfigFile]) -> dict[str, ConfigFile]:
-    return {file.target: file for file in files if file.is_script or file.name.endswith(_COMPARED_SUFFIXES)}
-
-
 def _find_main_file(files: Iterable[ConfigFile], target: str) -> ConfigFile | None:
     """Return the main file of the program in whose folder ``target`` lies."""
     for file in files:
@@ -142,15 +168,22 @@ def _find_main_file(files: Iterable[ConfigFile], target: str) -> ConfigFile | No
     return None
 
 
-def _read_lines(file: ConfigFile, files: Sequence[ConfigFile]) -> list[NumberedLine]:
-    """Return the numbered lines that are in force on the host that has ``files``."""
-    keepalived = read(files, get_member(files).host)
-    lines = file.bare_lines
-    if file in keepalived.files:
-        lines = [
-            (line.number, line.text)
-            for line in (*keepalived.lines, *keepalived.unavailable_includes)
-            if line.file == file
-        ]
-    normalised = [NumberedLine(number, " ".join(text.split())) for number, text in sorted(lines)]
-    return [line for line in normalised if line.text and not _EXPECTED_TO_DIFFER.fullmatch(line.text)]
+def _get_line(setting: Setting) -> Line:
+    assert setting.line is not None
+    return setting.line
+
+
+def _read_text(setting: Setting) -> str:
+    """Return the setting's line as its program reads it."""
+    line = _get_line(setting)
+    if not line.number:  # a plugin
+        return setting.key
+    text = line.text if isinstance(line, ReadLine) else line.file.bare_lines[line.number - 1][1]
+    return " ".join(text.split())
+
+
+def _read_missing_text(setting: Setting) -> str:
+    """Of a server, the host may have the line, and lack only one option."""
+    if setting.key.startswith(f"{SERVER} ") and setting.scope.kind == SERVER:
+        return f"{setting.key.removeprefix(SERVER)} {mask_value(setting)}".strip()
+    return _read_text(setting)

@@ -23,7 +23,7 @@ from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
 from pytest_rmqha.rules.leads.governing import GOVERNORS
 from pytest_rmqha.rules.leads.ranking import StackFiles
-from pytest_rmqha.rules.leads.settings import Scope
+from pytest_rmqha.rules.leads.settings import Use
 from pytest_rmqha.rules.leads.trails import follow_checks
 from pytest_rmqha.rules.leads.vocabulary import KEEPALIVED_KEYWORDS, Component
 from pytest_rmqha.rules.preflight.checker_output import HAPROXY_CHECK, KEEPALIVED_CHECK
@@ -147,7 +147,7 @@ def _list_keys(complaint: _Complaint, stack: StackFiles) -> Iterator[str]:
             yield from difflib.get_close_matches(word, KEEPALIVED_KEYWORDS, n=1, cutoff=LEAST_SIMILARITY)
             return
     for setting in stack.settings:
-        if setting.scope is not Scope.OTHER_PROXY and complaint.is_at(setting.file, setting.line):
+        if setting.use is not Use.OTHER_PROXY and complaint.is_at(setting.file, setting.line):
             yield setting.key
 
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from pytest_rmqha.model.findings.links import FailureMode, Link
-from pytest_rmqha.rules.leads.settings import ComparedSetting
+from pytest_rmqha.rules.leads.settings import Candidate
 from pytest_rmqha.rules.leads.vocabulary import Component
 
 
@@ -25,7 +25,7 @@ class Governor:
     is_switch: bool = False
     """Whether only its absence is a lead."""
 
-    def matches(self, setting: ComparedSetting) -> bool:
+    def matches(self, setting: Candidate) -> bool:
         return setting.program is self.program and bool(re.search(self.keys, setting.key))
 
 

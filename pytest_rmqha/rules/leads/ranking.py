@@ -10,11 +10,13 @@ from functools import cached_property
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.effective.comparison import compare_settings
+from pytest_rmqha.deployment.effective.setting import WHOLE_PROGRAM, Setting
 from pytest_rmqha.formats.config_file import ConfigFile, get_member
 from pytest_rmqha.model.findings.leads import MAX_LEADS, Lead, LeadBasis
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode, Link
 from pytest_rmqha.rules.leads.governing import COMPONENTS, GOVERNORS, Governor
-from pytest_rmqha.rules.leads.settings import ComparedSetting, Scope, list_settings
+from pytest_rmqha.rules.leads.settings import Candidate, Use, list_candidates
 from pytest_rmqha.rules.leads.trails import Stop, follow_address, follow_checks
 from pytest_rmqha.rules.leads.vocabulary import IRRELEVANT, Component
 from pytest_rmqha.rules.text.differences import compare
@@ -40,8 +42,8 @@ class StackFiles:
         return cls(files.members, files.definitions, list(dict.fromkeys(projects)), files.topology.vip or "")
 
     @cached_property
-    def settings(self) -> list[ComparedSetting]:
-        return list_settings(self.members, self.definitions, self.projects)
+    def settings(self) -> list[Candidate]:
+        return list_candidates(self.members, self.definitions, self.projects)
 
     @cached_property
     def partners_by_line(self) -> Mapping[tuple[str, str], str]:
@@ -95,14 +97,14 @@ class _Search:
         self._components = COMPONENTS[broken.link] if broken.link else tuple(Component)
         self._settings = sorted(stack.settings, key=self._rank)
 
-    def _rank(self, setting: ComparedSetting) -> tuple[bool, bool]:
-        """Prefer the hosts that were seen to fail, and a section's own setting to the default that it overrides."""
-        return setting.host not in self._broken.hosts, setting.scope is not Scope.AMQP
+    def _rank(self, setting: Candidate) -> tuple[bool, bool]:
+        """Prefer the hosts that were seen to fail, and the sections that carry AMQP."""
+        return setting.host not in self._broken.hosts, setting.use is not Use.AMQP
 
-    def _governs(self, setting: ComparedSetting) -> bool:
+    def _governs(self, setting: Candidate) -> bool:
         return any(governor.matches(setting) for governor in self._governors)
 
-    def _may_matter(self, setting: ComparedSetting) -> bool:
+    def _may_matter(self, setting: Candidate) -> bool:
         irrelevant = IRRELEVANT.get(setting.program)
         is_irrelevant = irrelevant is not None and irrelevant.fullmatch(setting.key)
         return self._governs(setting) or (setting.program in self._components and not is_irrelevant)
@@ -118,8 +120,10 @@ class _Search:
 
     def list_changes(self, deployed: StackFiles) -> Iterator[Lead]:
         """Yield the link's settings that were added, changed or removed, the governing ones first."""
-        changes = [change for change in _compare(self._settings, deployed.settings) if self._may_matter(change[0])]
-        for setting, basis in sorted(changes, key=lambda change: not self._governs(change[0])):
+        changes = [
+            change for change in _compare(self._stack.settings, deployed.settings) if self._may_matter(change[0])
+        ]
+        for setting, basis in sorted(changes, key=lambda change: (not self._governs(change[0]), self._rank(change[0]))):
             if basis == "changed":
                 yield _to_lead(setting, basis)
             else:
@@ -158,9 +162,9 @@ class _Search:
                 present += [_to_lead(setting, "governs") for setting in _keep_first_of_each_key(settings)]
         yield from present
 
-    def _is_on_path(self, setting: ComparedSetting) -> bool:
+    def _is_on_path(self, setting: Candidate) -> bool:
         """Return False for a section that the clients do not use, and for a queue that the failure does not name."""
-        return setting.scope is not Scope.OTHER_PROXY and (not setting.queue or setting.queue in self._words)
+        return setting.use is not Use.OTHER_PROXY and (not setting.queue or setting.queue in self._words)
 
     def _report_unset(self, governor: Governor) -> Iterator[Lead]:
         if governor.if_unset and (file := self._find_main_file(governor.program)):
@@ -172,42 +176,39 @@ class _Search:
         return files.most_common(1)[0][0] if files else None
 
 
-def _keep_first_of_each_key(settings: Sequence[ComparedSetting]) -> list[ComparedSetting]:
+def _keep_first_of_each_key(settings: Sequence[Candidate]) -> list[Candidate]:
     """Keep one of the servers or list entries that have a setting, but each policy and each queue."""
-    first: dict[str, ComparedSetting] = {}
+    first: dict[object, Candidate] = {}
     for setting in settings:
-        key = setting.key.rstrip("0123456789") if setting.host else setting.text
+        key = setting.key.rstrip("0123456789") if setting.host else setting.setting
         first.setdefault(key, setting)
     return list(first.values())
 
 
-def _compare(
-    settings: Sequence[ComparedSetting], deployed: Sequence[ComparedSetting]
-) -> Iterator[tuple[ComparedSetting, LeadBasis]]:
-    """Yield the settings that were added, changed or removed. A change to one host or one policy counts too."""
-    old_counts = Counter(map(_identify_on_host, deployed))
-    new_counts = Counter(map(_identify_on_host, settings))
-    old_lines = {(_identify_on_host(setting), setting.text) for setting in deployed}
-    added = new_counts - old_counts
-    changed_keys = set()
-    # Of several lines with one value, those whose text is new are the ones that have changed.
-    for setting in sorted(settings, key=lambda setting: (_identify_on_host(setting), setting.text) in old_lines):
-        if added[_identify_on_host(setting)] > 0:
-            added[_identify_on_host(setting)] -= 1
-            changed_keys.add((setting.program, setting.key))
-            yield setting, "changed"
-
-    removed = old_counts - new_counts
-    for setting in deployed:
-        if _identify_on_host(setting) in removed and (setting.program, setting.key) not in changed_keys:
-            yield setting, "removed"
+def _compare(tested: Sequence[Candidate], deployed: Sequence[Candidate]) -> Iterator[tuple[Candidate, LeadBasis]]:
+    """Yield the settings that were added, changed or removed. One whose section was only renamed is none of these."""
+    differences = compare_settings(_list_settings(deployed), _list_settings(tested))
+    added = {difference.new for difference in differences if difference.new}
+    removed = {difference.old for difference in differences if difference.old and not difference.new}
+    moved = set(map(_omit_scope, added)) & set(map(_omit_scope, removed))
+    for candidate in tested:
+        if candidate.setting in added and _omit_scope(candidate.setting) not in moved:
+            yield candidate, "changed"
+    for candidate in deployed:
+        if candidate.setting in removed and _omit_scope(candidate.setting) not in moved:
+            yield candidate, "removed"
 
 
-def _identify_on_host(setting: ComparedSetting) -> tuple[str, Scope, str, str]:
-    return setting.host, setting.scope, setting.key, setting.value
+def _list_settings(candidates: Sequence[Candidate]) -> list[Setting]:
+    return list(dict.fromkeys(candidate.setting for candidate in candidates))
 
 
-def _to_lead(setting: ComparedSetting, basis: LeadBasis) -> Lead:
+def _omit_scope(setting: Setting) -> Setting:
+    """Return what a renamed section or server keeps."""
+    return replace(setting, scope=WHOLE_PROGRAM) if setting.member else setting
+
+
+def _to_lead(setting: Candidate, basis: LeadBasis) -> Lead:
     return _to_lead_of_stop(Stop(setting.file, setting.line, setting.quote, basis))
 
 

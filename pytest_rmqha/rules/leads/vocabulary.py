@@ -1,6 +1,6 @@
-"""Names the components of a stack, the settings that seldom matter to a failure, and HAProxy's options.
+"""Names the components of a stack, and the settings that seldom matter to a failure.
 
-Each pattern matches a whole ``ComparedSetting.key``.
+Each pattern matches a whole ``Candidate.key``.
 """
 
 from __future__ import annotations
@@ -60,18 +60,3 @@ _KEEPALIVED_KEYWORDS = """
 """
 KEEPALIVED_KEYWORDS = tuple(_KEEPALIVED_KEYWORDS.split())
 """The keywords by which a misspelt one is recognised, without the prefix ``vrrp_``."""
-
-OPTION_WITHOUT_VALUE = _compile(
-    r"(no-)?(check|backup|ssl|agent-check|check-ssl|tfo|send-proxy(-v2(-ssl(-cn)?)?)?|tls-tickets|ssl-reuse)",
-    r"disabled|enabled|stick|non-stick|check-(send-proxy|via-socks4)|(no|force)-(sslv3|tlsv1[0-3])|strict-sni",
-    r"accept-proxy|defer-accept|transparent|v4v6|v6only",
-)
-OPTION_WITH_VALUE = _compile(
-    r"addr|port|(fast|down)?inter|rise|fall|weight|track|observe|error-limit|on-(error|marked-(up|down))|slowstart",
-    r"agent-(addr|port|inter|send)|check-(sni|alpn|proto)|proxy-v2-options|socks4|mode|user|group|level|expose-fd",
-    r"maxconn|minconn|maxqueue|max-reuse|pool-(max-conn|low-conn|purge-delay)|backlog|tcp-ut|mss|nice|thread|process",
-    r"resolvers|resolve-(opts|prefer|net)|init-(addr|state)|source|usesrc|interface|namespace|redir|cookie|name|id",
-    r"crt|crt-list|ca-(file|verify-file|ignore-err)|crl-file|crt-ignore-err|verify|verifyhost|sni|alpn|proto",
-    r"ciphers|ciphersuites|curves|ssl-(min|max)-ver",
-)
-"""These two have the options of HAProxy's ``server`` and ``bind``. Any other word there may be a secret."""

@@ -24,6 +24,7 @@ from pydantic import (
 
 from pytest_rmqha.agreement.dates import parse_dates
 from pytest_rmqha.agreement.terms import AcceptedDefect, Deviation
+from pytest_rmqha.base.masking.quotable import is_quotable
 from pytest_rmqha.base.user_patterns import is_checked
 from pytest_rmqha.formats.quantities import advise_on_comma, parse_bytes, parse_seconds
 from pytest_rmqha.formats.yaml_models import TEXT_SCHEMA, Entries, Mistake, Null, Section, Text, read_choice, read_text
@@ -99,7 +100,7 @@ def _read_pattern(value: object) -> str:
     pattern = read_text(value)
     if not is_checked(pattern):
         remedy = r"use Python's syntax, for example '^metrics\.' in single quotes"
-        raise Mistake("a regular expression", remedy, got=pattern)
+        raise Mistake("a regular expression", remedy, got=pattern if is_quotable(pattern) else "")
     return pattern
 
 

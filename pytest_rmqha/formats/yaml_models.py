@@ -27,6 +27,8 @@ from pydantic import (
 )
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 
+from pytest_rmqha.base.masking.quotable import is_misspelling, is_quotable
+from pytest_rmqha.base.masking.words import MASKED
 from pytest_rmqha.base.problems import Problems
 from pytest_rmqha.base.text.advice import Advice, Correction, advise
 from pytest_rmqha.errors import UserInputError
@@ -35,6 +37,7 @@ from pytest_rmqha.formats.yaml_reader import (
     NULL_TAG,
     YamlReader,
     describe_node,
+    describe_text,
     get_line,
     is_null,
     list_entries,
@@ -129,7 +132,7 @@ Entries = Annotated[list[Item], BeforeValidator(_read_null_as_list)]
 class Section(BaseModel):
     """A mapping with fixed keys. In a file, they may have any letter case, and spaces or hyphens for ``_``."""
 
-    model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
+    model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True, hide_input_in_errors=True)
 
     skips_empty_keys: ClassVar[bool] = False
     """Whether an optional key without a value counts as absent. If not, its validator receives a ``Null``."""
@@ -301,27 +304,38 @@ class YamlDocument:
         if not isinstance(key, yaml.ScalarNode) or not key.value.strip():
             raise self.reader.reject_node(key, "key", "a name", self.remedy)
         if key.value in earlier_keys:
-            raise self.reader.make_error(get_line(key), "key", f"{key.value} twice", "no duplicates", "merge the two")
+            raise self.reader.make_error(
+                get_line(key), "key", f"{_name_key(key.value)} twice", "no duplicates", "merge the two"
+            )
 
     def _refuse_split_number(self, key: yaml.Node, earlier_values: Mapping[str, object]) -> None:
         """Raise UserInputError for ``{name: 1,5}``, which YAML reads as the value 1 followed by the key 5."""
         name = list(earlier_values)[-1]
         text = f"{earlier_values[name]},{key.value}"
         if advice := advise_on_comma(text):
-            raise self.reader.make_error(get_line(key), name, f"'{text}'", "a number without a comma", advice)
+            raise self.reader.make_error(
+                get_line(key), _name_key(name), describe_text(text, name), "a number without a comma", advice
+            )
 
     def _explain(self, mistake: Mistake) -> _LineError:
         node, what = _find_node(self.root, mistake.place)
         line = get_line(node)
-        got = describe_node(node)
+        got = describe_node(node, key="" if KEY in mistake.place else what)
+        if mistake.intended and is_misspelling(node.value, mistake.intended):
+            got = f"'{node.value}'"
 
         remedy: str | list[Advice] = mistake.remedy or self.remedy
-        if mistake.intended and self.editable_as:
+        if mistake.intended and self.editable_as and got == f"'{node.value}'":  # a correction quotes it too
             remedy = [advise(Correction(self.editable_as, line, node.value, mistake.intended))]
         elif mistake.intended:
             remedy = f"write {mistake.intended}"
         error = self.reader.make_error(line, mistake.what or what, mistake.got or got, mistake.expected, remedy)
         return _LineError(line, error)
+
+
+def _name_key(key: str) -> str:
+    """Return a key as an error names it. YAML takes the rest of a password after a comma or a colon for a key."""
+    return key if is_quotable(key) else MASKED
 
 
 def _find_node(root: yaml.Node, place: Place) -> _NamedNode:
@@ -337,7 +351,7 @@ def _find_node(root: yaml.Node, place: Place) -> _NamedNode:
                 keys = []
         elif entry := _find_entry(node, step):
             key, node = entry
-            keys.append(step)
+            keys.append(_name_key(step))
             name = ".".join(keys)
         if step == KEY:
             return _NamedNode(key, name)

@@ -13,10 +13,11 @@ from pathlib import Path
 
 import yaml
 
-from pytest_rmqha.base.masking.words import redact
+from pytest_rmqha.base.masking.quotable import is_quotable
 from pytest_rmqha.base.text.advice import Advice
 from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.formats.yaml_errors import describe_error, locate_error
 from pytest_rmqha.formats.yaml_loader import (
     MAX_VALUES,
     NestingTooDeep,
@@ -66,7 +67,7 @@ class YamlReader:
         return UserInputError(f"{self.name}:{line}: {what}", excerpt, allowed, remedy)
 
     def reject_node(self, node: yaml.Node, what: str, allowed: str, remedy: str) -> UserInputError:
-        return self.make_error(get_line(node), what, describe_node(node), allowed, remedy)
+        return self.make_error(get_line(node), what, describe_node(node, what), allowed, remedy)
 
     def reject_nesting(self, line: int) -> UserInputError:
         return self.make_error(line, "YAML", "very deep nesting", "a few levels", "check the brackets")
@@ -133,15 +134,13 @@ class YamlReader:
             raise self._explain_syntax_error(error, text.splitlines()) from None
 
     def _explain_syntax_error(self, error: yaml.MarkedYAMLError, lines: list[str]) -> UserInputError:
-        mark = error.problem_mark or error.context_mark
-        line = mark.line + 1 if mark else 1
+        line, _column = locate_error(error)
         for number, text in enumerate(lines[:line], 1):
             if _TAB_INDENTATION.match(text):
                 return self.make_error(number, "indentation", "a tab", "spaces", "replace the tab with spaces")
 
-        excerpt = f"'{redact(lines[line - 1].strip())}'" if line <= len(lines) else "the end of the file"
-        problem = error.problem or error.context
-        return self.make_error(line, "YAML", excerpt, "valid YAML", f"correct the syntax ({problem})")
+        problem = describe_error(error)
+        return UserInputError(f"{self.name}:{line}: YAML", problem.found, "valid YAML", problem.remedy)
 
 
 def normalise_key(text: str) -> str:
@@ -163,7 +162,12 @@ def is_null(node: yaml.Node) -> bool:
     return isinstance(node, yaml.ScalarNode) and node.tag == NULL_TAG
 
 
-def describe_node(node: yaml.Node) -> str:
+def describe_text(text: str, key: str = "") -> str:
+    """Quote the value of a key, unless it may hold a secret."""
+    return f"'{text}'" if is_quotable(text, key=key) else "other text"
+
+
+def describe_node(node: yaml.Node, key: str = "") -> str:
     if isinstance(node, yaml.ScalarNode):
-        return f"'{node.value}'" if node.value else "nothing"
+        return describe_text(node.value, key) if node.value else "nothing"
     return "a list" if isinstance(node, yaml.SequenceNode) else "a mapping"

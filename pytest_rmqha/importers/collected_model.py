@@ -71,7 +71,7 @@ OptionValue = Annotated[str, _require_match(OPTION_VALUE, "a value without space
 
 
 class _Record(Section):
-    model_config = ConfigDict(coerce_numbers_to_str=True)
+    model_config = ConfigDict(coerce_numbers_to_str=True, hide_input_in_errors=True)
     skips_empty_keys = True
 
 

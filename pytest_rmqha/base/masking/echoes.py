@@ -1,6 +1,6 @@
-"""Finds a password in a program's output when the same text is also a name or an ordinary word.
+"""Finds a password in a program's output by its context: one that no file has, or one that is also a name or a word.
 
-Only its context can tell the two apart. In "login of user 'orders' with 'orders' failed", the second is the password.
+In "login of user 'orders' with 'orders' failed", only the second is the password.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
+from pytest_rmqha.base.masking.quotable import is_quotable
 from pytest_rmqha.base.masking.words import MASKED
 
 _MAX_CONTEXT = 80  # characters before the word
@@ -30,14 +31,33 @@ _BEFORE_NAME = re.compile(
     re.IGNORECASE | re.VERBOSE,
 )
 """Matches what introduces a name, as in ``user 'WORD'``, ``"vhost": "WORD"`` or ``{username,<<"WORD">>}``."""
+_ANNOUNCED = re.compile(
+    r"""
+    (?P<start> (?: passw(?:or)?d | passphrase | secret | token | (?<!\.) cookie ) (?: [ ] (?:is|was) )? (?: :?[ ]+ ) )
+    (?: (?P<quote> ['"] ) (?P<quoted> [^'"\n]+ ) (?P=quote) | (?P<bare> [^\s'"/(\[{<] \S* ) )
+    """,
+    re.IGNORECASE | re.VERBOSE,
+)
+"""Matches ``password 'WORD'`` and ``token: WORD``, but also a sentence such as "password is too short"."""
 
 
 def mask_echoes(text: str, passwords: Collection[str]) -> str:
-    """Mask each password where a line about credentials gives it as a value."""
+    """Mask what is announced as a secret, and each password where a line about credentials has it as a value."""
+    text = _ANNOUNCED.sub(_mask_announced, text)
     for password in passwords:
         # Not a part of a path, an id or an address, such as /etc/WORD/, WORD.conf or rabbit@WORD
         text = re.sub(rf"(?<![\w./@-]){re.escape(password)}(?![\w/-]|\.\w)", _mask_if_value, text)
     return text
+
+
+def _mask_announced(phrase: re.Match[str]) -> str:
+    if phrase["quoted"]:
+        return f"{phrase['start']}{phrase['quote']}{MASKED}{phrase['quote']}"
+    word = phrase["bare"].rstrip(".,;:)]}'\"")
+    may_continue_sentence = word.isalpha() and word.islower() and ":" not in phrase["start"]
+    if may_continue_sentence or word.startswith(MASKED) or is_quotable(word):
+        return phrase[0]
+    return phrase["start"] + MASKED + phrase["bare"].removeprefix(word)
 
 
 def _mask_if_value(word: re.Match[str]) -> str:

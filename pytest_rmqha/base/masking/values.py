@@ -134,14 +134,15 @@ def is_distinctive(value: str) -> bool:
 
 
 def _encodings(value: str) -> frozenset[str]:
-    """Return the value itself and its JSON, HTML, Python, shell, URL and base64 encodings."""
+    """Return the value itself and its JSON, HTML, Python, shell, URL, base64 and Erlang encodings."""
     literals = (json.dumps(value), json.dumps(value, ensure_ascii=False), repr(value))
     in_literal = {literal[1:-1] for literal in literals}  # without the quotes
     in_html = {html.escape(value), html.escape(value, quote=False), html.escape(value).replace("&#x27;", "&#39;")}
     in_url = {_url_encode(value), _url_encode(value, safe="/"), _url_encode(value, safe=" ").replace(" ", "+")}
     in_url |= {_lower_escapes(encoding) for encoding in in_url}
     in_base64 = base64.b64encode(value.encode(errors="replace")).decode()
-    return frozenset({value, in_base64, shlex.quote(value), *in_url, *in_literal, *in_html})
+    in_binary = ",".join(map(str, value.encode(errors="replace")))  # as in <<0,112,119>>
+    return frozenset({value, in_base64, in_binary, shlex.quote(value), *in_url, *in_literal, *in_html})
 
 
 def _lower_escapes(url: str) -> str:

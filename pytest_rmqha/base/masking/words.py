@@ -215,12 +215,28 @@ _SYNTAXES = (
     _SecretSyntax(rf"-setcookie \s+ {_VALUE}", hints=["cookie"]),
     # RabbitMQ's tools: --erlang-cookie SECRET
     _SecretSyntax(rf"--erlang-cookie [\s=]+ {_VALUE}", hints=["cookie"]),
+    # A broker's banner and the errors of its tools have the MD5 of the cookie: cookie hash : DIGEST
+    _SecretSyntax(r"\b cookie[ ]hash \s* : \s* ([\w+/]{22}==)", hints=["cookie hash"]),
+    # A crash report of a shovel or a link: {amqp_params_network,<<"user">>,<<"SECRET">>
+    _SecretSyntax(
+        r"""
+        \b (?: amqp_params_(?:network|direct) | internal_user ) , \s* <<"[^"]*">> , \s* << "? ( [^>"]+ )
+        """,
+        hints=["amqp_params_", "internal_user"],
+    ),
+    # A secret that a broker could not encrypt: {plaintext,<<"SECRET">>}
+    _SecretSyntax(rf"\{{ plaintext , \s* << (?:{_QUOTED})", hints=["plaintext"]),
+    # A crash report with a client's login: <<"PLAIN">>,<<0,117,0,83,69,67>>
+    _SecretSyntax(r'<<"(?:AMQ)?PLAIN">> , \s* << ( \d+ , [\d,]+ )', hints=['plain">>']),
     # The subject of a loss: credentials replaced [3fa9c1]
     _SecretSyntax(_DIGEST_OF_SECRETS, hints=["credentials replaced"]),
 )
 _HINTS = frozenset(itertools.chain.from_iterable(syntax.hints for syntax in _SYNTAXES))
 
 _SECRET_NAME = re.compile(_NAME + "|pass|secret|token|cookie", re.IGNORECASE | re.VERBOSE)  # DB_PASSWORD, token
+_VARIABLE = re.compile(r"\$[{(]?([A-Za-z_]\w*)")  # $NAME, ${NAME} or $(NAME)
+_LOWER_CASE_NAME = re.compile(r"[a-z_]+\d?")  # db_password
+_PROBE = "user:probe"
 _PATH_SUFFIX = re.compile(r"[_-](?:file|dir|path|location)$", re.IGNORECASE)  # the end of DB_PASSWORD_FILE
 _PUBLIC_HTTP_LINE = re.compile(
     r"""
@@ -268,6 +284,25 @@ def find_secrets(line: str) -> Iterator[str]:
         secret = line[start:end]
         yield secret
         yield secret.rstrip("}]);,'\"").removeprefix("encrypted:")
+        yield from _find_false_variables(secret)
+
+
+def _find_false_variables(secret: str) -> Iterator[str]:
+    """Yield what follows a dollar sign in a password. A program takes it for a variable, and errors name that."""
+    for variable in _VARIABLE.finditer(secret):
+        is_whole = not secret[: variable.start()].strip("\"'")
+        is_usual = variable[1].isupper() or (is_whole and _LOWER_CASE_NAME.fullmatch(variable[1]))
+        if not is_usual:
+            yield variable[1]
+
+
+def lacks_its_secret(line: str) -> bool:
+    """Return whether the line ends where a secret must follow, or within the quotes of one."""
+    completed = f"{line.rstrip()} {_PROBE}"
+    if any(end == len(completed) and start > len(line.rstrip()) for start, end in _find_spans(completed)):
+        return True
+    open_quotes = [quote for quote in "\"'" if line.count(quote) % 2]
+    return any(any(_find_spans(line.replace(quote, ""))) for quote in open_quotes)
 
 
 def find_secrets_in_data(data: object) -> Iterator[str]:

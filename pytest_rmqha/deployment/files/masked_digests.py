@@ -14,7 +14,7 @@ from pytest_rmqha.base.masking.public import is_public
 from pytest_rmqha.base.masking.values import Values
 from pytest_rmqha.base.masking.words import MASKED, find_secrets_in_data
 from pytest_rmqha.deployment.files.folder import compute_digests
-from pytest_rmqha.deployment.files.opaque import choose_syntax, find_in_text, mask_line
+from pytest_rmqha.deployment.files.opaque import choose_syntax, find_in_text, mask_line, replace_spans
 from pytest_rmqha.deployment.files.passwords import extract_secrets
 from pytest_rmqha.formats.config_file import ConfigFile
 
@@ -45,6 +45,15 @@ def _hash_masked(file: ConfigFile, secrets: frozenset[str]) -> str:
         lines.append(f"{mask_line(bare_line, syntax)}{comment}\n")
     text = Values(secrets).masked("".join(lines))
     return hashlib.sha256(text.encode(errors="replace")).hexdigest()
+
+
+def compute_source_digest(source: bytes) -> str:
+    """Return the SHA-256 of Python code, without its comments and the strings that may be secrets."""
+    lines = []
+    for line in source.decode(errors="replace").splitlines():
+        code = replace_spans(line, _find_in_source(line))
+        lines.append("".join(code.partition("#")[:2]))
+    return hashlib.sha256("\n".join(lines).encode(errors="replace")).hexdigest()
 
 
 def _find_in_source(line: str) -> Iterator[Span]:

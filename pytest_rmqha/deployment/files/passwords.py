@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -15,7 +16,7 @@ from pytest_rmqha.base.masking.harmless import Span, find_in_urls
 from pytest_rmqha.base.masking.known import clean_log, learn, learn_opaque
 from pytest_rmqha.base.masking.public import is_public, learn_names
 from pytest_rmqha.base.masking.values import MIN_LENGTH
-from pytest_rmqha.base.masking.words import MASKED, find_secrets, find_secrets_in_data, redact
+from pytest_rmqha.base.masking.words import MASKED, find_secrets, find_secrets_in_data, lacks_its_secret, redact
 from pytest_rmqha.deployment.files import opaque
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.erlang.erlang_settings import parse_erlang_settings
@@ -174,6 +175,8 @@ def _scan_file(file: ConfigFile) -> Iterator[str]:
         lines = _BETWEEN_ENTRIES.sub("\n", text).split("\n")
     for line in lines:
         yield from _scan_line(line)
+    if suffix in (".conf", ".cfg"):
+        yield from _find_wrapped_secrets(lines)
     for body in _KEY_BODY.findall(text):
         yield from (line.strip() for line in body.splitlines())
     if file.name == ".erlang.cookie":
@@ -187,6 +190,13 @@ def _scan_file(file: ConfigFile) -> Iterator[str]:
     else:
         for expanded in read([file]).lines:  # keepalived's auth_pass $SECRET: the value is in a parameter
             yield from find_secrets(expanded.text)
+
+
+def _find_wrapped_secrets(lines: Sequence[str]) -> Iterator[str]:
+    """Yield each word that a line break has parted from its keyword. It stands where a keyword would."""
+    for line, next_line in itertools.pairwise(lines):
+        if len(next_line.split()) == 1 and lacks_its_secret(line):
+            yield next_line.strip().strip("\"'")
 
 
 @lru_cache(maxsize=100_000)  # an export repeats its lines, and an edit leaves most of them as they are

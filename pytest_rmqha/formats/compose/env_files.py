@@ -12,6 +12,7 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
+from pytest_rmqha.base.masking.quotable import is_quotable
 from pytest_rmqha.base.text.advice import (
     Command,
     advise,
@@ -104,7 +105,9 @@ def read_env_file(file: Path, before: Mapping[str, str], environment: Mapping[st
 def _quote_start(statement: str) -> str:
     """Return the name with which a broken statement begins. The rest, or another start, may be a password."""
     name = _USUAL_NAME.match(statement)
-    return f'{name[0]} without "=" after it' if name else 'a line that does not begin with a name and "="'
+    if name and ("_" in name[0] or is_quotable(name[0])):  # an Erlang cookie has only capitals too
+        return f'{name[0]} without "=" after it'
+    return 'a line that does not begin with a name and "="'
 
 
 def derive_project_name(compose_file: Path, declared: object) -> str:

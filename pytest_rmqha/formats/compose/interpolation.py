@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from pytest_rmqha.base.masking.quotable import mask_unquotable
 from pytest_rmqha.base.masking.words import PLACEHOLDER
 from pytest_rmqha.base.text.advice import (
     Advice,
@@ -90,7 +91,7 @@ def _evaluate_braced(reference: re.Match[str], environment: Mapping[str, str]) -
     if operator.endswith("?") and not is_set:
         got = f"no value for the variable {name}"
         if reason := interpolate(argument, environment):
-            got += f" ({reason})"
+            got += f" ({mask_unquotable(reason)})"  # with ":?" for ":-", it is a default password
         when = f"unless you set {name} in the .env file beside the Compose file"
         remedy = [advise(Command(f"export {name}={PLACEHOLDER}"), when=when)]
         raise InterpolationError(got, "a value, because the file marks it as required", remedy)

@@ -15,6 +15,7 @@ import yaml
 from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.compose.keys import SERVICE_KEYS, TOP_LEVEL_KEYS
+from pytest_rmqha.formats.yaml_errors import describe_error, locate_error
 from pytest_rmqha.formats.yaml_loader import compose_document
 
 Tree = dict[str, Any]
@@ -51,7 +52,10 @@ class _Constructor(yaml.constructor.SafeConstructor, yaml.resolver.Resolver):
             return {node.tag: self.construct_object(self._remove_tag(node), deep=True)}
         if _is_string_in_yaml_1_2(node):
             return node.value
-        return super().construct_object(node, deep)
+        try:
+            return super().construct_object(node, deep)
+        except (ValueError, LookupError):  # such as "!!int text", whose error quotes the text
+            raise yaml.MarkedYAMLError(problem="no value of its tag", problem_mark=node.start_mark) from None
 
     def _remove_tag(self, node: Any) -> Any:
         """Return the node with the type that YAML would infer without the tag: an integer for ``!override 5``."""
@@ -108,11 +112,11 @@ def _parse_yaml(content: bytes) -> Any:
 
 
 def _describe_error(error: Exception) -> str:
-    """Return an error on one line. PyYAML's own text has several, which quote the file."""
-    if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark:
-        mark = error.problem_mark
-        context = f" {error.context}," if error.context else ""
-        return f"in line {mark.line + 1}, column {mark.column + 1},{context} {error.problem}"
+    """Return an error on one line, without the file's text."""
+    if isinstance(error, yaml.MarkedYAMLError):
+        line, _column = locate_error(error)
+        problem = describe_error(error)
+        return f"line {line} has {problem.found}, so {problem.remedy}"
     return " ".join(str(error).split())
 
 

@@ -99,7 +99,7 @@ def tokenise(text: str, further_token: re.Pattern[str] | None = None) -> Iterato
         match = match or _TOKEN.match(text, position)
         if match is None:
             error = UnsupportedTermError if text.startswith(_UNSUPPORTED, position) else ErlangSyntaxError
-            raise error(line, f"unexpected character {text[position]}")
+            raise error(line, "a character that begins no term, or a quote that does not end")
         if match.lastgroup != "gap":
             yield Token(str(match.lastgroup), match[0], line)
         line += match[0].count("\n")

@@ -8,6 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any, NamedTuple
 
+from pytest_rmqha.base.masking.quotable import is_quotable
+from pytest_rmqha.base.masking.words import MASKED
 from pytest_rmqha.deployment.deployment import Service
 from pytest_rmqha.deployment.origin import find_boot_definitions
 from pytest_rmqha.errors import UserInputError
@@ -25,6 +27,8 @@ from pytest_rmqha.model.topology import AMQP
 
 _COMPOSE_FILE_NAME = re.compile(r".*compose.*\.ya?ml")
 """Matches ``docker-compose.prod.yml``, which the project's owners may pass to Compose with ``-f``."""
+_USUAL_VARIABLE = re.compile(r"[A-Z]{1,12}\d{0,2}|[A-Za-z][A-Za-z\d]*(?:_[A-Za-z\d]+)+")
+"""Matches ``TAG`` and ``rabbit_user``."""
 
 
 def note_omissions(
@@ -34,7 +38,7 @@ def note_omissions(
 
     ``paths`` are the files in the project's folder.
     """
-    if unset := ", ".join(project[UNSET]):
+    if unset := ", ".join(map(_name_variable, project[UNSET])):
         notes.assume(f"These variables are not set, and are empty: {unset}.")
     if inherited := ", ".join(project[INHERITED]):
         notes.assume(f"These variables have the values of this run's environment: {inherited}.")
@@ -55,6 +59,11 @@ def note_omissions(
                 service.name,
                 effect=Effect.UNTESTED,
             )
+
+
+def _name_variable(name: str) -> str:
+    """Mask what Compose only takes for a name: a password after a comma or a $, or a whole entry that lacks its =."""
+    return name if _USUAL_VARIABLE.fullmatch(name) or is_quotable(name) else MASKED
 
 
 def _list_unread_compose_files(files_read: Sequence[str], paths: Sequence[Path]) -> Iterator[Path]:

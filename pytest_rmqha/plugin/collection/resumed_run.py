@@ -15,7 +15,12 @@ from pytest_rmqha.plan.selection.tests import CollectedTest
 from pytest_rmqha.plugin.stash import RUN, is_dry_run
 from pytest_rmqha.results.model import StackIdentity
 from pytest_rmqha.results.runs import identity, resume
-from pytest_rmqha.results.runs.digests import compute_code_digests, compute_config_digest, compute_keyed_digests
+from pytest_rmqha.results.runs.digests import (
+    compute_code_digests,
+    compute_config_digest,
+    compute_keyed_code_digests,
+    compute_keyed_digests,
+)
 from pytest_rmqha.results.runs.resume import Resumed
 
 RESUMED: pytest.StashKey[Resumed] = pytest.StashKey()
@@ -35,7 +40,10 @@ def load_settled(config: pytest.Config, inputs: Inputs) -> Resumed:
     digest = _compute_input_digest(inputs, is_exact=False)
     keyed = compute_keyed_digests(inputs.files, _compute_input_digest(inputs, is_exact=True))
     # sys.modules holds only the last of several conftest files.
-    code = compute_code_digests([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
+    modules = [*sys.modules.values(), *config.pluginmanager.get_plugins()]
+    code = compute_code_digests(modules, config.rootpath)
+    keyed_code = compute_keyed_code_digests(modules, config.rootpath)
+    keyed = {key: {**digests, **keyed_code} for key, digests in keyed.items()}
     images = identity.requested_images(settings, inputs.topology)
     facts = config.stash[RUN].facts
     facts |= {"config_digest": digest, "keyed_digests": keyed, "code_sha256": code, "images_asked": images}

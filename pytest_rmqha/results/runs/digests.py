@@ -20,10 +20,10 @@ from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Service
 from pytest_rmqha.deployment.files.folder import compute_digests
-from pytest_rmqha.deployment.files.masked_digests import compute_masked_digests, mask_settings
+from pytest_rmqha.deployment.files.masked_digests import compute_masked_digests, compute_source_digest, mask_settings
 from pytest_rmqha.formats.config_file import ConfigFile, read_file
 from pytest_rmqha.importers.application import read_application
-from pytest_rmqha.results.runs.identity import ALL_INPUTS, DISTRIBUTION, KeyedDigests
+from pytest_rmqha.results.runs.identity import ALL_INPUTS, CODE, DISTRIBUTION, KeyedDigests
 from pytest_rmqha.results.runs.manifest import file_sha256
 from pytest_rmqha.results.runs.saved_config import IMPORTED
 from pytest_rmqha.settings.settings import Settings
@@ -32,17 +32,24 @@ INSTALLATION_FOLDERS = frozenset({"site-packages", "dist-packages"})
 
 
 def compute_code_digests(modules: Iterable[object], root: Path) -> dict[str, str]:
-    """Return the SHA-256 of each source file beside the imported ``modules``, and one for this package.
-
-    The files are named by their path from ``root``.
-    """
-    digests = {}
-    for folder in _list_source_folders(modules):
-        for file in sorted(folder.glob("*.py")):
-            name = PurePosixPath(os.path.relpath(file, root)).as_posix()
-            digests[name] = file_sha256(file)
+    """Return the SHA-256 of each masked source file beside the imported ``modules``, and one for this package."""
+    digests = {name: compute_source_digest(file.read_bytes()) for name, file in _list_sources(modules, root).items()}
     digests[DISTRIBUTION] = _compute_package_digest()
     return digests
+
+
+def compute_keyed_code_digests(modules: Iterable[object], root: Path) -> dict[str, str]:
+    """Return the digests by which a later run on this machine notices a change of a string or a comment."""
+    return {CODE + name: compute_keyed_digest(file_sha256(file)) for name, file in _list_sources(modules, root).items()}
+
+
+def _list_sources(modules: Iterable[object], root: Path) -> dict[str, Path]:
+    """Return the files by their path from ``root``."""
+    sources = {}
+    for folder in _list_source_folders(modules):
+        for file in sorted(folder.glob("*.py")):
+            sources[PurePosixPath(os.path.relpath(file, root)).as_posix()] = file
+    return sources
 
 
 def _list_source_folders(modules: Iterable[object]) -> list[Path]:

@@ -50,8 +50,10 @@ MAX_NAMED_FILES = 5
 """The number of changed source files that a message names."""
 
 KeyedDigests = dict[str, dict[str, str]]
-"""By the name of a machine's key: the digest of each "MEMBER/FILE", and of ``ALL_INPUTS``."""
+"""By the name of a machine's key: the digest of each "MEMBER/FILE", of ``ALL_INPUTS``, and of each source file."""
 ALL_INPUTS = "all inputs"
+CODE = "code: "
+"""The start of the name of a source file."""
 
 
 class Aspect(NamedTuple):
@@ -118,9 +120,14 @@ def find_changed_inputs(first: KeyedDigests | None, other: KeyedDigests | None) 
     return changed
 
 
+def list_changed_code(first: KeyedDigests | None, other: KeyedDigests | None) -> list[str]:
+    """Return the source files that differ, even if only in a string or a comment."""
+    return sorted(name.removeprefix(CODE) for name in find_changed_inputs(first, other) if name.startswith(CODE))
+
+
 def _compare_masked_text(first: Manifest, other: Manifest) -> list[Aspect]:
     if first.config_digest == other.config_digest and find_changed_inputs(first.keyed_digests, other.keyed_digests):
-        return [Aspect("a password or other masked text of the configuration", "one value", "another")]
+        return [Aspect("a password or other masked text of the configuration or the code", "one value", "another")]
     return []
 
 

@@ -194,7 +194,7 @@ def find_differences(
     return [
         *_compare_settings(manifest, settings),
         *_compare_configuration(manifest, settings, digest, keyed),
-        *_compare_code(manifest, code),
+        *_compare_code(manifest, code, keyed),
         *_compare_images(manifest, images),
     ]
 
@@ -210,18 +210,21 @@ def _compare_configuration(
 ) -> list[str]:
     if not manifest.config_digest:
         return ["it recorded no digest of its files"]
-    if manifest.config_digest == digest and not identity.find_changed_inputs(manifest.keyed_digests, keyed):
+    changed = identity.find_changed_inputs(manifest.keyed_digests, keyed)
+    if manifest.config_digest == digest and all(name.startswith(identity.CODE) for name in changed):
         return []
     application = "the application, " if settings.app or manifest.setting("app") else ""
     return [f"{application}the configuration files or the agreement differ"]
 
 
-def _compare_code(manifest: Manifest, code: Mapping[str, str]) -> list[str]:
+def _compare_code(manifest: Manifest, code: Mapping[str, str], keyed: identity.KeyedDigests | None) -> list[str]:
     version = Aspect(identity.DISTRIBUTION, manifest.versions.get(identity.DISTRIBUTION), our_version())
     differences = _describe_differences([version])
     if manifest.code_sha256 is None:
-        differences.append("it recorded no digest of its code")
-    elif edited := identity.list_changed_files(manifest.code_sha256, code):
+        return [*differences, "it recorded no digest of its code"]
+    edited = identity.list_changed_files(manifest.code_sha256, code)
+    edited = edited or identity.list_changed_code(manifest.keyed_digests, keyed)
+    if edited:
         differences.append(f"the code differs: {format_list(edited, identity.MAX_NAMED_FILES)}")
     return differences
 

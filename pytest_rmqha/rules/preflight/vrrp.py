@@ -19,7 +19,9 @@ def check_vrrp(balancer: Files, tested_vip: str) -> Iterator[Finding]:
     if vrrp is None:
         return
     for line in vrrp.unparsed:
-        yield report_unchecked(line.file, line.number, f"could not be parsed: {line.text}")
+        yield report_unchecked(
+            line.file, line.number, "could not be parsed: only keepalived can expand this sequence or include"
+        )
 
     for instance in vrrp.instances:
         unmonitored = sorted(address for address in instance.vips if not is_ipv4(address))

@@ -27,6 +27,7 @@ from pytest_rmqha.backends.containers.docker import endpoint
 from pytest_rmqha.backends.containers.docker.engine_check import require_client, require_compose
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.base.masking.quotable import mask_unquotable
 from pytest_rmqha.base.masking.words import find_secrets_in_data
 from pytest_rmqha.deployment.files.masked_digests import mask_settings
 from pytest_rmqha.errors import StackNotUp, UserInputError
@@ -120,7 +121,7 @@ def _format_error(stderr: str) -> str:
     for line in stderr.splitlines():
         if "level=warning" not in line and not PROGRESS.match(line):
             words += line.split()
-    message = " ".join(words)
+    message = mask_unquotable(" ".join(words))
     return message[-400:].rstrip(".") or "no output"
 
 

@@ -14,6 +14,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from pytest_rmqha.backends.servers.ssh.ssh_arguments import SshSettings, UnsupportedArgument
+from pytest_rmqha.base.masking.quotable import mask_unquotable
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.importers.collected_model import SshAccess, describe_invalid
@@ -110,7 +111,7 @@ def _run_ansible(command: Sequence[str]) -> str:
     else:
         if result.returncode == 0:
             return result.stdout.decode(errors="replace")
-        got = truncate(" ".join(result.stderr.decode(errors="replace").split()), 400)
+        got = truncate(mask_unquotable(result.stderr.decode(errors="replace")), 400)
         remedy = "correct the inventory"
     raise UserInputError("--inventory", got, f"the output of {' '.join(command)}", remedy)
 

@@ -76,7 +76,7 @@ def test_keys_and_choices_may_have_any_case(tmp_path):
 
 
 BAD_RECORDS = {
-    r":5: hosts\.mq1\.ssh: got '-oProxyCommand=x'; expected a name without": RECORD.replace(
+    r":5: hosts\.mq1\.ssh: got other text; expected a name without": RECORD.replace(
         "ssh: mq1", "ssh: -oProxyCommand=x"
     ),
     r":7: hosts\.mq1\.jump": RECORD + "    jump: a`x`\n",

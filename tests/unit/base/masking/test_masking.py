@@ -192,3 +192,25 @@ def test_unknown_text_after_a_secret_stays_masked(rest):
 @pytest.mark.parametrize("line", ["DB_PASSWORD=VALUE1", "setenv DB_PASSWORD in", "user a password inside groups b"])
 def test_secret_that_only_resembles_advice_is_masked(line: str) -> None:
     assert "***" in str(HarnessError(line))
+
+
+@pytest.mark.parametrize(
+    ("line", "secret"),
+    [
+        (" cookie hash    : {}", "c29tZXRoaW5nIDE2Ynl0ZQ=="),
+        (" * Erlang cookie hash: {}", "c29tZXRoaW5nIDE2Ynl0ZQ=="),
+        ('{{amqp_params_network,<<"shop">>,<<"{}">>,<<"/">>', "marmalade"),
+        ('{{plaintext,<<"{}">>}}', "marmalade"),
+        ('<<"PLAIN">>,<<{}>>,<<"en_US">>', "0,97,0,115,101,99"),
+        ("login with password '{}' failed", "marmalade"),
+        ("refused the token: {}, retrying", "marmalade"),
+        ("the password is {}.", "Zanzibar77q"),
+    ],
+)
+def test_secret_that_no_file_has_is_masked_in_a_log(line: str, secret: str) -> None:
+    assert known.clean_log(line.format(secret)) == line.format("***")
+
+
+@pytest.mark.parametrize("line", ["the password is incorrect", "Cookie file /var/lib/rabbitmq/.erlang.cookie must be"])
+def test_sentence_about_a_secret_stays_readable_in_a_log(line: str) -> None:
+    assert known.clean_log(line) == line

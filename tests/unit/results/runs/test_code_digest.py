@@ -12,7 +12,7 @@ import pytest
 from pytest_rmqha import plugin
 from pytest_rmqha.results.runs import digests
 from pytest_rmqha.results.runs.digests import compute_code_digests
-from pytest_rmqha.results.runs.identity import list_changed_files
+from pytest_rmqha.results.runs.identity import list_changed_code, list_changed_files
 
 
 def loaded(file: Path, text: str = "") -> ModuleType:
@@ -90,3 +90,17 @@ def test_only_shared_files_and_conftests_are_compared(
     stored: dict[str, str], current: dict[str, str], names: list[str]
 ) -> None:
     assert list_changed_files(stored, current) == names
+
+
+def test_only_this_machine_notices_another_password_in_the_code(tmp_path: Path) -> None:
+    file = tmp_path / "conftest.py"
+    modules = [loaded(file)]
+    stored = []
+    keyed = []
+    for password in ("first-horse", "second-horse"):
+        file.write_text(f'LOGIN = PlainCredentials("shop", "{password}")  # or {password}\n')
+        stored.append(compute_code_digests(modules, tmp_path))
+        keyed.append({"key": digests.compute_keyed_code_digests(modules, tmp_path)})
+
+    assert stored[0] == stored[1]
+    assert list_changed_code(*keyed) == ["conftest.py"]

@@ -237,7 +237,7 @@ def _list_check_ports(section: Section) -> Iterator[str]:
 def _checks_port(section: Section, directives: Sequence[Directive], ports: Iterable[int]) -> bool:
     """Return whether the servers or their check name one of the ports."""
     lines = [(*server.words, *server.options) for server in section.servers]
-    lines += [directive.words for directive in directives]
+    lines += [tuple(directive.words) for directive in directives]
     return mentions_port(lines, ports)
 
 

@@ -182,7 +182,7 @@ class HostFiles:
         if not self._tree.has_namesakes:
             return files
         self._tree.choose_namesake = choose
-        return self._read_files(role, files.host, files.environment)
+        return self._read_files(role, files.host or "", files.environment)
 
     def _read_files(self, role: str, short_name: str, environment: Mapping[str, str]) -> MemberFiles:
         files = self._collect(role, short_name, environment)

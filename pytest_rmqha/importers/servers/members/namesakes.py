@@ -88,7 +88,7 @@ class _HostFolders:
 
     def _list_owners(self, namesake: Namesake, target: str) -> set[str]:
         """Return the hosts that its folders are named after, except the folders that the target has too."""
-        owners = set()
+        owners: set[str] = set()
         for folder in set(PurePosixPath(namesake.key).parent.parts) - set(PurePosixPath(target).parts):
             for name in self._any_name.findall(folder.lower()):
                 owners.update(self._hosts_by_name.get(name, ()))

@@ -300,6 +300,7 @@ class _CaseGenerator:
         key = self.chance.choice(KEYS)
         if self.exchanges[source] == "topic" and self.happens(0.8):
             key = ".".join(self.chance.choices((*WORDS, "*", "*", "#", "#"), k=self.chance.randint(1, 3)))
+            key = key.replace("#.#.#", "#.#")  # recent releases refuse more than two of these
         arguments = {}
         if self.exchanges[source] == "headers":
             arguments = self.draw_headers((*HEADER_VALUES, 2.5, ["x"]))

@@ -325,6 +325,17 @@ def test_broker_that_does_not_join_is_diagnosed(world, explain):
     assert locations(places) == ["rmq3/rabbitmq.conf:4"]
 
 
+def test_setting_that_a_failed_boot_names_comes_first(world, explain):
+    world.loses(world.nodes[2])
+    exit_line = "start-broker: the broker ended with 1 by itself"
+    world.containers.lines["rmq3"] = ["Error during startup: {error,", '    {enoent,"/srv/key.pem"}}', exit_line]
+
+    evidence, places = explain(change("rmq3", "rabbitmq.conf", "= classic_config", "= dns\nkeyfile = /srv/key.pem"))
+
+    assert "enoent" in evidence
+    assert locations(places)[0] == "rmq3/rabbitmq.conf:5"
+
+
 def test_a_failed_recovery_is_diagnosed_for_the_host_that_stayed_down(world):
     stack, dead = FakeStack(world), world.stopped
     fault = Fault(

@@ -10,6 +10,14 @@ from pytest_rmqha.rules.engine.stack_findings import list_findings
 
 PAGE = "frontend page\n    mode http\n    bind 127.0.0.1:8405\n    monitor-uri /alive\n"
 MONITOR_FAIL = "    monitor fail if { nbsrv(amqp) lt 1 }\n"
+COMPARISON = """\
+    monitor fail if { nbsrv(amqp) eq 0 } { nbsrv(balancers) gt 0 }
+backend balancers
+    option httpchk GET /brokers
+    server rmq1 198.18.0.1:8406 check
+    server rmq2 198.18.0.2:8406 check
+    server rmq3 198.18.0.3:8406 check
+"""
 
 
 def find_defects(folder, files, name, **appended):
@@ -41,10 +49,11 @@ def test_port_is_shared_only_if_the_addresses_overlap(tmp_path, bind, listener, 
     [
         ("curl -f http://127.0.0.1:8405/alive", PAGE, 3),
         ("curl -f http://127.0.0.1:8405/alive", PAGE + MONITOR_FAIL, 0),
+        ("curl -f http://127.0.0.1:8405/alive", PAGE + COMPARISON, 0),
         ("rabbitmq-diagnostics check_running", "", 0),
         ("pidof haproxy", "    server spare 198.18.0.2:5672 check backup\n", 1),
     ],
-    ids=["page", "page that follows the broker", "check of the broker", "backup"],
+    ids=["page", "page that follows the broker", "page that compares", "check of the broker", "backup"],
 )
 def test_only_broker_is_a_defect_if_the_vip_stays_without_it(tmp_path, command, haproxy, defects):
     files = shared_hosts(only_own_broker=True)

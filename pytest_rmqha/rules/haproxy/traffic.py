@@ -122,6 +122,8 @@ def _find_short_timeouts(names: Collection[str], context: Context) -> Iterator[P
     if context.haproxy is None:
         return
     stack = context.stack
+    if not context.all_amqp_sections and stack.vip_amqp_port is None:  # it offers only the management API
+        return
     for timeout in find_idle_timeouts(context.haproxy, stack.amqp_ports, context.member.environment):
         if timeout.name not in names or timeout.seconds >= 2 * stack.heartbeat:
             continue

@@ -12,7 +12,7 @@ from pytest_rmqha.base.text.advice import (
 )
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.config_file import find_file
-from pytest_rmqha.formats.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
+from pytest_rmqha.formats.haproxy.binds import DEFAULT_MANAGEMENT_PORTS, read_binds
 from pytest_rmqha.formats.haproxy.parser import find_amqp_sections
 from pytest_rmqha.formats.keepalived.vrrp import read_vrrp
 from pytest_rmqha.formats.rabbitmq.listeners import PLUGIN_PORTS, amqp_ports, management_ports, plugin_ports
@@ -31,6 +31,7 @@ from pytest_rmqha.importers.servers.members.members import SHARED_FILES_ONLY, Dr
 from pytest_rmqha.importers.servers.members.upstreams import split_address
 from pytest_rmqha.model.findings.difference import Effect
 from pytest_rmqha.model.findings.notes import format_list
+from pytest_rmqha.model.topology import ServiceEndpoint
 
 _SSH_PORT = 22
 _CONDITIONAL_HOST = re.compile(r"^\s*@\^?([\w.-]+)\s", re.MULTILINE)
@@ -73,6 +74,8 @@ def _drop_proxies_without_amqp(members: Members) -> None:
     """One that shares a VIP with a proxy for AMQP stays, because clients can reach it. So does one with a role."""
     stated = members.overrides.list_names(StatedRole.PROXY)
     kept = [proxy for proxy in members.proxies if proxy.name in stated or _may_carry_amqp(members, proxy)]
+    if not kept:  # a VIP for the management API alone is tested with requests to that
+        kept = [proxy for proxy in members.proxies if _list_vips(proxy) and _offers_management(members, proxy)]
     vips = {vip for proxy in kept for vip in _list_vips(proxy)}
     dropped = [proxy for proxy in members.proxies if proxy not in kept and vips.isdisjoint(_list_vips(proxy))]
     if not dropped:
@@ -105,6 +108,13 @@ def _may_carry_amqp(members: Members, proxy: DraftMember) -> bool:
             if not section.is_http and (is_unknown or (members.find_broker(host) and int(port) not in other_ports)):
                 return True
     return False
+
+
+def _offers_management(members: Members, proxy: DraftMember) -> bool:
+    """Return whether any client of one of its ports gets to the management API, as opposed to those of one site."""
+    listeners = [ServiceEndpoint(port) for port in management_ports(broker.files for broker in members.brokers)]
+    binds = read_binds(proxy.files, proxy.files.environment)
+    return any(bind.find_route(listeners, DEFAULT_MANAGEMENT_PORTS) for bind in binds)
 
 
 def _list_vips(proxy: DraftMember) -> set[str]:

@@ -10,6 +10,11 @@ WEB = (
     "listen git\n bind :2222\n server git 198.18.7.77:22\n"
     "listen database\n bind :5432\n server db 198.18.7.78:5432\n"
 )
+BY_HOST_NAME = (
+    "frontend web\n mode http\n bind :80\n use_backend ui if { hdr(host) -i mq.example.org }\n default_backend shop\n"
+    "backend shop\n mode http\n server shop 198.18.7.79:8080\n"
+    "backend ui\n mode http\n server mq1 mq1:15672\n"
+)
 WRONG_PORT = make_haproxy({name: f"{address}:5673" for name, address in BROKERS.items()})
 
 
@@ -17,7 +22,8 @@ WRONG_PORT = make_haproxy({name: f"{address}:5673" for name, address in BROKERS.
     ("files", "proxies"),
     [
         ({"web/haproxy.cfg": WEB}, []),
-        ({"web/haproxy.cfg": WEB, "web/keepalived.conf": make_keepalived()}, []),
+        ({"web/haproxy.cfg": BY_HOST_NAME, "web/keepalived.conf": make_keepalived()}, []),
+        ({"web/haproxy.cfg": WEB, "web/keepalived.conf": make_keepalived()}, ["web"]),
         ({"web/haproxy.cfg": WEB, "lb/haproxy.cfg": make_haproxy()}, ["lb"]),
         ({"web/haproxy.cfg": WEB, "rmqha.yaml": "roles: {web: balancer}\n"}, ["web"]),
         ({"lb/haproxy.cfg": WRONG_PORT}, ["lb"]),
@@ -31,7 +37,7 @@ WRONG_PORT = make_haproxy({name: f"{address}:5673" for name, address in BROKERS.
             ["lb1", "lb2"],
         ),
     ],
-    ids=["alone", "with a VIP", "beside another", "stated", "wrong port", "shares the VIP"],
+    ids=["alone", "with a VIP", "management behind a VIP", "beside another", "stated", "wrong port", "shares the VIP"],
 )
 def test_only_proxies_that_clients_can_use_are_members(tmp_path, files, proxies):
     deployment = write_and_load(tmp_path, CLUSTER | files)

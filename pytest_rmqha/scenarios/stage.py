@@ -110,7 +110,7 @@ class Stage:
     agreed_load: Load | None = None
     """The load that the agreement states, whether or not it runs beside this experiment."""
     report_early: Callable[[Sequence[Verdict]], bool] = lambda _verdicts: False
-    """Saves the failures among these checks before the experiment ends. Returns whether it has one that is new."""
+    """Saves the failures among these checks before the experiment ends. Returns whether it should stop."""
     check_interrupted: Callable[[History], Sequence[Verdict]] | None = None
     """Makes the checks that are due if the session ends now."""
 

@@ -32,12 +32,16 @@ from pytest_rmqha.scenarios.stage import Stage
 
 
 def report_early(item: pytest.Item, stage: Stage, verdicts: Sequence[Verdict]) -> bool:
-    """Save the failures among the checks of a running experiment, and return whether the test has a new one."""
-    failures = _select_failures(verdicts)
-    if failures:
-        failures = _excuse_overload(failures, stage.measure_overload())
-    if not failures:
+    """Save the failures among the checks of a running experiment, and return whether it should stop.
+
+    It should at a new failure. An outage that has not ended stops it even if a starved machine leaves that undecided.
+    """
+    missed = _select_failures(verdicts)
+    if not missed:
         return False
+    failures = _excuse_overload(missed, stage.measure_overload())
+    if not failures:
+        return any(verdict.unit == "s" and not verdict.measure for verdict in missed)  # only ended waits have a measure
     record = save_failures(item, failures)
     return record is not None and has_new_problem(item.config, record)
 

@@ -38,7 +38,8 @@ def observe(request, monkeypatch):
     del request.config.stash[STACK]
 
 
-ROLLOUT = FakeRollout("lb2" if "harmful" in CASE else "", is_interrupted="in the step" in CASE)
+HARMFUL = "lb2" if "harmful" in CASE else ""
+ROLLOUT = FakeRollout(HARMFUL, is_interrupted="in the step" in CASE, recovers="recovers" in CASE)
 
 
 def experiment(stage):
@@ -102,7 +103,15 @@ def test_outage_of_a_step_fails_although_no_test_has_judged_it(run, case):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("case", "steps"), [("harmful rollout", 2), ("rollout", 3), ("harmful rollout starved", 3), ("harmful rollback", 3)]
+    ("case", "steps"),
+    [
+        ("harmful rollout", 2),
+        ("rollout", 3),
+        ("harmful rollout recovers", 2),
+        ("harmful rollout starved", 2),
+        ("harmful rollout recovers starved", 3),
+        ("harmful rollback", 3),
+    ],
 )
 def test_only_a_rollout_stops_at_its_first_failed_step(run, case, steps):
     run(case)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from unittest.mock import Mock
 
 from pytest_rmqha.base import clock
@@ -22,16 +23,20 @@ def record_probes(began: float, seconds: int, *, ok: bool) -> History:
 class FakeRollout:
     """``run_step`` stands in for the real one. The step on ``harmful`` refuses clients for 40 s."""
 
-    def __init__(self, harmful: str, *, is_interrupted: bool = False) -> None:
+    def __init__(self, harmful: str, *, is_interrupted: bool = False, recovers: bool = False) -> None:
         self.applied: list[str] = []
         self.load = Mock(workload=Mock(queues=(), batches=(), _history=None))
         self._harmful = harmful
         self._is_interrupted = is_interrupted
+        self._recovers = recovers
 
     def run_step(self, stage, load, step, _release):
         self.applied.append(step.member)
         is_harmful = step.member == self._harmful
         history = record_probes(clock.now(), 40, ok=not is_harmful)
+        if self._recovers:
+            *earlier, last = history.connects
+            history = replace(history, connects=(*earlier, replace(last, ok=True)))
         load.workload.read_history.return_value = history
         if is_harmful and self._is_interrupted:
             load.workload._history = history

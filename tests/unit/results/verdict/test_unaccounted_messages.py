@@ -8,6 +8,7 @@ from pytest_rmqha.checkers.messages.delivery import ACCOUNTED_FOR, LOSS
 from pytest_rmqha.execution.overload import CLOCKS
 from pytest_rmqha.model.findings.known_failures import Extent
 from pytest_rmqha.model.findings.verdict import FINISHES, RECOVERS, SAFETY_IS_CHECKED, Outcome, Verdict
+from pytest_rmqha.results.model import Measured
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE, UNSAFE
 from tests.support.known_runs import check, entry, record, run, standings
@@ -16,7 +17,7 @@ from tests.support.stored_gates import GONE, Ending, Missing, StoredTest, replay
 HOLDS = Verdict(Outcome.HELD, "disconnected_pair_pauses", "both have paused")
 STAYS_DOWN = replace(entry(scenario="P7", check=RECOVERS), cause="P7", extent=Extent(until_repaired=True))
 ENDS = [STAYS_DOWN, entry(scenario="P7", check=FINISHES)]
-UNREAD = entry(scenario="P7", check=SAFETY_IS_CHECKED)
+UNREAD = replace(entry(scenario="P7", check=SAFETY_IS_CHECKED), cause="P7", extent=Extent(messages=250))
 KNOWN = [*ENDS, UNREAD]
 STALLS = StoredTest("P7", "test_a", [HOLDS], ending=Ending.STALLS_BEFORE_ITS_CHECKS, recovers=False)
 FAILS = replace(STALLS, ending=Ending.FAILS_IN_WORKLOAD)
@@ -60,9 +61,10 @@ def test_checks_that_were_never_made_are_not_guarded_either(test):
 
 @pytest.mark.parametrize(("queue", "code"), [("queue q", SAFE), ("queue other", NO_VERDICT)])
 def test_known_loss_covers_the_missing_messages_of_its_own_queue(queue, code):
-    result = replay(replace(STALLS, missing=Missing.FROM_SWEPT_QUEUE))
+    result = replace(replay(replace(STALLS, missing=Missing.FROM_SWEPT_QUEUE)), measured=Measured(undecided=1))
+    known_loss = replace(UNREAD, key=replace(UNREAD.key, check=LOSS, subject=queue))
 
-    assert assess(run(result, entries=[*KNOWN, entry(scenario="P7", check=LOSS, subject=queue)])).exit_code == code
+    assert assess(run(result, entries=[*KNOWN, known_loss])).exit_code == code
 
 
 @pytest.mark.parametrize(

@@ -106,13 +106,6 @@ def test_count_may_vary_by_chance(adopt, seen, later):
     assert assess(run(record("V6", loss(later)), entries=entries)).exit_code == SAFE
 
 
-@pytest.mark.parametrize("cause", ["", "V6"])
-def test_entry_without_a_count_keeps_passing(cause):
-    stored = replace(entry(scenario="V6", check=LOSS, subject="queue q"), cause=cause)
-
-    assert assess(run(record("V6", loss(25_000)), entries=[stored])).exit_code == SAFE
-
-
 @pytest.mark.parametrize(
     ("stored", "worse"),
     [
@@ -120,6 +113,8 @@ def test_entry_without_a_count_keeps_passing(cause):
         (replace(entry(scenario="V6", check=RECOVERS), cause="V6"), NEVER_REJOINS),
         (entry(scenario="V6", check="publishing_stalls_for_at_most"), ENDLESS),
         (entry(scenario="V6", check=RECOVERS), NEVER_REJOINS),
+        (entry(scenario="V6", check=LOSS, subject="queue q"), record("V6", loss(1))),
+        (replace(entry(scenario="V6", check=LOSS, subject="queue q"), cause="V6"), record("V6", loss(25_000))),
         (entry(scenario="V6", check=FINISHES), left_unread(500)),
     ],
 )

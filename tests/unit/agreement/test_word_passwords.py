@@ -7,6 +7,9 @@ import pytest
 from pytest_rmqha.agreement.losses import confirm_losses, list_unused_confirmations
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.base.masking.known import clean, learn
+from pytest_rmqha.deployment.files.masked_digests import compute_masked_digests
+from pytest_rmqha.deployment.files.passwords import register_secrets
+from pytest_rmqha.formats.config_file import read_file
 from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.report.wording.known_draft import format_draft
@@ -87,3 +90,15 @@ def test_older_confirmation_of_an_assumption_matches():
     confirmed = apply_confirmations(assumptions, {"user *** on gw1": "ops"})
 
     assert [assumption.confirmed_by for assumption in confirmed] == ["ops", ""]
+
+
+@pytest.mark.parametrize("password", ["killall", "interface", "chk_haproxy", "MASTER"])
+def test_stored_digest_does_not_depend_on_password(tmp_path, password):
+    def compute_digest(folder):
+        files = [read_file(folder / "gw1/keepalived.conf", "/etc/keepalived/keepalived.conf")]
+        register_secrets(files)
+        return compute_masked_digests(files)
+
+    expected = compute_digest(copy_with_password(tmp_path, "Xk29fj3k"))
+
+    assert compute_digest(copy_with_password(tmp_path, password)) == expected

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.finding import Finding
@@ -14,29 +13,29 @@ from pytest_rmqha.results.model import Check, Error, ScenarioRecord
 from pytest_rmqha.rules.leads.complaints import find_complaints, locate_failed_checks
 from pytest_rmqha.rules.leads.ranking import StackFiles, find_leads
 
-_Problem = TypeVar("_Problem", Check, Error)
-
 
 def add_complaints(record: ScenarioRecord, warnings: Sequence[Finding], files: StackFiles) -> ScenarioRecord:
     """Return the record with each warning of the preflight that can explain a broken link before its suspect lines."""
-    checks = tuple(_lead_with_complaints(check, warnings, files) for check in record.checks)
-    error = record.exception and _lead_with_complaints(record.exception, warnings, files)
+    checks = tuple(replace(check, locations=_rank_lines(check, warnings, files)) for check in record.checks)
+    error = record.exception
+    if error:
+        error = replace(error, locations=_rank_lines(error, warnings, files))
     return replace(record, checks=checks, exception=error)
 
 
-def _lead_with_complaints(problem: _Problem, warnings: Sequence[Finding], files: StackFiles) -> _Problem:
-    """A rule that has found the same line keeps it, because it knows the remedy."""
-    if problem.broken_link is None:
-        return problem
-    suspects: list[Location] = list(problem.locations)
+def _rank_lines(problem: Check | Error, warnings: Sequence[Finding], files: StackFiles) -> tuple[Location, ...]:
+    """Put the complaints first. A rule that has found the same line keeps it, because it knows the remedy."""
+    broken = problem.broken_link
+    if broken is None:
+        return problem.locations
+    suspects = list(problem.locations)
     leading: list[Location] = []
-    complaints = find_complaints(problem.broken_link.mode, warnings, files)
-    for complaint in (*complaints, *locate_failed_checks(problem.broken_link, files)):
+    for complaint in (*find_complaints(broken.mode, warnings, files), *locate_failed_checks(broken, files)):
         at_same_line = [suspect for suspect in suspects if suspect.position == complaint.position]
         known = [replace(suspect, text=complaint.text, is_reported=True) for suspect in at_same_line if suspect.rule]
         leading += known or [complaint]
         suspects = [suspect for suspect in suspects if suspect not in at_same_line]
-    return replace(problem, locations=(*leading, *suspects))
+    return (*leading, *suspects)
 
 
 def add_leads(record: ScenarioRecord, files: StackFiles, deployed: StackFiles | None = None) -> ScenarioRecord:

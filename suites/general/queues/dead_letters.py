@@ -125,6 +125,8 @@ class DeadLetters:
 
     untried: dict[str, None] = field(default_factory=dict)
     """The queues of which some or all dead letters were not followed."""
+    without_route: list[Queue] = field(default_factory=list)
+    """The streams, and the queues that have no dead-letter exchange."""
 
     def note_untried(self, why: str, queues: Sequence[Queue | str]) -> None:
         if names := tuple(map(str, queues)):
@@ -166,7 +168,8 @@ def follow_dead_letters(stage: Stage) -> DeadLetters:
     letters = DeadLetters()
     with user_queues(stage) as declared:
         sources = _choose_sources(stage, declared, letters)
-        letters.ignored = _find_ignored_policies(stage, declared.queues)
+        _record_unapplied_policies(stage, declared.queues, letters)
+        letters.without_route = [queue for queue in declared.queues if not _has_dead_lettering(queue)]
         if not sources:
             return letters
         letters.notes += declared.notes
@@ -199,22 +202,26 @@ def _choose_sources(stage: Stage, declared: UserQueues, letters: DeadLetters) ->
     return sources
 
 
-def _find_ignored_policies(stage: Stage, queues: Sequence[Queue]) -> dict[Queue, list[Location]]:
-    """Return the queues that lack dead-lettering because their type does not support some other key of its policy.
+def _record_unapplied_policies(stage: Stage, queues: Sequence[Queue], letters: DeadLetters) -> None:
+    """Record the queues that match a dead-letter policy, and to which the broker does not apply it.
 
-    That can be intended: two policies with one pattern may each be meant for one type. A queue that has another policy
-    therefore counts only if no queue at all has the ignored one.
+    It fails if the queue's type does not support some other key of the policy. But two policies with one pattern may
+    each be meant for one type, so a queue that has another policy fails only if no queue has the ignored one. A higher
+    priority may be intended too, and a rule judges what it costs.
     """
     files = stage.stack.configuration.definitions
     applied = {describe("policy", queue.vhost, queue.policy) for queue in queues}
-    ignored = {}
     for queue in queues:
-        lines = [line for line in locate_unapplied(files, queue, EXCHANGE) if line.rule == VOIDED_POLICY]
+        lines = locate_unapplied(files, queue, EXCHANGE)
+        if not lines or not is_judged(stage, queue):
+            continue
+        voiding = [line for line in lines if line.rule == VOIDED_POLICY]
         if queue.policy:
-            lines = [line for line in lines if line.subject not in applied]
-        if lines and is_judged(stage, queue):
-            ignored[queue] = lines
-    return ignored
+            voiding = [line for line in voiding if line.subject not in applied]
+        if voiding:
+            letters.ignored[queue] = voiding
+        else:
+            letters.note_untried("the broker applies a policy without dead-lettering in place of one with it", [queue])
 
 
 def _has_dead_lettering(queue: Queue) -> bool:
@@ -395,6 +402,8 @@ def _report_arrivals(letters: DeadLetters) -> Verdict:
     broken = _list_queues([*letters.vanished, *letters.unrouted])
     if broken:
         reason += f"; another check reports the route of {format_list(broken)}"
+    if letters.without_route:
+        reason += f"; without dead-lettering, and so not tried: {format_list(letters.without_route)}"
     verdict = check(CHECK, True, reason + _describe_untried(letters), count=Count(0, "queues"), severity=Severity.LOSS)
     return verdict.about([], among=_list_queues(letters.arrived))
 

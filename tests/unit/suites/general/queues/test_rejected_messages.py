@@ -253,3 +253,15 @@ def test_pass_names_each_queue_that_it_has_left_out():
     assert verdict.outcome is Outcome.HELD
     assert verdict.subjects.passed == ("queue orders in vhost shop",)
     assert all(name in verdict.reason for name in ("audited", "metrics", "temporary"))
+
+
+def test_pass_names_the_queues_without_dead_lettering_and_says_whose_policy_is_hidden():
+    section, hidden = policy("dlx", "^scans", **{"dead-letter-exchange": "dlx"})
+    cap = policy("cap", "^scans", **{"max-length": 10**6})
+
+    result = follow(*DEAD, ORDERS, queue("scans"), cap, ignored=[(section, {**hidden, "priority": 0})])
+
+    (verdict,) = result.verdicts
+    assert verdict.outcome is Outcome.HELD
+    assert "queue dead " in verdict.reason
+    assert "not followed: queue scans" in verdict.reason

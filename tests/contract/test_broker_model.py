@@ -120,7 +120,7 @@ def test_real_broker_does_what_the_model_predicts(trial: Trial, capsys: pytest.C
     [
         (declared_queues, "get_unsupported_keys", lambda *_: frozenset(), "policy"),
         (declared_queues, "merge_policies", lambda policy, operator: {**operator, **policy}, "policy"),
-        (declared_queues, "_choose_type", lambda *_: "classic", "type"),
+        (declared_queues, "choose_type", lambda *_: "classic", "type"),
         (queue, "choose_setting", lambda _key, argument, _policy, **_: argument, "length"),
         (queue, "choose_setting", lambda _key, _argument, policy, **_: policy, "dead letters"),
         (queue.Queue, "rejects_publishes", False, "overflow"),

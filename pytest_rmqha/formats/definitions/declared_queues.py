@@ -26,6 +26,7 @@ from pytest_rmqha.model.queues.effective import (
     has_effect,
     has_reached,
     merge_policies,
+    uses_brokers_default_type,
 )
 from pytest_rmqha.model.queues.plan import Inventory, build_routers
 from pytest_rmqha.model.queues.queue import EFFECTIVE_POLICY, Queue
@@ -90,6 +91,7 @@ def resolve_entries(
 ) -> list[DeclaredQueue]:
     """Return the durable ones of these queues, under the definitions' policies and defaults."""
     vhost_types = {str(vhost.get("name")): get_default_type(vhost) for vhost in definitions.list_entries("vhosts")}
+    brokers_type = definitions.default_queue_type if uses_brokers_default_type(definitions.release) else None
     entries = {get_name(entry): entry for entry in queue_entries}
     names_by_vhost = _group_by_vhost(entries)
     policies = match_policies(definitions.policies, names_by_vhost)
@@ -103,7 +105,7 @@ def resolve_entries(
         if entry.get("auto_delete") is True or not uses_default_type:
             queue_type = choose_type(get_queue_type(entry))
         else:
-            queue_type = choose_type(get_queue_type(entry), vhost_types.get(vhost), definitions.default_queue_type)
+            queue_type = choose_type(get_queue_type(entry), vhost_types.get(vhost), brokers_type)
         matching = policies[vhost, name]
         queues.append(_resolve_queue(entry, queue_type, matching, operator_policies[vhost, name], definitions.release))
     return queues

@@ -71,6 +71,11 @@ def has_reached(release: str, first: str) -> bool:
     return (*parse_release(release), math.inf) >= parse_release(first)
 
 
+def uses_brokers_default_type(release: str) -> bool:
+    """Return whether ``default_queue_type`` applies in an imported vhost that has no default type of its own."""
+    return not has_reached(release, "3.13.4") or has_reached(release, "4.0.0")  # declare/7 in rabbit_amqqueue.erl
+
+
 @cache
 def get_unsupported_keys(queue_type: str, release: str) -> frozenset[str]:
     """Return the keys that void a policy for this type of queue."""

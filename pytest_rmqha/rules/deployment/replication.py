@@ -16,6 +16,7 @@ from pytest_rmqha.formats.definitions.definitions import (
 )
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.findings.severity import Severity
+from pytest_rmqha.model.queues.effective import uses_brokers_default_type
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.definitions.mirroring import is_instruction, keeps_one_copy
 from pytest_rmqha.rules.engine import remedies
@@ -54,7 +55,9 @@ def _list_mirroring_commands(files: Configuration) -> list[SourceLine]:
 def _has_replicating_default(files: Configuration, context: Context) -> bool:
     """Return whether the settings or the definitions replicate some queue that is declared without a type."""
     stack = context.stack
-    default_types = [broker.get_value("default_queue_type") for broker in stack.brokers]
+    default_types = []
+    if uses_brokers_default_type(stack.definitions.release):
+        default_types = [broker.get_value("default_queue_type") for broker in stack.brokers]
     for vhost in stack.definitions.list_entries("vhosts"):
         default_types.append(get_default_type(vhost) or vhost.get("default_queue_type"))
     if any(default_type not in CLASSIC for default_type in default_types):

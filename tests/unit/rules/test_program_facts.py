@@ -116,7 +116,7 @@ def test_last_queue_of_a_cycle_decides_whether_messages_are_lost(tmp_path, of_re
     assert {each.rule for each in findings if "cycle" in each.rule and each.subject.startswith("queue work")} == {rule}
 
 
-@pytest.mark.parametrize("series", ["3.13", "4.2"])
+@pytest.mark.parametrize("series", ["3.12", "4.2"])
 @pytest.mark.parametrize(
     ("arguments", "settings", "expected"),
     [

@@ -120,6 +120,13 @@ def test_import_uses_the_default_type_of_a_vhost(release, expected):
     assert declared.queue.type == expected
 
 
+@pytest.mark.parametrize(("release", "expected"), [("3.13.3", "quorum"), ("3.13", "classic"), ("4.0", "quorum")])
+def test_import_uses_the_default_type_of_the_brokers(release, expected):
+    (declared,) = read_stack(release, "default_queue_type = quorum", queues=[queue()]).queues
+
+    assert declared.queue.type == expected
+
+
 @pytest.mark.parametrize(
     ("required", "sent", "is_routed"), [(1, 1, True), (1, True, False), (["x"], "x", False), (2.5, "x", False)]
 )

@@ -90,7 +90,7 @@ def test_file_that_may_not_work_alone_stays_missing(tmp_path, script, sections):
     ("series", "settings", "names"),
     [
         ("3.13", "", ["plain.1", "expiring"]),
-        ("3.13", "default_queue_type = quorum\n", ["expiring"]),
+        ("3.12", "default_queue_type = quorum\n", ["expiring"]),
         ("4.1", "", ["expiring"]),
     ],
 )

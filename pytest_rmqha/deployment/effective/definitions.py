@@ -123,7 +123,7 @@ def _flatten(path: tuple[str, ...], value: Any) -> Iterator[tuple[tuple[str, ...
     if isinstance(value, Mapping):
         for name, item in value.items():
             yield from _flatten((*path, name), item)
-    else:
+    elif value != []:  # an export has it for "no limits"
         yield path, value
 
 

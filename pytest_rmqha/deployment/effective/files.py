@@ -36,7 +36,7 @@ _ASSIGNMENT = re.compile(r"(?P<key>[a-z_]+(?:\.[\w-]+)+|[A-Z][A-Z\d_]*|(?:[A-Z][
 """Matches ``net.ipv4.ip_forward = 1``, ``EXTRAOPTS=-de`` and ``LimitNOFILE=1024``, but no line of base64."""
 _ADDRESS = re.compile(r"[\d.]{7,}(?:/\d+)?")  # 192.0.2.0/24
 _PLAIN_ATOM = re.compile(r"[a-z][\w@]*")
-_BRACKETS = {erlang.LIST: "[]", erlang.TUPLE: "{}"}
+_BRACKETS = {erlang.LIST: ("[", "]"), erlang.TUPLE: ("{", "}"), erlang.MAP: ("#{", "}")}
 _ORDERED_LISTS = ("command", "entrypoint", "args", "test")
 
 
@@ -161,8 +161,6 @@ def _format_term(term: erlang.Term) -> str:
     if term.kind in _BRACKETS:
         opening, closing = _BRACKETS[term.kind]
         return f"{opening}{parts}{closing}"
-    if term.kind == erlang.MAP:
-        return f"#{{{parts}}}"
     if term.kind == erlang.NUMBER or (term.kind == erlang.ATOM and _PLAIN_ATOM.fullmatch(term.text)):
         return term.text
     text = term.text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")

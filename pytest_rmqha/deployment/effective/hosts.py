@@ -73,14 +73,16 @@ def _read_member(member: BrokerSpec | BalancerSpec, host: HostSpec, service: Ser
     name = member.service
     values = _list_fields(member) | _describe_service(service)
     values |= _list_fields(replace(host, hosts_file="", sysctls=()))
+    variables = service.settings.get("environment", {}).items()
+    values.pop("environment", None)
     values["extra_hosts"] = dict(member.hosts)
     if isinstance(member, BalancerSpec):
         values |= {"haproxy_version": member.haproxy_version, "system": member.system._asdict()}
     yield declare(Program.HOST, WHOLE_PROGRAM, None, name)
     yield from _flatten(values, name, WHOLE_PROGRAM)
 
-    for key, value in member.environment:
-        yield _make(name, Scope("environment"), key, Quote(value, find_in_text, f"{key}="))
+    for key, value in dict.fromkeys([*member.environment, *variables]):
+        yield _make(name, Scope("environment"), key, Quote(_format(value), find_in_text, f"{key}="))
     for key, value in host.sysctls:
         yield _make(name, Scope("sysctl"), key, Quote(value, find_in_setting, f"{key} = "))
     for _number, host_name, address in list_addresses(host.hosts_file):
@@ -112,10 +114,7 @@ def _flatten(values: Mapping[str, object], member: str, scope: Scope, prefix: st
 
 
 def _read_text(member: str, scope: Scope, key: str, text: str) -> Iterator[Setting]:
-    if key.startswith("environment."):
-        name = key.removeprefix("environment.")
-        yield _make(member, Scope("environment"), name, Quote(text, find_in_text, f"{name}="))
-    elif _FREE_TEXT.fullmatch(key):
+    if _FREE_TEXT.fullmatch(key):
         context = f"{key.rpartition('.')[2]}=" if "arguments" in key or "environment" in key else ""
         for line in text.split("\n"):
             yield _make(member, scope, key, Quote(line, find_in_text, context))

@@ -74,7 +74,7 @@ def _state_names(settings: Sequence[Setting], scopes: Collection[Scope]) -> list
 
 def _rename(setting: Setting, renames: Mapping[Scope, Scope]) -> Setting:
     scope = renames.get(setting.scope, setting.scope)
-    if scope.parent in renames:
+    if scope.parent and scope.parent in renames:
         scope = scope._replace(parent=renames[scope.parent])
     value = setting.value
     if setting.key in _REFERRING_KEYS:

@@ -13,7 +13,7 @@ from pytest_rmqha.deployment.effective.keepalived import read_commands
 from pytest_rmqha.deployment.effective.members import read_member
 from pytest_rmqha.deployment.effective.renames import follow_renames
 from pytest_rmqha.formats.config_file import get_member
-from pytest_rmqha.model.setting_changes import Program
+from pytest_rmqha.model.setting_changes import DECLARED, Program
 from pytest_rmqha.plan.differences.other_files import compare_other_files
 from pytest_rmqha.plan.differences.queues import compare_effects
 from pytest_rmqha.rules.changes.revision import Revision
@@ -29,7 +29,7 @@ def compare_stacks(before: Revision, after: Revision, our_files: Collection[str]
     for member in {**new.members, **old.members}:
         differences += _compare_member(old, new, member)
 
-    hosts = compare_settings(dict.fromkeys(read_hosts(old)), dict.fromkeys(read_hosts(new)))
+    hosts = compare_settings(read_hosts(old), read_hosts(new))
     differences += _merge_sources(hosts, compare_other_files(old, new, our_files))
 
     differences += compare_declarations(old.definitions, new.definitions)
@@ -47,12 +47,12 @@ def _compare_member(old: Configuration, new: Configuration, member: str) -> list
 
 def _merge_sources(hosts: Sequence[SettingDifference], files: Sequence[SettingDifference]) -> list[SettingDifference]:
     """List once what an importer has read from another file, such as ``/etc/hosts``: for the host, with that line."""
-    sources = {_identify(difference): difference for difference in reversed(files)}
+    sources = {_identify(difference): difference for difference in files[::-1] if difference.setting.key != DECLARED}
     merged = []
     for difference in hosts:
         source = sources.get(_identify(difference))
         merged.append(_cite(difference, source) if source else difference)
-    imported = set(map(_identify, hosts))
+    imported = {_identify(difference) for difference in hosts if difference.setting.key != DECLARED}
     return merged + [difference for difference in files if _identify(difference) not in imported]
 
 

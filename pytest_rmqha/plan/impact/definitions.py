@@ -37,7 +37,7 @@ SETTINGS: Placement = {
     rf"\w+ {EFFECTIVE} .*": [],
     r"vhost (metadata\.)?default_queue_type": [Area.QUEUES],
     r"(vhost|user) limits\b.*|vhost-limits .*": [Area.CAPACITY],
-    rf"vhost ({DECLARED}|(metadata\.)?(description|tags))": [Area.ACCESS],
+    r"vhost (metadata\.)?(description|tags)": [Area.ACCESS],
     rf"user ({DECLARED}|password|password_hash|hashing_algorithm|tags)": [Area.ACCESS],
     rf"(topic )?permissions of ({DECLARED}|configure|read|write|exchange)": [Area.ACCESS],
     rf"exchange ({DECLARED}|type|durable|auto_delete|internal|arguments\.alternate-exchange)": [Area.ROUTES],
@@ -127,9 +127,12 @@ def place_definitions(
     before = _Definitions(old, series, agreement)
     after = _Definitions(new, series, agreement)
     areas: set[Area] = set()
+    added_or_removed = {difference.setting.scope for difference in differences if difference.setting.key == DECLARED}
     for difference in differences:
         setting = difference.setting
-        if setting.scope != _WITHOUT_EFFECT:
+        if setting.scope.kind == "vhost" and setting.scope in added_or_removed:  # its queues are placed by themselves
+            areas.add(Area.ACCESS)
+        elif setting.scope != _WITHOUT_EFFECT:
             areas |= place(f"{setting.scope.kind} {setting.key}", SETTINGS, otherwise=Area.OTHER_RABBITMQ)
         if _needs_queue_faults(difference.old, before) or _needs_queue_faults(difference.new, after):
             areas.add(Area.QUEUES)

@@ -14,6 +14,7 @@ from pytest_rmqha.deployment.effective.renames import NAME, mentions
 from pytest_rmqha.deployment.effective.setting import Scope, Setting
 from pytest_rmqha.formats.config_file import get_member
 from pytest_rmqha.formats.haproxy.binds import iter_paths, list_bind_addresses
+from pytest_rmqha.formats.haproxy.options import UNKNOWN_OPTION
 from pytest_rmqha.formats.haproxy.parser import PROXIES, Section, find_amqp_sections, read_balancer_sections
 from pytest_rmqha.formats.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.model.change_selection import Area
@@ -41,7 +42,7 @@ class Role(Enum):
 _LOGGING = r"log|log-format|log-tag|description|option (tcplog|httplog|dontlognull|dontlog-normal|log-health-checks)"
 _SESSION_TIMERS = r"timeout (client|server|tunnel)|option (tcpka|clitcpka|srvtcpka)"
 _HEALTH_CHECK = r"option \w+(chk|-check)|(tcp|http)-check"
-_REACTION = rf"server(?! options).*|{_HEALTH_CHECK}|timeout (connect|check)|balance|retries|option redispatch"
+_REACTION = rf"server.*|{_HEALTH_CHECK}|timeout (connect|check)|balance|retries|option redispatch"
 SETTINGS: Mapping[Role, Placement] = {
     Role.PROCESS: {
         r"global (log|log-tag|description|node)": [Area.MONITORING],
@@ -62,6 +63,7 @@ SETTINGS: Mapping[Role, Placement] = {
         _LOGGING: [Area.MONITORING],
         _SESSION_TIMERS: [Area.CLIENT_TIMEOUTS],
         r"maxconn": [Area.CAPACITY],
+        f"server {UNKNOWN_OPTION}": [Area.OTHER_HAPROXY],
         _REACTION: [Area.BROKER_FAILOVER, Area.TRACKING],
     },
     Role.WEB: {r".*": [Area.WEB_PORTS]},

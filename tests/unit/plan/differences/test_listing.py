@@ -108,6 +108,12 @@ def test_order_of_a_check_is_a_difference(change):
     assert {key for key, _before, _after in change.list_values()} == {"tcp-check"}
 
 
+def test_missing_include_does_not_repeat_a_difference_as_text(change):
+    change.append("edge1/keepalived.conf", "include /etc/keepalived/site.conf\n", to_both=True)
+    change.replace("edge1/keepalived.conf", "advert_int 1", "advert_int 3")
+    assert change.list_values() == [("advert_int", "1", "3")]
+
+
 def test_members_share_a_difference_that_has_its_line(change):
     change.append("rabbitmq.conf", "max_message_size = 2097152\n")
     [difference] = change.read().deployed.listed_differences

@@ -161,6 +161,7 @@ def test_change_of_one_balancer_needs_its_turn_as_the_holder(new, find_impact):
         ("exchanges", {"vhost": "orders", "name": "in", "type": "topic", "durable": True}, ["routes"]),
         ("exchanges", {"vhost": "orders", "name": "in", "type": "topic", "durable": False}, ["queues", "routes"]),
         ("policies", {"vhost": "orders", "name": "p", "pattern": "^z", "definition": {"expires": 9}}, ["queues"]),
+        ("vhosts", {"name": "new", "limits": [], "metadata": {"default_queue_type": "quorum"}}, ["access"]),
         ("parameters", {"vhost": "orders", "name": "p", "component": "novel", "value": {}}, ["other_rabbitmq"]),
     ],
 )

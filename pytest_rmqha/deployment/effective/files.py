@@ -35,6 +35,7 @@ _HOLDS_SECRETS = re.compile(r"pass|secret|token|cookie|credential|shadow|vault|k
 _ASSIGNMENT = re.compile(r"(?P<key>[a-z_]+(?:\.[\w-]+)+|[A-Z][A-Z\d_]*|(?:[A-Z][a-z]+)+[A-Z]*)\s*=\s*(?P<value>[^=].*)")
 """Matches ``net.ipv4.ip_forward = 1``, ``EXTRAOPTS=-de`` and ``LimitNOFILE=1024``, but no line of base64."""
 _ADDRESS = re.compile(r"[\d.]{7,}(?:/\d+)?")  # 192.0.2.0/24
+_PORTS_OR_SIZE = re.compile(r"[\d.:-]+(?:/tcp|/udp|[KMGT]i?)?")  # 5673:5672, or 2Gi
 _PLAIN_ATOM = re.compile(r"[a-z][\w@]*")
 _BRACKETS = {erlang.LIST: ("[", "]"), erlang.TUPLE: ("{", "}"), erlang.MAP: ("#{", "}")}
 _ORDERED_LISTS = ("command", "entrypoint", "args", "test")
@@ -194,6 +195,8 @@ def _list_scalars(path: tuple[str, ...], node: yaml.Node) -> Iterator[tuple[tupl
 
 def _quote_yaml(path: tuple[str, ...], name: str, text: str) -> Quote:
     """The names of variables are the user's own, so they do not show that a value is harmless."""
+    if name in ("ports", "expose", "memory", "storage") and _PORTS_OR_SIZE.fullmatch(text):
+        return Quote(text)
     if {"env", "environment", "args", "data"}.isdisjoint(path) and not name.endswith(("key", "Key")):
         return Quote(text, find_in_yaml, f"{name}: ")
     return Quote(text, find_in_text, f"{name} ")

@@ -119,8 +119,11 @@ def _assign_roles(files: Configuration, balancer: str) -> dict[Section, Role]:
     watchers = "\n".join([read_commands(member), *_list_references(amqp_sections)])
     watched = {section for section in sections if _is_named_in(watchers, section)}
     watched |= _list_connected(watched, sections)
-    references = "\n".join(_list_references(watched))
-    watched |= {section for section in sections if _is_named_in(references, section)}
+    followed: set[Section] = set()
+    while pending := watched - followed:
+        references = "\n".join([*_list_references(pending), *_list_ports_of_balancers(pending - amqp_sections, files)])
+        followed |= pending
+        watched |= {section for section in sections if _is_named_in(references, section)}
 
     unrelated_servers = files.servers_elsewhere(balancer)
     messaging_names = _name_messaging_sections(Proxy(files, balancer))
@@ -170,6 +173,17 @@ def _list_references(sections: Iterable[Section]) -> Iterator[str]:
         for directive in section.find_all():
             is_check_elsewhere = "connect" in directive.words and "addr" in directive.words
             yield from (word for word in directive.words if "(" in word or is_check_elsewhere)  # nbsrv(NAME)
+
+
+def _list_ports_of_balancers(sections: Iterable[Section], files: Configuration) -> Iterator[str]:
+    """Yield the ports on which these proxies ask a balancer. The frontend that answers decides on the VIP too."""
+    balancers = files.topology.balancers
+    hosts = {name for balancer in balancers for name in (balancer.address, balancer.hostname, balancer.service)}
+    for section in sections:
+        for server in section.servers:
+            host, _, port = server.address.rpartition(":")
+            if host in hosts:
+                yield server.value_of("port") or port
 
 
 def _is_named_in(text: str, section: Section) -> bool:

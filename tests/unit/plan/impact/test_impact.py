@@ -88,6 +88,7 @@ def find_impact(old, new):
         ("haproxy.cfg", "inter 1s", "inter 2s", ["broker_failover"]),
         ("haproxy.cfg", MQ1, MQ1.replace("check", "check backup"), ["other_haproxy"]),
         ("haproxy.cfg", "balance roundrobin", "balance roundrobin\n  option nolinger", ["other_haproxy"]),
+        ("haproxy.cfg", "monitor-uri /brokers", "monitor-uri /up", ["other_haproxy"]),
         ("haproxy.cfg", "monitor-uri /alive", "monitor-uri /up", ["other_haproxy"]),
         ("haproxy.cfg", "    retries 3\n", ".if defined(SITE)\n retries 3\n.endif\n", ["other_haproxy"]),
         ("edge1/keepalived.conf", "vrrp_instance rabbitmq", "! reviewed\nvrrp_instance VI_1", []),

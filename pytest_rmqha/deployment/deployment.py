@@ -207,6 +207,8 @@ class Deployment:
     """By host, the cookie files of servers that differ from those of the other brokers."""
     sysctl_files: Mapping[str, Sequence[ConfigFile]] = field(default_factory=dict, repr=False)
     """By balancer, the files with the kernel settings of its server, in their order. They are not copied."""
+    hosts_files: Mapping[str, ConfigFile] = field(default_factory=dict, repr=False)
+    """By host, the ``/etc/hosts`` of each server that has one in the folder."""
     differences: tuple[Difference, ...] = ()
     """What the importer has guessed and substituted."""
     ignored: tuple[str, ...] = ()

@@ -123,6 +123,10 @@ deployment.command-forces-boot:
   source: rabbitmq.com/docs/clustering
   note: As rabbitmq.force-boot, whose mutant has shown the loss. It is a risk under a condition that may not hold.
 
+deployment.conflicting-addresses:
+  source: hosts(5)
+  note: A host resolves a name by its own file. It is a risk if the host has several addresses in another network.
+
 deployment.data-erased-at-start:
   source: rabbitmq.com/docs/clustering
   note: A reset deletes all of a node's data.

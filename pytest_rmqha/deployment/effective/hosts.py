@@ -27,6 +27,7 @@ _NOT_COMPARED = frozenset(
         "services",
         "imported",
         "odd_cookies",
+        "hosts_files",
         "sysctl_files",
         "orchestration",
         "containers",

@@ -198,6 +198,7 @@ def _build_deployment(members: Members, network: ServerNetwork) -> Deployment:
         ignored=listing.summarise_unused(used_paths),
         sysctl_files={service_names[proxy]: proxy.tree.read_sysctl_files() for proxy in members.proxies},
         odd_cookies=find_odd_cookies(members) if members.is_copy else {},
+        hosts_files=members.map_hosts_files(),
         unread_settings=_name_unread_settings(members, topology),
     )
 

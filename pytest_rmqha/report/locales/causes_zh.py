@@ -565,6 +565,10 @@ CAUSES_ZH: dict[str, tuple[str, str]] = {
             "否则将其他服务器的 cookie 复制到这台服务器，并重启其节点。"
         ),
     ),
+    "deployment.conflicting-addresses": (
+        "各主机对同一名称的地址不一致",
+        "在该名称对应的主机上运行 'ip -brief address'，并在所有主机上为该名称填写这个地址。",
+    ),
     "deployment.data-not-kept": (
         "节点的数据随容器一起丢失",
         (

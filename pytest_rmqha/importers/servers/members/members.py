@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 
 from pytest_rmqha.base.problems import Problems
-from pytest_rmqha.formats.config_file import MemberFiles
+from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles
 from pytest_rmqha.formats.haproxy.parser import Section, read_balancer_sections
+from pytest_rmqha.formats.hosts_file import read_host_entries
 from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.vrrp import is_ipv4
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
@@ -107,9 +109,7 @@ class Members:
         ignored = overrides.list_names(StatedRole.IGNORE)
         # The hosts that have files of their own, usually in a sub-folder.
         self.host_folders = {name: group for name, group in layout.hosts.items() if name not in ignored}
-        self.addresses: dict[str, str] = {}  # by name, from all hosts files
-        for host in (SHARED_FILES_ONLY, *self.host_folders):
-            self._read_hosts_file(host)
+        self.addresses = self._read_addresses()
 
     @property
     def everyone(self) -> list[DraftMember]:
@@ -173,17 +173,21 @@ class Members:
                 named_paths.append(path)
         return bool(named_paths) and self.used.isdisjoint(named_paths)
 
-    def _read_hosts_file(self, host: str) -> None:
-        file = self.open_tree(host).read_system_file("/etc/hosts")
-        if file is None:
-            return
-        addresses: dict[str, str] = {}
-        for line in reversed(file.lines):  # a name keeps its first address
-            words = line.partition("#")[0].split()
-            if words and is_host_address(words[0]):
-                address, *names = words
-                addresses.update(dict.fromkeys(names, address))
-        self.addresses = addresses | self.addresses
+    def map_hosts_files(self) -> dict[str, ConfigFile]:
+        """Return the hosts file of each member's host that has one."""
+        files = {member.hostname: member.tree.read_system_file("/etc/hosts") for member in self.everyone}
+        return {host: file for host, file in files.items() if file}
+
+    def _read_addresses(self) -> dict[str, str]:
+        """Return by name the address that most hosts files state, or else the first one. A rule reports the others."""
+        stated: dict[str, list[str]] = defaultdict(list)
+        for host in reversed((SHARED_FILES_ONLY, *self.host_folders)):
+            file = self.open_tree(host).read_system_file("/etc/hosts")
+            entries = read_host_entries(file.lines if file else ())
+            # The order of the names decides which of a host's domains its node name gets.
+            for name, entry in sorted(entries.items(), key=lambda item: -item[1].line):
+                stated[name].insert(0, entry.address)
+        return {name: max(addresses, key=addresses.count) for name, addresses in stated.items()}
 
 
 def find_member(name: str, members: Iterable[DraftMember]) -> DraftMember | None:

@@ -10,6 +10,7 @@ from urllib.parse import unquote
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.definitions.declared_queues import EntryName, get_name, get_object
+from pytest_rmqha.formats.hosts_file import read_host_entries
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting
 from pytest_rmqha.model.findings.loss import Loss, QuotedLine
 from pytest_rmqha.model.queues.queue import describe, quote_name
@@ -85,10 +86,8 @@ def _list_own_hosts(files: Configuration) -> set[str]:
     names = {name for member in topology.members for name in (member.service, member.hostname)}
     for host in topology.hosts:
         names.update(host.aliases)
-        for line in host.hosts_file.splitlines():
-            words = line.partition("#")[0].split()
-            if words and words[0] in addresses:
-                names.update(words)
+        entries = read_host_entries(host.hosts_file.splitlines())
+        names.update(name for name, entry in entries.items() if entry.address in addresses)
     return addresses | names
 
 

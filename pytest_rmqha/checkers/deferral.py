@@ -11,7 +11,7 @@ from pytest_rmqha.model.findings.verdict import FINISHES, Outcome, Verdict
 
 
 @contextlib.contextmanager
-def defer_failures(save: Callable[[Sequence[Verdict]], None]) -> Iterator[None]:
+def defer_failures(save: Callable[[Sequence[Verdict]], object]) -> Iterator[None]:
     """Keep ``judge`` from raising for a failed or undecided check, and raise them all at the end of the block.
 
     ``save`` receives them instead if the session is interrupted.

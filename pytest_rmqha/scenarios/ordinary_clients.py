@@ -33,7 +33,7 @@ from pytest_rmqha.scenarios import clients
 from pytest_rmqha.scenarios.leased_stack import LeasedStack
 from pytest_rmqha.scenarios.queues import declare_quorum
 from pytest_rmqha.stack.cluster import Cluster, Node
-from pytest_rmqha.stack.node import count_checked_out, count_unacknowledged
+from pytest_rmqha.stack.node import count_checked_out, end_earlier_consumers
 from pytest_rmqha.workload.fault_intervals import find_fault_intervals
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.outstanding import DEAD_SESSION_BUDGET
@@ -297,49 +297,44 @@ class OrdinaryClients:
         # The new channel may hang too, so that nothing proves a loss.
         return MissingMessages(unseen=self._read_status(missing_below=published).missing)
 
-    def _await_arrival(self, published: int, within: Budget, *, held: int = 0) -> bool:
-        """Return whether the confirmed ones of the first ``published`` messages arrive in time, except ``held``."""
+    def _await_arrival(self, published: int, within: Budget) -> bool:
+        """Return whether the confirmed ones of the first ``published`` messages arrive in time."""
         return matches_in_time(
             lambda: self._read_status(missing_below=published).missing,
-            lambda count: count <= held,
+            lambda count: count == 0,
             what="the messages of the ordinary clients",
             within=within,
             every=0.05,
         )
 
     def _await_messages(self) -> MissingMessages:
-        """Wait for the messages that have been confirmed so far, unless dead sessions hold all that are missing."""
+        """Wait for the messages that have been confirmed so far.
+
+        Dead sessions are ended, so that the gate need not wait for their heartbeats. To count their messages would
+        prove nothing, because they also hold some that have arrived.
+        """
         status = self._read_status()
         published = status.attempted
-
-        def divide_missing() -> MissingMessages:
-            held = self._count_held()  # first, so that a message which is released meanwhile has time to arrive
-            self._await_arrival(published, IN_TRANSIT, held=held)
-            count = self._read_status(missing_below=published).missing
-            return MissingMessages(held=min(held, count), lost=max(0, count - held))
-
         if self._await_arrival(published, _allow_for_heartbeats(status) if self.sits_out_heartbeats else IN_TRANSIT):
             return MissingMessages()
-        missing = divide_missing()
-        if missing.lost:  # a queue may keep the messages of a lost broker's consumer for some time
-            self._await_arrival(published, DEAD_SESSION_BUDGET)
-            missing = divide_missing()
-        if missing.lost:
-            kept = min(missing.lost, max(0, self._count_checked_out() - missing.held))
-            missing = replace(missing, lost=missing.lost - kept, kept=kept)
-        return missing
+
+        late = self._read_status(missing_below=published).missing
+        broker = self.cluster.any_answering()
+        has_dead_session = broker.api.consumers(self.cluster.vhost, QUEUE) > 1
+        if has_dead_session:
+            end_earlier_consumers(broker.evaluate, self.cluster.vhost)
+        # A queue may keep the messages of a lost broker's consumer for some time.
+        self._await_arrival(published, DEAD_SESSION_BUDGET)
+
+        missing = self._read_status(missing_below=published).missing
+        held = max(0, late - missing) if has_dead_session else 0
+        kept = min(missing, self._count_checked_out()) if missing else 0
+        return MissingMessages(held=held, kept=kept, lost=missing - kept)
 
     def _count_checked_out(self) -> int:
         """Return the lowest of several readings, because one may include a message on its way to the live consumer."""
         evaluate = self.cluster.any_answering().evaluate
         return min(count_checked_out(evaluate, self.cluster.vhost, QUEUE) for _ in range(CHECKED_OUT_READINGS))
-
-    def _count_held(self) -> int:
-        """Return the number of unacknowledged messages, if the queue has a further consumer that can hold them."""
-        broker = self.cluster.any_answering()
-        if broker.api.consumers(self.cluster.vhost, QUEUE) <= 1:
-            return 0
-        return count_unacknowledged(broker.evaluate, self.cluster.vhost)
 
     def _await(self, matches: Callable[[OrdinaryStatus], bool], what: str, within: Budget) -> bool:
         return matches_in_time(self._read_status, matches, what=what, within=within, every=0.05)

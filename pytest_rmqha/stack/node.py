@@ -289,6 +289,25 @@ def count_unacknowledged(evaluate: Evaluate, vhost: str) -> int:
     return int(evaluate(UNACKNOWLEDGED_QUERY.replace("VHOST", format_erlang_bytes(vhost))))
 
 
+# Each node lists its own channels. A channel that ends in this way logs nothing, and its connection stays.
+END_EARLIER_CONSUMERS = (
+    "Consumers = [{ConnectedAt, Pid} || "
+    "Node <- [node() | nodes()], "
+    "Channels <- [rpc:call(Node, rabbit_channel, info_local, [[vhost, consumer_count, connection, pid]])], "
+    "[{vhost, Vhost}, {consumer_count, Count}, {connection, Connection}, {pid, Pid}] <- Channels, "
+    "Vhost =:= <<VHOST>>, Count > 0, "
+    "[{connected_at, ConnectedAt}] <- "
+    "  [rpc:call(Node, rabbit_networking, connection_info, [Connection, [connected_at]], 3000)]], "
+    "Latest = lists:max([0 | [At || {At, _} <- Consumers]]), "
+    "length([rabbit_channel:shutdown(Channel) || {At, Channel} <- Consumers, At < Latest])."
+)
+
+
+def end_earlier_consumers(evaluate: Evaluate, vhost: str) -> None:
+    """End the consuming channels of a vhost, except those of the latest connection. Their messages are requeued."""
+    evaluate(END_EARLIER_CONSUMERS.replace("VHOST", format_erlang_bytes(vhost)))
+
+
 # The placeholders take the vhost and the name. The leader answers from its state machine, and not from statistics.
 CHECKED_OUT_QUERY = (
     "{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<{}>>, queue, <<{}>>)), "

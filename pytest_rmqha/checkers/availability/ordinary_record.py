@@ -80,7 +80,7 @@ class MissingMessages:
     """The confirmed messages that had not arrived when they were counted."""
 
     held: int = 0
-    """Those that dead sessions still held."""
+    """Those that dead sessions held, and that arrived once the run had ended those."""
     kept: int = 0
     """Those that the queue may still keep for a consumer that is gone. No timeout is known to release them."""
     lost: int = 0

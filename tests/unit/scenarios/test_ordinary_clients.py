@@ -88,15 +88,15 @@ def list_results(record):
 
 
 def lose_three_messages(broker, session):
-    """Let the broker confirm three messages and drop them."""
+    """Let the broker confirm three messages and drop them. Return them."""
     consumer = (f"{CONSUMER} in v", 1)
     session.ordinary.consumer.probe_after = 60
     broker.wedged.add(consumer)
     await_match(lambda: len(broker.queues["ordinary"]), lambda count: count > 5, what="a backlog", within=seconds(10))
-    for _ in range(3):
-        broker.queues["ordinary"].popleft()
+    dropped = [broker.queues["ordinary"].popleft() for _ in range(3)]
     broker.wedged.clear()
     session.ordinary.consumer.limit = 60
+    return dropped
 
 
 def test_clients_that_are_served_pass_and_are_collected_once(clients):
@@ -173,23 +173,23 @@ def test_client_that_no_channel_serves_after_the_recovery_fails(clients, broker,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("consumers", "unacknowledged", "lost", "is_held"),
-    [(1, 0, 3, False), (1, 1, 3, False), (2, 3, 0, True), (2, 1, 2, True)],
-)
-def test_missing_messages_are_lost_unless_a_dead_session_holds_them(
-    clients, broker, session, monkeypatch, consumers, unacknowledged, lost, is_held
+@pytest.mark.parametrize(("consumers", "requeued", "lost"), [(1, 0, 3), (2, 3, 0), (2, 1, 2), (2, 0, 3)])
+def test_missing_messages_are_lost_unless_a_dead_session_gives_them_back(
+    clients, broker, session, monkeypatch, consumers, requeued, lost
 ):
-    monkeypatch.setattr(ordinary_clients, "count_checked_out", Mock(return_value=unacknowledged if is_held else 0))
+    monkeypatch.setattr(ordinary_clients, "count_checked_out", Mock(return_value=0))
     clients.cluster.any_answering().api.consumers.return_value = consumers
-    clients.cluster.any_answering().evaluate.return_value = str(unacknowledged)
+    clients.cluster.any_answering().evaluate.return_value = "200"  # the dead session holds many that have arrived
     start(clients)
     fault = inject(clients, "lb1")
-    lose_three_messages(broker, session)
+    dropped = lose_three_messages(broker, session)
+    requeue = Mock(side_effect=lambda *_: broker.queues["ordinary"].extend(dropped[:requeued]))
+    monkeypatch.setattr(ordinary_clients, "end_earlier_consumers", requeue)
 
     record = collect(clients, fault)
 
-    assert (record.missing.lost, record.has_held_messages) == (lost, is_held)
+    assert (record.missing.lost, record.missing.held) == (lost, requeued)
+    assert requeue.called == (consumers > 1)
 
 
 @pytest.mark.slow

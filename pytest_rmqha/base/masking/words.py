@@ -125,6 +125,8 @@ _SYNTAXES = (
         """,
         hints=[*_KEY_HINTS, "encrypted"],
     ),
+    # The LDAP plugin: {other_bind, {"cn=admin", "SECRET"}}
+    _SecretSyntax(rf'\b (?:other|dn_lookup)_bind [\s,=:]* \{{ \s* "[^"]*" \s* , \s* (?:{_QUOTED})', hints=["_bind"]),
     # HAProxy: user admin insecure-password SECRET
     _SecretSyntax(
         rf"""

@@ -200,6 +200,7 @@ def test_secret_that_only_resembles_advice_is_masked(line: str) -> None:
         (" cookie hash    : {}", "c29tZXRoaW5nIDE2Ynl0ZQ=="),
         (" * Erlang cookie hash: {}", "c29tZXRoaW5nIDE2Ynl0ZQ=="),
         ('{{amqp_params_network,<<"shop">>,<<"{}">>,<<"/">>', "marmalade"),
+        ('{{other_bind, {{"cn=a", "{}"}}}}', "standby"),
         ('{{plaintext,<<"{}">>}}', "marmalade"),
         ('<<"PLAIN">>,<<{}>>,<<"en_US">>', "0,97,0,115,101,99"),
         ("login with password '{}' failed", "marmalade"),

@@ -51,11 +51,10 @@ def locate_error(error: yaml.MarkedYAMLError) -> tuple[int, int]:
 
 
 def describe_error(error: yaml.MarkedYAMLError) -> SyntaxProblem:
-    """Return the problem. What was found names the line of an unfinished construct, if that is an earlier one."""
+    """Return the problem. The remedy names the line of an unfinished construct, if that is an earlier one."""
     message = f"{error.context} {error.problem}"
     problem = next((problem for pattern, problem in _PROBLEMS.items() if re.search(pattern, message)), _OTHER_PROBLEM)
-    line, column = locate_error(error)
-    found = f"{problem.found} in column {column}"
+    line, _column = locate_error(error)
     if error.context_mark and error.context_mark.line + 1 < line and "block" not in str(error.context):
-        found += f" (see also line {error.context_mark.line + 1})"
-    return problem._replace(found=found)
+        return problem._replace(remedy=f"{problem.remedy} (see also line {error.context_mark.line + 1})")
+    return problem

@@ -134,13 +134,14 @@ class YamlReader:
             raise self._explain_syntax_error(error, text.splitlines()) from None
 
     def _explain_syntax_error(self, error: yaml.MarkedYAMLError, lines: list[str]) -> UserInputError:
-        line, _column = locate_error(error)
+        line, column = locate_error(error)
         for number, text in enumerate(lines[:line], 1):
             if _TAB_INDENTATION.match(text):
                 return self.make_error(number, "indentation", "a tab", "spaces", "replace the tab with spaces")
 
         problem = describe_error(error)
-        return UserInputError(f"{self.name}:{line}: YAML", problem.found, "valid YAML", problem.remedy)
+        got = f"{problem.found} in column {column}"
+        return UserInputError(f"{self.name}:{line}: YAML", got, "valid YAML", problem.remedy)
 
 
 def normalise_key(text: str) -> str:

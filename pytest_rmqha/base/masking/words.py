@@ -119,8 +119,9 @@ _SYNTAXES = (
     _SecretSyntax(
         rf"""
         (?: {_KEY} | (?<![\w.-]) (?:cookie|encrypted|secret|token) )
-        ["']? \s* , \s*   # the key may be quoted
-        (?:<<)?           # the value may be a binary
+        ["']? \s* , \s*           # the key may be quoted
+        (?!'insecure-password')   # not HAProxy's list of its keywords
+        (?:<<)?                   # the value may be a binary
         (?:{_QUOTED})
         """,
         hints=[*_KEY_HINTS, "encrypted"],

@@ -114,9 +114,9 @@ def _parse_yaml(content: bytes) -> Any:
 def _describe_error(error: Exception) -> str:
     """Return an error on one line, without the file's text."""
     if isinstance(error, yaml.MarkedYAMLError):
-        line, _column = locate_error(error)
+        line, column = locate_error(error)
         problem = describe_error(error)
-        return f"line {line} has {problem.found}, so {problem.remedy}"
+        return f"line {line}, column {column} has {problem.found}, so {problem.remedy}"
     return " ".join(str(error).split())
 
 

@@ -212,6 +212,13 @@ def test_secret_that_no_file_has_is_masked_in_a_log(line: str, secret: str) -> N
     assert known.clean_log(line.format(secret)) == line.format("***")
 
 
-@pytest.mark.parametrize("line", ["the password is incorrect", "Cookie file /var/lib/rabbitmq/.erlang.cookie must be"])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "the password is incorrect",
+        "only supports 'password', 'insecure-password'",
+        "Cookie file /var/lib/rabbitmq/.erlang.cookie must be",
+    ],
+)
 def test_sentence_about_a_secret_stays_readable_in_a_log(line: str) -> None:
     assert known.clean_log(line) == line

@@ -425,7 +425,10 @@ class Workload:
 
     def read_history(self) -> History:
         """Return the history so far, without stopping the workload. It lacks the stalls that have not ended."""
-        return History.from_dump(self.ledger())
+        read_at = now()
+        history = History.from_dump(self.ledger())
+        began, _ = history.window  # the client's window ends with the last publisher that has finished, as a backlog's
+        return dataclasses.replace(history, window=(began, read_at))
 
     def await_new_connections(self, *, stable_for: float, within: Budget) -> None:
         """Wait until a new probe has connected, and none has failed for ``stable_for`` seconds, or else time runs out.
@@ -597,7 +600,7 @@ class Workload:
         undrained = self._sweep(outstanding) | self.unrecovered_queues
         self._batch.uncollected_vhost_by_stream.clear()
 
-        history = self.read_history().with_more_in(undrained)
+        history = History.from_dump(self.ledger()).with_more_in(undrained)
         faults = list_faults_since(self._batch.began, self.timeline.events)
         grace_periods = list_grace_periods(self._batch.began, self.timeline.events)
         disturbances = self._list_disturbances(history)

@@ -25,13 +25,14 @@ def test_wait_lasts_until_no_probe_has_failed_for_a_while(monkeypatch, is_served
     fake_clock.hold(monkeypatch, "workload.workload")
     began = fake_clock.now()
 
-    def read_history(_workload):
+    def read_dump(_dump):
         elapsed = fake_clock.now() - began
-        probes = [Connect(PROBER, second, 0.0, is_served(second)) for second in range(int(elapsed) + 1)]
-        return History((), connects=tuple(probes), window=(0.0, elapsed))
+        probes = [Connect(PROBER, began + second, 0.0, is_served(second)) for second in range(int(elapsed) + 1)]
+        return History((), connects=tuple(probes), window=(began - 9, began - 8))  # a backlog has ended it
 
-    monkeypatch.setattr(Workload, "read_history", read_history)
+    monkeypatch.setattr(History, "from_dump", read_dump)
+    monkeypatch.setattr("pytest_rmqha.workload.workload.now", fake_clock.now)
 
-    Workload(Mock(), MagicMock(), Mock(), ("q",)).await_new_connections(stable_for=5, within=seconds(20))
+    Workload(MagicMock(), MagicMock(), Mock(), ("q",)).await_new_connections(stable_for=5, within=seconds(20))
 
     assert fake_clock.now() - began == pytest.approx(waited, abs=1)

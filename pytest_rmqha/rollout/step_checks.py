@@ -61,12 +61,24 @@ def check_service(
     history: History, events: Sequence[Event], window: Window, budget: Budgets, situation: str
 ) -> list[Verdict]:
     """Check the outages and, if there is a VIP, its holders during one step."""
-    verdicts = [checker(history.during(*window)) for checker in build_availability_checkers(budget, situation)]
+    of_step = _select_step(history, window)
+    verdicts = [checker(of_step) for checker in build_availability_checkers(budget, situation)]
     has_vip = any(event.kind == EventKind.VIP for event in events)
     if has_vip:
         unheld = budget.of(BALANCER_FAILOVER, "failover")
         verdicts.append(one_holder_outside_transitions(events, TRANSITION, window=window, unheld=unheld))
     return verdicts
+
+
+def _select_step(history: History, window: Window) -> History:
+    """Return the history of a step. If it has refused every probe, the last one before it shows that there is a way."""
+    of_step = history.during(*window)
+    began, _ = window
+    served = [connect for connect in history.connects if connect.role == PROBER and connect.ok]
+    earlier = [connect for connect in served if connect.at < began]
+    if not earlier or not set(served).isdisjoint(of_step.connects):
+        return of_step
+    return replace(of_step, connects=(max(earlier, key=lambda connect: connect.at), *of_step.connects))
 
 
 def to_runbook(step: RolloutStep) -> RunbookStep:

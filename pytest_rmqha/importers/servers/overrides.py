@@ -46,7 +46,8 @@ def _check_hosts(members: Members, deployment: Deployment) -> Iterator[UserInput
     host_by_address = {host.address: host for host in deployment.topology.hosts}
     checked_keys = ("address", "interface") if members.is_copy else ("address",)
     for name, entry in overrides.hosts.items():
-        if overrides.roles.get(name) == StatedRole.IGNORE:  # collect writes an entry for every host
+        is_left_out = overrides.roles.get(name) == StatedRole.IGNORE or find_member(name, members.other_proxies)
+        if is_left_out:  # collect writes an entry for every host
             continue
         member = find_member(name, members.everyone)
         if member is None:

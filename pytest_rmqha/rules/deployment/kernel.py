@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.facts.broker_routes import list_names
@@ -36,6 +37,7 @@ def _balancers_with(value: int) -> FileTexts:
     id="deployment.standby-cannot-bind",
     title="HAProxy cannot start on the standby",
     pattern=r".*ip_nonlocal_bind",
+    all_sections=True,
     rank=FIRST,
     symptoms=[Symptom.HAPROXY],
     severity=Severity.NO_START,
@@ -62,6 +64,8 @@ def find_unbindable_vips(files: Configuration, _: Context) -> Iterator[Place]:
         if line:
             detail = f"HAProxy binds the VIP ({bind.file.where(bind.number)}), so it cannot start on the standby"
             yield make_place(line, name, detail)
+            # HAProxy's own error names this line, which thereby gets the remedy.
+            yield replace(make_place(bind, name, detail), at_most=Certainty.SUSPECT)
         else:
             detail = f"no sysctl file in the folder sets {NONLOCAL_BIND}, without which the standby cannot bind the VIP"
             yield make_place(bind, name, detail, unread="any further sysctl file of the host")

@@ -102,6 +102,7 @@ class Members:
         self.notes = notes
         self.brokers: list[DraftMember] = []
         self.proxies: list[DraftMember] = []
+        self.other_proxies: list[DraftMember] = []  # those of other services, which the copy leaves out
         self.used: set[Path] = set()  # the files that were read
         # The names for which 'ignore' in rmqha.yaml has an effect. Any other ignored name may be a typing error.
         self.ignorable_names = set(layout.hosts)

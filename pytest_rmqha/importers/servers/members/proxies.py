@@ -61,7 +61,7 @@ def add_proxies(members: Members) -> None:
 
 def settle_proxies(members: Members) -> None:
     """Leave out the proxies of other services, which can be told only once the brokers and their ports are known."""
-    if members.brokers:
+    if members.brokers and members.is_copy:  # on the servers themselves, the user must state its role
         _drop_proxies_without_amqp(members)
     if len(members.proxies) == 1:
         members.notes.assume(
@@ -74,6 +74,7 @@ def _drop_proxies_without_amqp(members: Members) -> None:
     """One that shares a VIP with a proxy for AMQP stays, because clients can reach it. So does one with a role."""
     stated = members.overrides.list_names(StatedRole.PROXY)
     kept = [proxy for proxy in members.proxies if proxy.name in stated or _may_carry_amqp(members, proxy)]
+    kept += [proxy for proxy in members.proxies if members.overrides.vip in _list_vips(proxy)]
     if not kept:  # a VIP for the management API alone is tested with requests to that
         kept = [proxy for proxy in members.proxies if _list_vips(proxy) and _offers_management(members, proxy)]
     vips = {vip for proxy in kept for vip in _list_vips(proxy)}
@@ -82,6 +83,7 @@ def _drop_proxies_without_amqp(members: Members) -> None:
         return
 
     members.proxies = [proxy for proxy in members.proxies if proxy not in dropped]
+    members.other_proxies = dropped
     for proxy in dropped:
         _mark_unused(members, proxy)
     members.used.update(file.origin for member in members.everyone for file in member.files)

@@ -26,6 +26,7 @@ WRONG_PORT = make_haproxy({name: f"{address}:5673" for name, address in BROKERS.
         ({"web/haproxy.cfg": WEB, "web/keepalived.conf": make_keepalived()}, ["web"]),
         ({"web/haproxy.cfg": WEB, "lb/haproxy.cfg": make_haproxy()}, ["lb"]),
         ({"web/haproxy.cfg": WEB, "rmqha.yaml": "roles: {web: balancer}\n"}, ["web"]),
+        ({"web/haproxy.cfg": WEB, "rmqha.yaml": "hosts: {web: {address: 198.18.7.80}}\n"}, []),
         ({"lb/haproxy.cfg": WRONG_PORT}, ["lb"]),
         (
             {
@@ -37,7 +38,16 @@ WRONG_PORT = make_haproxy({name: f"{address}:5673" for name, address in BROKERS.
             ["lb1", "lb2"],
         ),
     ],
-    ids=["alone", "with a VIP", "management behind a VIP", "beside another", "stated", "wrong port", "shares the VIP"],
+    ids=[
+        "alone",
+        "with a VIP",
+        "management behind a VIP",
+        "beside another",
+        "stated",
+        "collected",
+        "wrong port",
+        "shares the VIP",
+    ],
 )
 def test_only_proxies_that_clients_can_use_are_members(tmp_path, files, proxies):
     deployment = write_and_load(tmp_path, CLUSTER | files)

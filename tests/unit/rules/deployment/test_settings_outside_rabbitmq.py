@@ -107,7 +107,7 @@ def test_haproxy_that_has_not_started_is_explained_by_the_sysctl(tmp_path):
     files = Configuration.of_deployment(write_and_load(tmp_path, BINDS_VIP | OFF))
     facts = TopologyFacts.of_topology(files.topology, files)
 
-    first, *_ = find_suspects([Symptom.HAPROXY], [files.members["lb2"]], Series("3.13"), facts=facts)
+    first, second, *_ = find_suspects([Symptom.HAPROXY], [files.members["lb2"]], Series("3.13"), facts=facts)
 
     assert first.position == "sysctl.d/90-haproxy.conf:2"
-    assert first.fix
+    assert (second.text, second.fix) == (f"bind {NET}.99:5672", first.fix)

@@ -265,6 +265,9 @@ class _CaseGenerator:
             priority = self.chance.randint(-1, 5)
             self.add_policy(name, self.draw_pattern(), target, definition or {"expires": HOUR}, priority=priority)
 
+        # 3.8.9 cannot check an imported operator policy against an existing quorum queue: it expects a list, not a map.
+        if self.vhost.has_late_policies and not has_reached(self.release, "3.9.0"):
+            return
         for index in range(self.chance.choice((0, 0, 1, 2))):
             definition = _draw(self.chance, OPERATOR_OPTIONS, self.release)
             value = {

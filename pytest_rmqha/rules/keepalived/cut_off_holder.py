@@ -122,9 +122,9 @@ def _find_private_page(context: Context) -> Section | None:
     """Return a page without a condition that decides on the tested VIP, and on nothing else."""
     foreign = list_foreign_instances(context)
     foreign_pages = []
-    for check in list_checks(context):
-        if not foreign.isdisjoint(check.tracked_by):
-            foreign_pages += list_requested_pages(check.lines, context)
+    for definition in list_checks(context):
+        if not foreign.isdisjoint(definition.tracked_by):
+            foreign_pages += list_requested_pages(definition.lines, context)
 
     for instance in list_tested_instances(context):
         for check in take_inventory(instance, context).checks:

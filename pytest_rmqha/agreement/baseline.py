@@ -14,7 +14,7 @@ from pytest_rmqha.agreement.stack_size import count_stack, follow_moved_ports
 from pytest_rmqha.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.base.text.short_paths import shorten_paths
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.formats.haproxy.check_timers import read_check_timers
+from pytest_rmqha.formats.haproxy.checks.timers import read_check_timers
 from pytest_rmqha.model.findings.finding import ERROR, START, Finding, FindingKind
 from pytest_rmqha.model.findings.known_failures import (
     BALANCER,

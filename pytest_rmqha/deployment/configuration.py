@@ -34,7 +34,7 @@ from pytest_rmqha.deployment.origin import (
 from pytest_rmqha.formats.config_file import ConfigFile, Export, MemberFiles
 from pytest_rmqha.formats.definitions.definitions import read_definitions
 from pytest_rmqha.formats.definitions.leftovers import NO_LEFTOVERS, Leftovers
-from pytest_rmqha.formats.haproxy.check_logins import MEMBER_USER, CheckLogin, find_login
+from pytest_rmqha.formats.haproxy.checks.logins import MEMBER_USER, CheckLogin, find_login
 from pytest_rmqha.formats.keepalived.election import compute_election_times, find_delayed_preemptions
 from pytest_rmqha.formats.keepalived.rise_time import read_rise_time
 from pytest_rmqha.formats.keepalived.vrrp import Vrrp, find_other_vips, read_balancers

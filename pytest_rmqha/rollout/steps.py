@@ -10,7 +10,7 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import ImageFile, Service
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.haproxy.check_logins import MEMBER_USER, find_login
+from pytest_rmqha.formats.haproxy.checks.logins import MEMBER_USER, find_login
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec
 from pytest_rmqha.rollout.platforms.compose import ComposePlatform
 from pytest_rmqha.rollout.platforms.kubernetes import KubernetesPlatform

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.config_file import ConfigFile, get_member
-from pytest_rmqha.formats.haproxy.check_timers import CheckTimers, read_check_timers
+from pytest_rmqha.formats.haproxy.checks.timers import CheckTimers, read_check_timers
 from pytest_rmqha.formats.haproxy.parser import read_balancer_sections
 from pytest_rmqha.formats.keepalived.election import compute_takeover_time, read_preemption_delay
 from pytest_rmqha.formats.keepalived.parser import read

@@ -31,7 +31,7 @@ from pytest_rmqha.formats.haproxy.binds import (
     parse_port_range,
     read_binds,
 )
-from pytest_rmqha.formats.haproxy.check_timers import CheckTimers, read_check_timers
+from pytest_rmqha.formats.haproxy.checks.timers import CheckTimers, read_check_timers
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits
 from pytest_rmqha.formats.haproxy.dependencies import list_needed_sections
 from pytest_rmqha.formats.haproxy.parser import (

@@ -16,8 +16,8 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.copy.site_settings import locate_line
 from pytest_rmqha.deployment.origin import Files
 from pytest_rmqha.formats.config_file import ConfigFile, find_file_at, find_haproxy_config
-from pytest_rmqha.formats.haproxy.check_timers import read_check_timers
-from pytest_rmqha.formats.haproxy.monitor_pages import find_compared_balancers
+from pytest_rmqha.formats.haproxy.checks.monitor_pages import find_compared_balancers
+from pytest_rmqha.formats.haproxy.checks.timers import read_check_timers
 from pytest_rmqha.formats.haproxy.parser import BackendServer, Section, find_amqp_sections, get_word, read_sections
 from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.parser import read as read_keepalived

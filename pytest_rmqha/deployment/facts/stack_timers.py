@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.haproxy.check_timers import read_check_timers
+from pytest_rmqha.formats.haproxy.checks.timers import read_check_timers
 from pytest_rmqha.formats.haproxy.parser import read_balancer_sections
 from pytest_rmqha.formats.keepalived.announcements import read_garp_refresh
 from pytest_rmqha.formats.keepalived.election import read_preemption_delay

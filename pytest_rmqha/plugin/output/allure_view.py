@@ -17,7 +17,7 @@ from pytest_rmqha.report.html import content, manual
 from pytest_rmqha.report.html.rendering import render
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.wording.caveats import describe_audit
-from pytest_rmqha.report.wording.upgrade import STEP_HEADS, format_step_row
+from pytest_rmqha.report.wording.upgrade.result import STEP_HEADS, format_step_row
 from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, ServersReport, name_outcome
 from pytest_rmqha.results.verdict.problems import collect_test_problems
 from pytest_rmqha.results.verdict.repairs import mark_faults

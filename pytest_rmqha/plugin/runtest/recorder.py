@@ -35,7 +35,7 @@ from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, LOSSES, RUNBOOK, UPGRADE
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.stash import MEASURED, RUN, SETTINGS, list_scenario_tests
 from pytest_rmqha.report.allure.verdict import write_verdict
-from pytest_rmqha.report.wording.upgrade import list_step_properties
+from pytest_rmqha.report.wording.upgrade.result import list_step_properties
 from pytest_rmqha.results.checks import OUTCOMES, to_check
 from pytest_rmqha.results.model import (
     ACCEPTED,

@@ -22,7 +22,7 @@ from pytest_rmqha.report.wording.assumptions import describe_assumption
 from pytest_rmqha.report.wording.known_failures import list_new_assumptions
 from pytest_rmqha.report.wording.losses import describe_loss
 from pytest_rmqha.report.wording.untested import MOST_NAMES, list_untested_lines
-from pytest_rmqha.report.wording.upgrade import format_finding
+from pytest_rmqha.report.wording.upgrade.result import format_finding
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
 from pytest_rmqha.results.model import FAILED, RunProblem, ScenarioRecord
 from pytest_rmqha.results.verdict.assessment import Assessment

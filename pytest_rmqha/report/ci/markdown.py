@@ -24,7 +24,7 @@ from pytest_rmqha.report.wording.losses import LossList, describe_losses, descri
 from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.repeated_advice import omit_repeated_advice
 from pytest_rmqha.report.wording.selection import describe_selection
-from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView
+from pytest_rmqha.report.wording.upgrade.result import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
 from pytest_rmqha.results.model import ACCEPTED, FAILED, UNDECIDED, FileChange
 from pytest_rmqha.results.runs.saved_config import IMPORTED

@@ -12,7 +12,7 @@ from pytest_rmqha.model.findings.notes import Note, merge_notes
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.report.wording.causes import CauseText, describe_cause_briefly
 from pytest_rmqha.report.wording.caveats import describe_audit
-from pytest_rmqha.report.wording.upgrade import UpgradeView, view_upgrade
+from pytest_rmqha.report.wording.upgrade.result import UpgradeView, view_upgrade
 from pytest_rmqha.results.compare.outcomes import NOT_RUN
 from pytest_rmqha.results.experiments import Impact
 from pytest_rmqha.results.model import (

@@ -29,7 +29,7 @@ from pytest_rmqha.report.wording.ordinary import list_client_rows
 from pytest_rmqha.report.wording.repeated_advice import omit_repeated_advice
 from pytest_rmqha.report.wording.selection import describe_selection
 from pytest_rmqha.report.wording.untested import translate_untested
-from pytest_rmqha.report.wording.upgrade import STEP_HEADS
+from pytest_rmqha.report.wording.upgrade.result import STEP_HEADS
 from pytest_rmqha.results.model import Manifest, StackLayout
 from pytest_rmqha.results.runs.manifest import DOCUMENT
 

@@ -25,7 +25,7 @@ from pytest_rmqha.report.wording.caveats import describe_audit, describe_caveat_
 from pytest_rmqha.report.wording.ordinary import find_longest_ordinary_outage, format_wait
 from pytest_rmqha.report.wording.overview import summarise_risk, warn_of_mirrors
 from pytest_rmqha.report.wording.repeated_suspects import list_suspects
-from pytest_rmqha.report.wording.upgrade import view_upgrade
+from pytest_rmqha.report.wording.upgrade.result import view_upgrade
 from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
 from pytest_rmqha.results.model import (
     ACCEPTED,

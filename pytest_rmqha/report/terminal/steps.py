@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text.text_layout import format_outage, format_table, wrap, wrap_all
 from pytest_rmqha.report.locales.translator import ENGLISH
-from pytest_rmqha.report.wording.upgrade import STEP_HEADS, UpgradeView, name_step, view_upgrade
+from pytest_rmqha.report.wording.upgrade.result import STEP_HEADS, UpgradeView, name_step, view_upgrade
 from pytest_rmqha.results.model import ScenarioRecord
 from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.rollout.runbook import RunbookStep

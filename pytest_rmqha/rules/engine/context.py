@@ -19,7 +19,7 @@ from pytest_rmqha.formats.config_file import (
 )
 from pytest_rmqha.formats.haproxy.amqp_listeners import AmqpListener, list_amqp_listeners
 from pytest_rmqha.formats.haproxy.binds import WILDCARD_HOSTS, binds_port, find_listener, is_open, read_binds
-from pytest_rmqha.formats.haproxy.check_connections import CheckConnection, list_check_connections
+from pytest_rmqha.formats.haproxy.checks.connections import CheckConnection, list_check_connections
 from pytest_rmqha.formats.haproxy.conditions import ClientTraits
 from pytest_rmqha.formats.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.formats.haproxy.parser import (

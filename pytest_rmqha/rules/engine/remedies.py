@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.deployment.facts.unread_variables import list_unread_variables
-from pytest_rmqha.formats.haproxy.check_connections import is_checked_like_traffic
+from pytest_rmqha.formats.haproxy.checks.connections import is_checked_like_traffic
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSettings, is_settings_file
 from pytest_rmqha.model import releases
 from pytest_rmqha.rules.engine.context import Context, ListenerContext

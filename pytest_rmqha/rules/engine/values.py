@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pytest_rmqha.base.masking.known import clean, has_secret
 from pytest_rmqha.deployment.files.opaque import mask_quote
 from pytest_rmqha.formats.config_file import get_member
-from pytest_rmqha.formats.haproxy.check_timers import read_check_timers
+from pytest_rmqha.formats.haproxy.checks.timers import read_check_timers
 from pytest_rmqha.formats.haproxy.parser import BackendServer, Section
 from pytest_rmqha.formats.haproxy.timeouts import find_idle_timeouts
 from pytest_rmqha.model.findings.known_failures import Extent

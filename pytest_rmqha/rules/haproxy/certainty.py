@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_rmqha.formats.haproxy.binds import read_binds
-from pytest_rmqha.formats.haproxy.check_timers import CheckTimers, read_check_timers
+from pytest_rmqha.formats.haproxy.checks.timers import CheckTimers, read_check_timers
 from pytest_rmqha.formats.haproxy.inheritance import select_effective_lines
 from pytest_rmqha.formats.haproxy.parser import Section, get_word, mentions_port, parse_duration
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, is_ipv4

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from pytest_rmqha.deployment.origin import find_boot_definitions
 from pytest_rmqha.formats.config_file import AmendedFile, ConfigFile, find_file, get_member
 from pytest_rmqha.formats.definitions.definitions import is_written_by_broker, read_definitions
-from pytest_rmqha.formats.haproxy.check_logins import (
+from pytest_rmqha.formats.haproxy.checks.logins import (
     CHECK_USER_TAGS,
     MEMBER_USER,
     WRITING_LOGIN_VARIABLE,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pytest_rmqha.formats.haproxy.check_connections import CheckConnection
+from pytest_rmqha.formats.haproxy.checks.connections import CheckConnection
 from pytest_rmqha.formats.haproxy.parser import join_words
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.model.findings.problems import Symptom

@@ -27,12 +27,12 @@ from pytest_rmqha.formats.editing.lines import (
     replace_words,
 )
 from pytest_rmqha.formats.haproxy.binds import WILDCARD_HOSTS, list_bind_addresses
-from pytest_rmqha.formats.haproxy.check_connections import (
+from pytest_rmqha.formats.haproxy.checks.connections import (
     is_checked_like_traffic,
     sends_proxy_in_check,
     uses_tls_in_check,
 )
-from pytest_rmqha.formats.haproxy.check_logins import (
+from pytest_rmqha.formats.haproxy.checks.logins import (
     MEMBER_TAG,
     MEMBER_USER,
     WRITING_LOGIN_VARIABLE,
@@ -40,8 +40,8 @@ from pytest_rmqha.formats.haproxy.check_logins import (
     CheckLogin,
     find_login,
 )
+from pytest_rmqha.formats.haproxy.checks.monitor_pages import may_fail_on_all_balancers
 from pytest_rmqha.formats.haproxy.inheritance import select_effective_lines
-from pytest_rmqha.formats.haproxy.monitor_pages import may_fail_on_all_balancers
 from pytest_rmqha.formats.haproxy.parser import (
     DEFAULT_INTER,
     PROXIES,

@@ -12,7 +12,7 @@ from pytest_rmqha.base.user_patterns import match_name
 from pytest_rmqha.deployment.files.tree import TOPOLOGY_FILE
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
-from pytest_rmqha.formats.haproxy.check_logins import CHECK_USER_TAGS, WRITING_USER
+from pytest_rmqha.formats.haproxy.checks.logins import CHECK_USER_TAGS, WRITING_USER
 from pytest_rmqha.formats.haproxy.parser import (
     DEFAULT_AMQP_PORTS,
     Directive,

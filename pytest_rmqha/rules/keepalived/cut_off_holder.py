@@ -13,7 +13,7 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.editing.changes import Change, NeedsChoice, NotEditable
 from pytest_rmqha.formats.editing.lines import insert_after
 from pytest_rmqha.formats.haproxy.binds import FAMILY, list_bind_addresses
-from pytest_rmqha.formats.haproxy.monitor_pages import find_compared_balancers
+from pytest_rmqha.formats.haproxy.checks.monitor_pages import find_compared_balancers
 from pytest_rmqha.formats.haproxy.parser import BackendServer, Section
 from pytest_rmqha.formats.keepalived.parser import ReadLine
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, is_ipv4

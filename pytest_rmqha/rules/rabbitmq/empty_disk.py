@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.formats.haproxy.check_logins import (
+from pytest_rmqha.formats.haproxy.checks.logins import (
     WRITING_LOGIN_VARIABLE,
     WRITING_USER,
     list_check_lines,

@@ -22,7 +22,7 @@ from pytest_rmqha.deployment.deployment import StandIn
 from pytest_rmqha.deployment.files.accounts import list_named_accounts
 from pytest_rmqha.deployment.files.certificates import find_certificates_without_key, find_missing_certificates
 from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config, get_member, is_drop_in
-from pytest_rmqha.formats.haproxy.check_logins import WRITING_LOGIN_VARIABLE
+from pytest_rmqha.formats.haproxy.checks.logins import WRITING_LOGIN_VARIABLE
 from pytest_rmqha.formats.haproxy.parser import list_variable_uses
 from pytest_rmqha.formats.haproxy.variables import SET_BY_RUN
 from pytest_rmqha.formats.keepalived import parser as keepalived

@@ -12,7 +12,7 @@ from dataclasses import replace
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import StandIn
 from pytest_rmqha.formats.config_file import ConfigFile, find_file
-from pytest_rmqha.formats.haproxy.check_logins import CHECK_USER_TAGS, WRITING_LOGIN_VARIABLE, CheckLogin
+from pytest_rmqha.formats.haproxy.checks.logins import CHECK_USER_TAGS, WRITING_LOGIN_VARIABLE, CheckLogin
 from pytest_rmqha.formats.haproxy.removed_keywords import (
     ADDRESS_IN_HEADING_SINCE,
     find_headings_with_address,

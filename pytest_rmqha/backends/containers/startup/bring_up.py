@@ -48,7 +48,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, Unsu
 from pytest_rmqha.faults import membership
 from pytest_rmqha.formats.config_file import ConfigFile, find_file
 from pytest_rmqha.formats.definitions.definitions import read_definitions
-from pytest_rmqha.formats.haproxy.check_logins import CHECK_USER_TAGS, MEMBER_TAG, WRITING_LOGIN_VARIABLE, find_login
+from pytest_rmqha.formats.haproxy.checks.logins import CHECK_USER_TAGS, MEMBER_TAG, WRITING_LOGIN_VARIABLE, find_login
 from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
 from pytest_rmqha.model.findings.problems import Symptom, blaming
 from pytest_rmqha.model.protocols import ServiceState

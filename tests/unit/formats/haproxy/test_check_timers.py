@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.formats.haproxy.check_timers import read_check_timers
+from pytest_rmqha.formats.haproxy.checks.timers import read_check_timers
 from pytest_rmqha.formats.haproxy.parser import read_sections
 from tests.support.rewritten import file
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
-from pytest_rmqha.report.wording.upgrade_checklist import NOT_COVERED, describe_host_needs, describe_release_note
+from pytest_rmqha.report.wording.upgrade.checklist import NOT_COVERED, describe_host_needs, describe_release_note
 from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest
 from pytest_rmqha.results.verdict.assessment import RunVerdict
 from pytest_rmqha.results.verdict.upgrade import NOT_RUN, JudgedStep, UpgradeResult, assemble_upgrade

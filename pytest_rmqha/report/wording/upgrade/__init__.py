@@ -1,0 +1,1 @@
+"""Words the rehearsal of an upgrade."""

@@ -1,5 +1,6 @@
 """Readers of the deployment's files, for the shipped suites."""
 
+from pytest_rmqha.backends.containers.differences.inventions import list_invented_logins
 from pytest_rmqha.base.user_patterns import match_name
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.site_settings import locate_line

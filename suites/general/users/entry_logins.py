@@ -34,6 +34,7 @@ from pytest_rmqha.testing.files import (
     ConfigFile,
     find_entry_line,
     list_external_backends,
+    list_invented_logins,
     read_definitions,
     read_local_users,
     read_settings,
@@ -156,12 +157,18 @@ class EntryLogins:
 
 def list_logins(stage: Stage) -> list[Login]:
     """Return the users that have permissions on the broker, except guest and those of the run."""
+    excluded = {DEFAULT_USER, *HARNESS_USERS, *_list_invented_users(stage.stack)}
     logins = []
     for permission in stage.cluster.any_answering().api.get("permissions", TIMEOUT):
         login = Login(permission["user"], permission["vhost"])
-        if login.user not in (DEFAULT_USER, *HARNESS_USERS) and not login.vhost.startswith(VHOST_PREFIX):
+        if login.user not in excluded and not login.vhost.startswith(VHOST_PREFIX):
             logins.append(login)
     return sorted(logins)
+
+
+def _list_invented_users(stack: LeasedStack) -> list[str]:
+    """Return the health checks' users that no file declares. The run has made up their permissions."""
+    return sorted({login.user for login in list_invented_logins(stack.configuration)})
 
 
 def try_logins(stage: Stage, logins: Sequence[Login]) -> EntryLogins:
@@ -210,6 +217,8 @@ def find_other_users(stack: LeasedStack) -> str:
     for files in stack.configuration.brokers.values():
         if backends := list_external_backends(read_settings(files)):
             return f"the backend {format_list(backends)}"
+    if invented := _list_invented_users(stack):
+        return f"whatever creates the health check's user {format_list(invented)}"
     return stack.configuration.unread_definitions
 
 

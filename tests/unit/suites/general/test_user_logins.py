@@ -76,6 +76,14 @@ class Broker:
         return ADMITTED if vhost in self.stand_ins[user] and not is_restricted else REFUSED
 
 
+@pytest.fixture(autouse=True)
+def invented_logins(monkeypatch):
+    """The logins of health checks whose users the run has created."""
+    logins = []
+    monkeypatch.setattr(entry_logins, "list_invented_logins", lambda _configuration: logins)
+    return logins
+
+
 def make_file(name, text):
     return ConfigFile(name, Path(name), f"/etc/rabbitmq/{name}", text.encode(), 0o644)
 
@@ -119,6 +127,16 @@ def test_limit_that_admits_nobody_fails_at_its_line(restriction, definitions):
 
     assert verdict.outcome is Outcome.BROKEN
     assert "max-connections" in json.dumps(definitions, indent=1).splitlines()[verdict.locations[0].line - 1]
+
+
+def test_user_that_the_run_has_made_up_for_a_health_check_proves_nothing(invented_logins):
+    invented_logins.append(SimpleNamespace(user="monitor"))
+    broker = Broker(["app", "monitor"], local=["app"])
+
+    verdict, _notes = run(broker)
+
+    assert verdict.outcome is not Outcome.HELD
+    assert "monitor" in find_other_users(prepare(broker).stack)
 
 
 def test_pass_lists_the_user_that_cannot_log_in():

@@ -43,6 +43,8 @@ BALANCERS_BACKEND = "balancers_with_brokers"
 NEW_CHECK = "reaches_brokers"
 PARTNER_CHECK = "check inter 500ms fall 1 rise 6"
 """A balancer stops counting at once, and counts again only when the others have had the time to notice a broker too."""
+MISDIRECTS_CHECK = ("addr", "port", "ssl", "check-ssl", "send-proxy", "check-send-proxy")
+"""The beginnings of the server options with which a check would not get the answer of a partner's page."""
 
 
 @edit(
@@ -93,6 +95,8 @@ def _add_comparison(context: Context, balancers: Sequence[BalancerSpec], port: i
         raise NotEditable("HAProxy has no health check with which it could notice that it reaches no broker")
     if taken := {REPORTING_FRONTEND, BALANCERS_BACKEND, NEW_CHECK} & {section.name for section in context.sections}:
         raise NotEditable(f"a section named {min(taken)} exists")
+    if option := _find_misdirecting_default(context):
+        raise NotEditable(f"the balancers' checks of each other would inherit '{option}' from the defaults section")
 
     without_brokers = f"monitor fail if {{ nbsrv({backends[0].name}) eq 0 }}"
     condition = f"{without_brokers} {{ nbsrv({BALANCERS_BACKEND}) gt 0 }}"
@@ -116,6 +120,13 @@ def _add_comparison(context: Context, balancers: Sequence[BalancerSpec], port: i
     body = ["mode http", "option httpchk GET /brokers", *servers]
     new_lines += format_section(comment, f"backend {BALANCERS_BACKEND}", body, context)
     yield append_sections(new_lines, context)
+
+
+def _find_misdirecting_default(context: Context) -> str:
+    """Return such an option if a backend at the end of the file would inherit it, or else ""."""
+    defaults = [section for section in context.sections if section.kind == "defaults"]
+    lines = defaults[-1].find_all("default-server") if defaults else []
+    return next((word for line in lines for word in line.words if word.startswith(MISDIRECTS_CHECK)), "")
 
 
 def _find_private_page(context: Context) -> Section | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from pytest_rmqha.formats.haproxy.parser import Section, find_unused_backends, join_words
+from pytest_rmqha.formats.haproxy.parser import Section, find_unused_backends, get_word, join_words
 
 _ONLY_OTHERS_HAVE_SERVERS = re.compile(
     r"monitor fail if \{ nbsrv\([^)]+\) (?:eq 0|lt 1) \} \{ nbsrv\((?P<balancers>[^)]+)\) (?:gt 0|ge 1) \}"
@@ -29,4 +29,15 @@ def find_compared_balancers(page: Section, sections: Sequence[Section]) -> Secti
 
 def may_fail_on_all_balancers(page: Section, sections: Sequence[Section]) -> bool:
     """Return whether the page has a condition that can hold on every balancer at once, such as a lack of servers."""
-    return bool(page.find_last("monitor", "fail")) and find_compared_balancers(page, sections) is None
+    if not page.find_last("monitor", "fail"):
+        return False
+    balancers = find_compared_balancers(page, sections)
+    return balancers is None or not _can_run_out_of_servers(balancers, sections)
+
+
+def _can_run_out_of_servers(balancers: Section, sections: Sequence[Section]) -> bool:
+    """Return whether each server is checked at a page that can fail. Otherwise one stays UP without a broker."""
+    request = balancers.find_all("option", "httpchk")[-1].words
+    pages = [section for section in sections if section.find_last("monitor", "fail")]
+    paths = {get_word(uri.words, 1) for page in pages if (uri := page.find_last("monitor-uri"))}
+    return not paths.isdisjoint(request) and all(server.is_checked for server in balancers.servers)

@@ -12,6 +12,11 @@ PAGE = "frontend page\n    mode http\n    bind 127.0.0.1:8405\n    monitor-uri /
 MONITOR_FAIL = "    monitor fail if { nbsrv(amqp) lt 1 }\n"
 COMPARISON = """\
     monitor fail if { nbsrv(amqp) eq 0 } { nbsrv(balancers) gt 0 }
+frontend has_brokers
+    mode http
+    bind :8406
+    monitor-uri /brokers
+    monitor fail if { nbsrv(amqp) eq 0 }
 backend balancers
     option httpchk GET /brokers
     server rmq1 198.18.0.1:8406 check

@@ -128,3 +128,28 @@ def test_edit_never_writes_an_address_that_the_copy_has_chosen(tmp_path):
 def test_edit_needs_health_checks(tmp_path):
     with pytest.raises(NotEditable):
         edit_pair(tmp_path, [(HAPROXY, "mq2:5672 check", "mq2:5672")])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", ["port 5672", "send-proxy-v2"])
+def test_edit_adds_no_check_that_the_defaults_would_misdirect(options, tmp_path):
+    with pytest.raises(NotEditable, match=options.split()[0]):
+        edit_pair(tmp_path, [(HAPROXY, "listen amqp", f"    default-server {options}\nlisten amqp")])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("old", "new", "is_requested"),
+    [
+        pytest.param("", "", True, id="the manual's check"),
+        pytest.param("21:8410 check", "21:8410", False, id="a balancer that is always UP"),
+        pytest.param("    monitor fail if { nbsrv(amqp) eq 0 }\n", "", False, id="a report that never fails"),
+    ],
+)
+def test_edits_request_no_comparison_that_fails_on_all_balancers_at_once(old, new, is_requested, tmp_path):
+    comparison = COMPARISON.replace(old, new).replace("has_brokers", "report")
+    changes = [(HAPROXY, "", comparison), *on_both(COMMAND, "/usr/bin/killall -0 haproxy")]
+
+    folder, _ = edit_pair(tmp_path, changes)
+
+    assert ("127.0.0.1:8405" in (folder / EAST).read_text()) is is_requested

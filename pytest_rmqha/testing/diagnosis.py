@@ -1,7 +1,6 @@
 """The rules, and the ways to find the lines behind a failure, for the shipped suites."""
 
 from pytest_rmqha.formats.findings import locate
-from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.rules.capacity.judging import SPARE_CONNECTIONS, explain_excess, locate_shortfalls
 from pytest_rmqha.rules.capacity.limits import count_clients
 from pytest_rmqha.rules.definitions.replication import UNMIRRORED_QUEUE, find_replication_rule

@@ -104,6 +104,10 @@ def _add_comparison(context: Context, balancers: Sequence[BalancerSpec], port: i
     if page := _find_private_page(context):
         assert context.haproxy is not None
         yield insert_after(context.haproxy, page.find_all("monitor-uri")[-1].number, [condition])
+        # When all brokers stop, every balancer's page can fail for a moment, until it sees that the others have none.
+        for check in list_checks(context):
+            if check.tracked_by and page in list_requested_pages(check.lines, context):
+                yield from edits.tolerate_one_failure(check, context)
     else:
         local_port = _find_free_port(context, at_least=port + 1)
         new_lines += format_monitor_page(NEW_CHECK, local_port, context, condition)

@@ -223,7 +223,7 @@ def ask_haproxy(match: Match, _: Configuration) -> Iterator[Change]:
         changes = []
         for check in own_checks:
             if replacements := list(_replace_command(check, f"{CURL} {url}")):
-                changes += [*replacements, *_tolerate_one_failure(check, context)]
+                changes += [*replacements, *tolerate_one_failure(check, context)]
         yield from changes or add_check(NEW_CHECK, url, instances, context)
 
 
@@ -232,7 +232,7 @@ def add_check(name: str, url: str, instances: Sequence[VrrpInstance], context: C
     yield from _track(name, instances, context)
 
 
-def _tolerate_one_failure(check: ScriptCheck, context: Context) -> Iterator[Change]:
+def tolerate_one_failure(check: ScriptCheck, context: Context) -> Iterator[Change]:
     """Unlike the search for a process, a request can be slow. By default, a single failure moves the VIP."""
     fall = CHECK_TIMING["fall"]
     stated = []

@@ -87,7 +87,7 @@ def test_edit_gives_the_requested_page_its_condition(tmp_path):
 
     assert list_defects(folder) == []
     assert not applied.needs_decision
-    assert (folder / EAST).read_text() == FILES[EAST]
+    assert (folder / EAST).read_text() == FILES[EAST].replace("    interval", "    fall 2\n    interval")
     servers = [line.split()[2] for line in (folder / HAPROXY).read_text().splitlines() if "fall 1" in line]
     assert servers == ["198.18.5.21:8406", "198.18.5.22:8406"]
 

@@ -265,6 +265,7 @@ class Node(HostedMember):
 UNACKNOWLEDGED_QUERY = (
     "lists:sum([Count || "
     "Node <- [node() | nodes()], "
+    "Now <- [rpc:call(Node, os, system_time, [millisecond])], "
     "Channels <- [rpc:call(Node, rabbit_channel, info_local, [[vhost, messages_unacknowledged]])], "
     "[{vhost, Vhost}, {messages_unacknowledged, Count}] <- Channels, "
     "Vhost =:= <<VHOST>>])."
@@ -290,16 +291,17 @@ def count_unacknowledged(evaluate: Evaluate, vhost: str) -> int:
 
 
 # Each node lists its own channels. A channel that ends in this way logs nothing, and its connection stays.
+# The clocks of servers may differ, so the connections are compared by their ages.
 END_EARLIER_CONSUMERS = (
-    "Consumers = [{ConnectedAt, Pid} || "
+    "Consumers = [{Now - ConnectedAt, Pid} || "
     "Node <- [node() | nodes()], "
     "Channels <- [rpc:call(Node, rabbit_channel, info_local, [[vhost, consumer_count, connection, pid]])], "
     "[{vhost, Vhost}, {consumer_count, Count}, {connection, Connection}, {pid, Pid}] <- Channels, "
     "Vhost =:= <<VHOST>>, Count > 0, "
     "[{connected_at, ConnectedAt}] <- "
     "  [rpc:call(Node, rabbit_networking, connection_info, [Connection, [connected_at]], 3000)]], "
-    "Latest = lists:max([0 | [At || {At, _} <- Consumers]]), "
-    "length([rabbit_channel:shutdown(Channel) || {At, Channel} <- Consumers, At < Latest])."
+    "Youngest = lists:min([infinity | [Age || {Age, _} <- Consumers]]), "
+    "length([rabbit_channel:shutdown(Channel) || {Age, Channel} <- Consumers, Age > Youngest])."
 )
 
 

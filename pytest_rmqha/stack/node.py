@@ -265,7 +265,6 @@ class Node(HostedMember):
 UNACKNOWLEDGED_QUERY = (
     "lists:sum([Count || "
     "Node <- [node() | nodes()], "
-    "Now <- [rpc:call(Node, os, system_time, [millisecond])], "
     "Channels <- [rpc:call(Node, rabbit_channel, info_local, [[vhost, messages_unacknowledged]])], "
     "[{vhost, Vhost}, {messages_unacknowledged, Count}] <- Channels, "
     "Vhost =:= <<VHOST>>])."
@@ -295,6 +294,7 @@ def count_unacknowledged(evaluate: Evaluate, vhost: str) -> int:
 END_EARLIER_CONSUMERS = (
     "Consumers = [{Now - ConnectedAt, Pid} || "
     "Node <- [node() | nodes()], "
+    "Now <- [rpc:call(Node, os, system_time, [millisecond])], "
     "Channels <- [rpc:call(Node, rabbit_channel, info_local, [[vhost, consumer_count, connection, pid]])], "
     "[{vhost, Vhost}, {consumer_count, Count}, {connection, Connection}, {pid, Pid}] <- Channels, "
     "Vhost =:= <<VHOST>>, Count > 0, "

@@ -24,7 +24,9 @@ def await_delivery(connection, bodies):
 def test_message_of_the_earlier_consumer_reaches_the_latest(rmq_amqp_url, rmq_stage):
     queue = rmq_stage.quorum("orders")
     parameters = pika.URLParameters(rmq_amqp_url)
-    with pika.BlockingConnection(parameters) as earlier, pika.BlockingConnection(parameters) as latest:
+    earlier = pika.BlockingConnection(parameters)
+    earlier.sleep(1)  # the brokers are asked for the ages one after another
+    with earlier, pika.BlockingConnection(parameters) as latest:
         held = subscribe(earlier, queue)
         latest.channel().basic_publish("", queue, b"order 1")
         await_delivery(earlier, held)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from pytest_rmqha.deployment.effective.comparison import SettingDifference, compare_settings
@@ -30,6 +32,10 @@ _KINDS = {
 _IDENTIFYING_FIELDS = ("vhost", "name", "user", "component")
 _DEFAULTS = {"durable": True, "auto_delete": False, "internal": False, "priority": 0, "apply-to": "all", "tags": ""}
 """To state one of these is the same as to leave it out."""
+_OWN_DATA = re.compile(
+    r"global_parameters (?!value$).*|parameters .*(?:headers|application.properties|annotations)\..*"
+)
+"""Matches the section and the key of the user's own data, where a key does not show that its value is harmless."""
 
 
 class EntryLine(NamedTuple):
@@ -102,7 +108,8 @@ def _read_entry(line: EntryLine) -> Iterator[Setting]:
         its_line = line._replace(key=name)
         for path, leaf in _flatten((name,), value):
             key = ".".join(path).removeprefix("value.")
-            yield make_setting(scope, key, leaf, its_line, field=key)
+            setting = make_setting(scope, key, leaf, its_line, field=key)
+            yield replace(setting, quote=None) if _OWN_DATA.fullmatch(f"{line.section} {key}") else setting
 
 
 def _identify(section: str, entry: Entry) -> Scope:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import codecs
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
@@ -34,6 +34,9 @@ _HOLDS_SECRETS = re.compile(r"pass|secret|token|cookie|credential|shadow|vault|k
 """Matches in the path of a file of which no word is shown, such as ``secrets/db``."""
 _ASSIGNMENT = re.compile(r"(?P<key>[a-z_]+(?:\.[\w-]+)+|[A-Z][A-Z\d_]*|(?:[A-Z][a-z]+)+[A-Z]*)\s*=\s*(?P<value>[^=].*)")
 """Matches ``net.ipv4.ip_forward = 1``, ``EXTRAOPTS=-de`` and ``LimitNOFILE=1024``, but no line of base64."""
+_INI_SECTION = re.compile(r"\[[A-Za-z][\w .-]*\]")  # [Service]
+_QUOTED_OR_COMMENT = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*"|(?<!\S)\#[^\n]*""", re.DOTALL)
+"""Matches an escape, a string or a comment of a shell script. The first two can hold a line break."""
 _ADDRESS = re.compile(r"[\d.]{7,}(?:/\d+)?")  # 192.0.2.0/24
 _PORTS_OR_SIZE = re.compile(r"[\d.:-]+(?:/tcp|/udp|[KMGT]i?)?")  # 5673:5672, or 2Gi
 _PLAIN_ATOM = re.compile(r"[a-z][\w@]*")
@@ -98,24 +101,28 @@ class FileReader:
 
     def _read_script(self) -> Iterator[Setting]:
         has_here_document = b"<<" in self.file.content  # it can have any lines, such as a bare password
+        continued = _list_continued_lines(self.file.lines)
         for number, line in enumerate(self.file.lines, 1):
             text = line.strip()
             is_comment = text.startswith("#") and not text.startswith("#!")
-            if has_here_document:
+            if has_here_document or number in continued:
                 yield self._make(LINE, line, number, None if is_comment else Quote(text, find_in_text))
             elif text and not is_comment:
                 code = self.file.bare_lines[number - 1][1].strip() or text
                 yield self._make(LINE, text, number, Quote(code, find_in_command))
 
     def _read_text(self) -> Iterator[Setting]:
+        section = ""
         for number, line in enumerate(self.file.lines, 1):
             text = " ".join(line.split())
             if not text or text.startswith("#"):
                 continue
             if assignment := _ASSIGNMENT.fullmatch(text):
                 key, value = assignment.group("key", "value")
-                yield self._make(key, value, number, Quote(value, find_in_setting, f"{key} = "))
+                yield self._make(key, section + value, number, Quote(value, find_in_setting, f"{key} = "))
             else:
+                if _INI_SECTION.fullmatch(text):
+                    section = text  # the same line has no effect in another section
                 may_be_password = " " not in text and not _ADDRESS.fullmatch(text)
                 yield self._make(LINE, text, number, None if may_be_password else Quote(text, find_in_text))
 
@@ -157,6 +164,17 @@ class FileReader:
         )
 
 
+def _list_continued_lines(lines: Sequence[str]) -> set[int]:
+    """Return the numbers of the lines that go on with a command or a string. Their first word is no program."""
+    text = "\n".join(lines)
+    numbers: set[int] = set()
+    for match in _QUOTED_OR_COMMENT.finditer(text):
+        if breaks := match[0].count("\n"):
+            first = text.count("\n", 0, match.start()) + 2
+            numbers.update(range(first, first + breaks))
+    return numbers
+
+
 def _format_term(term: erlang.Term) -> str:
     parts = ", ".join(map(_format_term, term.parts))
     if term.kind in _BRACKETS:
@@ -181,6 +199,9 @@ def _list_scalars(path: tuple[str, ...], node: yaml.Node) -> Iterator[tuple[tupl
     """Yield each scalar with its keys. An item of a list is known by its ``name``, if it has one."""
     if isinstance(node, yaml.ScalarNode):
         yield path, node
+    elif not node.value:  # in a NetworkPolicy, "ingress: []" admits nobody, and "ingress: [{}]" everybody
+        text = "[]" if isinstance(node, yaml.SequenceNode) else "{}"
+        yield path, yaml.ScalarNode(node.tag, text, node.start_mark)
     elif isinstance(node, yaml.SequenceNode):
         items = node.value
         if path and path[-1] not in _ORDERED_LISTS and all(isinstance(item, yaml.ScalarNode) for item in items):
@@ -195,7 +216,8 @@ def _list_scalars(path: tuple[str, ...], node: yaml.Node) -> Iterator[tuple[tupl
 
 def _quote_yaml(path: tuple[str, ...], name: str, text: str) -> Quote:
     """The names of variables are the user's own, so they do not show that a value is harmless."""
-    if name in ("ports", "expose", "memory", "storage") and _PORTS_OR_SIZE.fullmatch(text):
+    is_amount = name in ("ports", "expose", "memory", "storage") and _PORTS_OR_SIZE.fullmatch(text)
+    if is_amount or text in ("[]", "{}"):
         return Quote(text)
     if {"env", "environment", "args", "data"}.isdisjoint(path) and not name.endswith(("key", "Key")):
         return Quote(text, find_in_yaml, f"{name}: ")

@@ -20,6 +20,7 @@ from pytest_rmqha.formats.haproxy.parser import (
     get_word,
     join_words,
     parse_duration,
+    parse_server_line,
     read_sections,
 )
 from pytest_rmqha.model.setting_changes import Program
@@ -85,9 +86,8 @@ class _Reader:
             yield from sorted(settings, key=lambda setting: setting.value) if key in _UNORDERED else settings
 
     def _read_servers(self, proxy: Section) -> Iterator[Setting]:
-        defaults = proxy.find_all("default-server")
         for server in proxy.servers:
-            yield from self._read_server(proxy, server, [line for line in defaults if line.number < server.line])
+            yield from self._read_server(proxy, server)
 
         balance = proxy.find_last("balance")
         has_backup = any(server.is_backup for server in proxy.servers)
@@ -95,17 +95,16 @@ class _Reader:
             addresses = [server.address for server in proxy.servers]
             yield self._make(get_scope(proxy), SERVER_ORDER, addresses, proxy.servers[0].line)
 
-    def _read_server(self, proxy: Section, server: BackendServer, defaults: Sequence[Directive]) -> Iterator[Setting]:
+    def _read_server(self, proxy: Section, server: BackendServer) -> Iterator[Setting]:
         scope = Scope(SERVER, server.words[1], get_scope(proxy))
         first_option = 3 if server.words[0] == SERVER else 4  # a template has a count before its address
         yield declare(Program.HAPROXY, scope, self._cite(server.line), self.member)
         yield self._make(scope, SERVER, server.words[2:first_option], server.line)
 
-        lines = [Directive(number, words[1:]) for number, words in defaults]
-        lines.append(Directive(server.line, server.words[first_option:]))
         options: dict[str, Setting] = {}
-        for number, words in lines:
-            for name, arguments in split_options(words):
+        for number, words in (*server.defaults, Directive(server.line, server.words)):
+            line = parse_server_line(words)
+            for name, arguments in split_options(line.options if line else ()):
                 setting = self._make(scope, f"{SERVER} {name}", arguments, number)
                 if name == UNKNOWN_OPTION:
                     yield setting

@@ -108,6 +108,28 @@ def test_order_of_a_check_is_a_difference(change):
     assert {key for key, _before, _after in change.list_values()} == {"tcp-check"}
 
 
+def test_named_defaults_do_not_hide_those_that_a_server_has(change):
+    for folder in (change.old, change.new):
+        file = folder / "haproxy.cfg"
+        file.write_text(file.read_text().replace("server mq1 ", "default-server name slow inter 5s\n server mq1 "))
+    change.replace("haproxy.cfg", "inter 1s", "inter 9s")
+    assert change.list_values() == [("server inter", "1s", "9s")] * 3
+
+
+@pytest.mark.parametrize(
+    ("name", "before", "after"),
+    [
+        ("other/net.yaml", "ingress: [{}]\n", "ingress: []\n"),
+        ("other/unit.conf", "[Unit]\n[Service]\nRestart=always\n", "[Unit]\nRestart=always\n[Service]\n"),
+        ("check_haproxy.sh", "tell \\\n now\n", "tell \\\n# a comment ends the command\n now\n"),
+    ],
+)
+def test_structure_of_a_file_is_a_difference(change, name, before, after):
+    change.append(name, before, to_both=True)
+    change.replace(name, before, after)
+    assert change.list_values()
+
+
 def test_missing_include_does_not_repeat_a_difference_as_text(change):
     change.append("edge1/keepalived.conf", "include /etc/keepalived/site.conf\n", to_both=True)
     change.replace("edge1/keepalived.conf", "advert_int 1", "advert_int 3")
@@ -166,6 +188,9 @@ def test_shovel_is_listed_with_its_source(change):
         (SERVERS, lambda change: change.replace("edge1/keepalived.conf", "nopreempt", f'notify "/bin/tell {SECRET}"')),
         (SERVERS, lambda change: change.append("check_haproxy.sh", f"tell {SECRET} # {SECRET}\n")),
         (SERVERS, lambda change: change.append("check_haproxy.sh", f"login <<END\n{SECRET}\nEND\n")),
+        (SERVERS, lambda change: change.append("check_haproxy.sh", f"# it's new\nlogin ops \\\n  {SECRET}\n")),
+        (SERVERS, lambda change: change.append("check_haproxy.sh", f'echo "ops\n{SECRET}" | login\n')),
+        (SERVERS, lambda change: change.define(global_parameters=[{"name": "hook", "value": {"match": SECRET}}])),
         (SERVERS, lambda change: change.append("other/db", f"{SECRET}\nLOGIN={SECRET}\n{SECRET}==\n")),
         (COMPOSE, lambda change: change.replace("compose.yaml", "sample-only-cookie-92", SECRET)),
         (COMPOSE, lambda change: change.replace("compose.yaml", "environment:", f"environment:\n    DbName: {SECRET}")),

@@ -1,13 +1,13 @@
 """Finds the queues that stay, and whose dead letters begin to circle by themselves or to return without a delay.
 
 A retry queue is neither: it holds a dead letter for a while, and then returns it to a queue where it waits for a
-consumer.
+consumer. It is a loss only if it gets a copy of today's messages, which then arrive twice.
 """
 
 from __future__ import annotations
 
 import math
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from enum import StrEnum
 from operator import attrgetter
@@ -18,6 +18,7 @@ from pytest_rmqha.model.queues.queue import Queue, quote_name
 from pytest_rmqha.model.queues.routing import Route, Router
 from pytest_rmqha.rules.changes.definitions.defined import Defined, cite, find_dead_letter_route
 from pytest_rmqha.rules.changes.definitions.protections import cite_setting
+from pytest_rmqha.rules.changes.definitions.routes import describe_message
 from pytest_rmqha.rules.changes.subjects import name_all
 
 TTL = "message-ttl"
@@ -60,6 +61,23 @@ class _DeadLetters:
                 yield queue, _Loop.CIRCLE
             if any(queue in self.router.reach(route).queues for route in self._follow_at_once(routes)):
                 yield queue, _Loop.RETURN
+
+    def find_duplicates(self) -> Iterator[tuple[Route, Queue, int]]:
+        """Yield how often a message arrives in a queue, if more than once. One that collects dead letters may."""
+        for route in [route for route in self._expiries if route not in self._endless]:
+            direct = self.router.reach(route).queues
+            arrivals = Counter(direct)
+            for _queue, onward in self.list_expiries(route):
+                arrivals.update(self.router.reach(onward).queues)
+            for queue, count in arrivals.items():
+                has_workers = queue.setting(EXCHANGE) is not None and math.isinf(queue.limit(TTL))
+                if count > 1 and (queue in direct or has_workers):
+                    yield route, queue, count
+
+    def list_expiries(self, first: Route) -> list[tuple[Queue, Route]]:
+        """Return the queues from which the copies of a message expire, each with the route that follows."""
+        routes = self._follow([first], lambda _queue, _route: True)
+        return [expiry for route in routes for expiry in self._expiries[route].items()]
 
     def trace(self, queue: Queue, loop: _Loop) -> tuple[list[Queue], list[Route]]:
         """Return the queues that pass the dead letters on in the loop, and the routes between them."""
@@ -110,6 +128,7 @@ def compare_dead_letter_loops(old: Defined, new: Defined) -> Iterator[Loss]:
     vhosts = {queue.vhost for queue in new.revision.queues.declared if queue.setting(EXCHANGE) is not None}
     for vhost in sorted(vhosts & old.vhosts):
         dead_letters = _DeadLetters(new, vhost)
+        yield from _compare_duplicates(dead_letters, vhost, old, new)
         old_router = old.get_router(vhost)
         loops = {(queue, loop) for queue, loop in dead_letters.find_loops() if queue.name in old_router.queues}
         if loops:
@@ -130,6 +149,35 @@ def compare_dead_letter_loops(old: Defined, new: Defined) -> Iterator[Loss]:
                 example=_EXAMPLES[loop],
                 after=_cite_new_setting(passed, old_router, new) or _cite_new_route(passed, routes, old, new),
             )
+
+
+def _compare_duplicates(dead_letters: _DeadLetters, vhost: str, old: Defined, new: Defined) -> Iterator[Loss]:
+    old_router = old.get_router(vhost)
+    duplicates = [duplicate for duplicate in dead_letters.find_duplicates() if duplicate[1].name in old_router.queues]
+    if not duplicates:
+        return
+    traffic = set(old.list_traffic(vhost))
+    old_counts = {(route, queue.name): count for route, queue, count in _DeadLetters(old, vhost).find_duplicates()}
+    added = [
+        (route, queue.name)
+        for route, queue, count in duplicates
+        if route in traffic and count > old_counts.get((route, queue.name), 1)
+    ]
+    if not added:
+        return
+
+    example = added[0][0]
+    expiries = dead_letters.list_expiries(example)
+    passed = [queue for queue, _onward in expiries]
+    routes = [example, *(onward for _queue, onward in expiries)]
+    waiting = name_all({queue.name for queue in passed})
+    names = f"queue {name_all({name for _route, name in added})} in vhost {quote_name(vhost)}"
+    yield Loss(
+        subject=f"messages of {names}: arrive more than once",
+        text=f"messages begin to arrive in {names} more than once",
+        example=f"{describe_message(example)} arrives again if it expires from {waiting}",
+        after=_cite_new_route(passed, routes, old, new) or _cite_new_setting(passed, old_router, new),
+    )
 
 
 def _cite_new_setting(queues: Iterable[Queue], old_router: Router, new: Defined) -> QuotedLine | None:

@@ -127,6 +127,16 @@ HARMFUL = {
         f"queue dead {RETURN}",
     ),
     "retry without a TTL to speak of": ({}, retry(ttl=0), f"queue pay {RETURN}"),
+    "second retry queue with the same key": (
+        retry(),
+        waiting("later", 90000, "jobs") | {"bindings.x": binding("dlx", "later", "job.pay")},
+        "queue pay in vhost /: arrive more than once",
+    ),
+    "retry queue with the key of the work": (
+        {},
+        waiting("later", 90000, "", "ship") | {"bindings.x": binding("jobs", "later", "job.ship")},
+        "queue ship in vhost /: arrive more than once",
+    ),
     "shovel": ({}, shovel(), f"{DRAINED} shovel move"),
     "shovel through the VIP": ({}, shovel(uri=["amqp://198.18.5.100"]), DRAINED),
     "shovel between unknown hosts": ({}, shovel(uri="amqp://bus.test", destination="amqp://far.test"), DRAINED),
@@ -156,6 +166,15 @@ HARMLESS = {
     ),
     "topic, and a new binding": ({}, retype("topic") | {"bindings.x": binding("jobs", "ship", "job.pay")}),
     "retry queue": ({}, retry()),
+    "second retry queue": (retry(), waiting("x", 90000, "jobs", "job.pay") | {"bindings.x": binding("dlx", "x", "x")}),
+    "subscribers that expire into one queue": (
+        waiting("a", 9000, "dlx") | {"bindings.a": binding("jobs", "a", "job.pay")},
+        waiting("b", 9000, "dlx") | {"bindings.b": binding("jobs", "b", "job.pay")},
+    ),
+    "retry queue beside a subscriber to all": (
+        retype("topic") | {"bindings.all": binding("jobs", "log", "#")},
+        waiting("x", 9000, "jobs", "job.pay") | {"bindings.x": binding("jobs", "x", "job.retry")},
+    ),
     "short retry": ({}, retry(ttl=500)),
     "loop exists today": ({"bindings.x": binding("dlx", "pay", "job.pay")}, {"queues.x": queue("audit")}),
     "loop of a new queue": ({}, waiting("tick", 1000, "", "tick")),

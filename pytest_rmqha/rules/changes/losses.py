@@ -26,6 +26,7 @@ from pytest_rmqha.rules.changes.definitions.comparison import compare_definition
 from pytest_rmqha.rules.changes.definitions.consumers import find_new_consumers
 from pytest_rmqha.rules.changes.definitions.default_types import find_weaker_node_defaults
 from pytest_rmqha.rules.changes.definitions.plugins import find_disabled_plugins
+from pytest_rmqha.rules.changes.definitions.shovel_loops import find_shovel_loops
 from pytest_rmqha.rules.changes.revision import Revision
 
 Comparison = Callable[[Revision, Revision], Iterable[Loss]]
@@ -35,6 +36,7 @@ COMPARISONS: tuple[Comparison, ...] = (
     compare_definitions,
     find_disabled_plugins,
     find_new_consumers,
+    find_shovel_loops,
     find_weaker_node_defaults,
     find_lost_addresses,
     find_closed_proxy_ports,

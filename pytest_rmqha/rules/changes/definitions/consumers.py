@@ -50,7 +50,7 @@ class _Consumer:
 def find_new_consumers(deployed: Revision, tested: Revision) -> Iterator[Loss]:
     old = Defined(deployed)
     new = Defined(tested)
-    hosts = _list_own_hosts(deployed.files) | _list_own_hosts(tested.files)
+    hosts = list_own_hosts(deployed.files) | list_own_hosts(tested.files)
     old_consumers = _group_consumers(old, hosts)
     waking = [component for component in (SHOVEL, UPSTREAM) if _becomes_enabled(component, deployed, tested)]
 
@@ -79,7 +79,7 @@ def _becomes_enabled(component: str, deployed: Revision, tested: Revision) -> bo
     return is_disabled(deployed) and not is_disabled(tested)
 
 
-def _list_own_hosts(files: Configuration) -> set[str]:
+def list_own_hosts(files: Configuration) -> set[str]:
     """Return the names and addresses that lead to the stack."""
     topology = files.topology
     addresses = {*map_vips(files), *(member.address for member in topology.members)}
@@ -106,10 +106,10 @@ def _list_dynamic_shovels(side: Defined, hosts: Collection[str]) -> Iterator[_Co
         key = "src-queue" if "src-queue" in settings else "src-address"
         stated = str(settings.get(key, ""))
         queue = stated if key == "src-queue" else _read_address(stated)
-        source_vhosts = _list_vhosts(settings.get("src-uri"), hosts)
-        if not source_vhosts and not _list_vhosts(settings.get("dest-uri"), hosts):
+        source_vhosts = list_vhosts(settings.get("src-uri"), hosts)
+        if not source_vhosts and not list_vhosts(settings.get("dest-uri"), hosts):
             # One end is probably this cluster, under a name that only a name server knows.
-            source_vhosts = _list_vhosts(settings.get("src-uri"), None)
+            source_vhosts = list_vhosts(settings.get("src-uri"), None)
         for source_vhost in source_vhosts:
             line = cite(shovel, key, value=stated)
             yield _Consumer(
@@ -131,7 +131,7 @@ def _list_static_shovels(side: Defined, hosts: Collection[str]) -> Iterator[_Con
         for name, source in sources.items():
             queue = _read_address(source.value) if source.key.endswith("source_address") else source.value
             line = quote_line(source.file, source.line)  # the rest of its line may hold a URI's password
-            for vhost in _list_vhosts(uris[name], hosts):
+            for vhost in list_vhosts(uris[name], hosts):
                 yield _Consumer(
                     name=f"static shovel {quote_name(name)}", component=SHOVEL, queue=(vhost, queue), line=line
                 )
@@ -149,13 +149,13 @@ def _list_links(side: Defined, hosts: Collection[str]) -> Iterator[_Consumer]:
                 continue
             link = f"the federation link of {describe(kind, vhost, name)}"
             line = cite(side.policies[get_name(policy)], "name")
-            for source_vhost in _list_vhosts(settings.get("uri"), hosts):
+            for source_vhost in list_vhosts(settings.get("uri"), hosts):
                 source = (source_vhost, str(settings.get("queue") or name))
                 if source != (vhost, name):
                     yield _Consumer(name=link, component=UPSTREAM, queue=source, line=line)
 
 
-def _list_vhosts(uris: object, hosts: Collection[str] | None) -> list[str]:
+def list_vhosts(uris: object, hosts: Collection[str] | None) -> list[str]:
     """Return the vhosts of the URIs that lead to one of the hosts. None stands for any host."""
     vhosts = set()
     for uri in map(str, uris if isinstance(uris, list) else [uris]):

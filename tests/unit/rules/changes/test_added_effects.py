@@ -72,6 +72,11 @@ def shovel(source="pay", uri="amqp://", name="move", key="src-queue", destinatio
     return {"parameters.shovel": parameter("shovel", name, value)}
 
 
+def republish(source, key=None, destination="amqp://"):
+    value = source | {"src-uri": "amqp://", "dest-uri": destination, "dest-exchange": "jobs"}
+    return {"parameters.shovel": parameter("shovel", "move", value | ({"dest-exchange-key": key} if key else {}))}
+
+
 def static_shovel(settings):
     return {"advanced.config": f"[{{rabbitmq_shovel, [{{shovels, [{{move, [{settings}]}}]}}]}}].\n"}
 
@@ -103,6 +108,7 @@ SHA_512 = setting("password_hashing_module = rabbit_password_hashing_sha512")
 CIRCLE = "in vhost /: circle without a consumer"
 RETURN = "in vhost /: return without a delay"
 DRAINED = "consumers of queue pay in vhost /: also"
+FROM_JOBS = {"src-exchange": "jobs", "src-exchange-key": "job.pay"}
 HARMFUL = {
     "fanout": ({}, retype("fanout"), "direct -> fanout, with more messages for pay, ship"),
     "headers": ({}, retype("headers"), "direct -> headers, with more messages for pay, ship"),
@@ -141,6 +147,12 @@ HARMFUL = {
     "shovel through the VIP": ({}, shovel(uri=["amqp://198.18.5.100"]), DRAINED),
     "shovel between unknown hosts": ({}, shovel(uri="amqp://bus.test", destination="amqp://far.test"), DRAINED),
     "shovel for AMQP 1.0": ({}, shovel("/queues/pay", URI, key="src-address"), DRAINED),
+    "shovel back to its exchange": ({}, republish(FROM_JOBS), "its own source"),
+    "shovel back to its queue": (
+        {"queues.x": queue("copy")} | republish({"src-queue": "copy"}),
+        {"bindings.x": binding("jobs", "copy", "job.pay")},
+        "its own source",
+    ),
     "second shovel": (shovel(), {"parameters.x": shovel(name="too")["parameters.shovel"]}, f"{DRAINED} shovel too"),
     "shovel's plugin": (shovel() | plugins(), plugins("shovel"), DRAINED),
     "static shovel": (
@@ -180,6 +192,9 @@ HARMLESS = {
     "loop of a new queue": ({}, waiting("tick", 1000, "", "tick")),
     "shovel from a new queue": ({}, shovel("outbox") | {"queues.x": queue("outbox")}),
     "shovel from an exchange": ({}, shovel("jobs", key="src-exchange")),
+    "shovel back with another key": ({}, republish(FROM_JOBS, "job.ship")),
+    "shovel back to another cluster": ({}, republish(FROM_JOBS, destination="amqp://far.test")),
+    "shovel back as today": (republish(FROM_JOBS), {"queues.x": queue("audit")}),
     "shovel from a stream": ({}, shovel("log")),
     "shovel from another cluster": ({}, shovel(uri="amqp://far.test")),
     "shovel from another vhost": ({}, shovel(uri="amqp:///other")),

@@ -72,7 +72,7 @@ def test_every_message_of_the_matrix_arrives_although_the_pauses_outlast_the_tim
         if "Publish." in question:
             for case in cases:
                 replacement.publish(case)
-        elif "Messages are missing" not in question:
+        elif "Messages are missing" not in question and "do not prove" not in question:
             time.sleep(PAUSE)
 
     operator.on_question = act

@@ -12,13 +12,13 @@ RECORD = "record_counts_before_pause"
 COMPARE = "account_for_messages after_move"
 
 
-def format_counts(*, orders=50, backlog=0, mail=5, clients_of_orders=0):
+def format_counts(*, orders=50, backlog=0, mail=5, clients_of_orders=0, dead_lettering=0):
     """Return the brokers' answer to ``count_messages``, for two queues that are replaced. None is a deleted queue.
 
     A line has the number of the replacement, the place, the messages, the clients and the description.
     """
     lines = [
-        f"- surplus {EXPLAINED_SURPLUS}",
+        f"- surplus {EXPLAINED_SURPLUS} {dead_lettering}",
         f"0 old {orders} {clients_of_orders} queue open orders",
         f"0 backlog {backlog} 0 the backlog of open orders",
     ]
@@ -76,6 +76,25 @@ def test_surplus_of_one_queue_does_not_hide_the_shortfall_of_another(cluster):
 
     assert "queue open orders had 50 messages, and there are now 49" in refused.stdout
     assert (refused.returncode, accepted.returncode) == (1, 0)
+
+
+@pytest.mark.parametrize(("before", "after", "arrived"), [(1, 1, 50), (1, 0, 60), (0, 1, 50)])
+def test_count_that_dead_letters_may_have_filled_up_needs_an_answer(cluster, before, after, arrived):
+    run_step(cluster, RECORD, orders=50, mail=0, dead_lettering=before)
+    counts = {"orders": 0, "backlog": arrived, "mail": 0, "dead_lettering": after}
+
+    refused = run_step(cluster, COMPARE, **counts)
+    accepted = run_step(cluster, COMPARE, **counts, answers="yes\n")
+
+    assert f"queue open orders had 50 messages, and there are now {arrived}" in refused.stdout
+    assert "queue mail" not in refused.stdout
+    assert (refused.returncode, accepted.returncode) == (1, 0)
+
+
+def test_dead_letters_need_no_answer_before_a_move(cluster):
+    run_step(cluster, RECORD, dead_lettering=1)
+
+    assert run_step(cluster, "account_for_messages", dead_lettering=1).returncode == 0
 
 
 def test_runaway_surplus_stops_the_script_without_a_question(cluster):

@@ -38,6 +38,8 @@ class DiagnosedError(Exception):
     """The name of the check or audit that failed, if ``judge`` did not raise the error."""
     subject = ""
     """The kind of failure, if known failures must tell it from the others of its ``check``."""
+    kinds: tuple[str, ...] = ()
+    """What has gone wrong, if one audit can find several things. Each needs a known failure of its own."""
     blames_machine = False
     """Whether there is no verdict because the machine was starved."""
     is_failed_recovery = False

@@ -21,7 +21,7 @@ from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.clock import now
 from pytest_rmqha.base.timeline import STEADY_STATE, EventKind
 from pytest_rmqha.base.waiting import Budget, seconds
-from pytest_rmqha.checkers.audit.logs import ENDED
+from pytest_rmqha.checkers.audit.logs import ENDED, name_crashes
 from pytest_rmqha.errors import (
     FaultWithheld,
     HarnessError,
@@ -307,8 +307,8 @@ def _audit_logs(stack: ManagedStack, stage: Stage) -> None:
         return
     error = InvariantNotUpheld(f"unexpected log messages: {'; '.join(messages)}")
     error.check = LOGS
+    error.kinds = name_crashes(messages)
     if any(ENDED.search(message) for message in messages):
-        error.subject = "a broker that has crashed"
         try:
             raise_if_out_of_memory(stack.cluster.nodes, error)
         except NoVerdict:

@@ -202,6 +202,10 @@ class Error:
     """The kind of failure, if known failures must tell it from the others of its ``check``."""
     further_subjects: tuple[str, ...] = ()
     """The same for each of ``further_errors``."""
+    kinds: tuple[str, ...] = ()
+    """What tells it from the other errors of its test in every run: its statement, or the programs that crashed."""
+    further_kinds: tuple[tuple[str, ...], ...] = ()
+    """The same for each of ``further_errors``."""
     symptoms: tuple[str, ...] = ()
     """The symptoms that were diagnosed."""
     broken_link: BrokenLink | None = None

@@ -63,6 +63,11 @@ UNEXPECTED: Mapping[str, tuple[re.Pattern[str], ...]] = {
     "balancer": (_KEEPALIVED_CHILD_DIED, _HAPROXY_WORKER_DIED, _BALANCER_SEGFAULT),
 }
 """The lines that indicate a crash, by the member's role."""
+_KINDS_OF_CRASH = {
+    "a crash dump of Erlang": _CRASH_DUMP,
+    "a keepalived that has crashed": _KEEPALIVED_CHILD_DIED,
+    "an HAProxy that has crashed": _HAPROXY_WORKER_DIED,
+}
 
 # Everything from "SIGTERM received - shutting down" to the next boot.
 _SHUTDOWN = re.compile(r"SIGTERM received - shutting down(?s:.*?)(?=Starting RabbitMQ|\Z)")
@@ -229,6 +234,18 @@ def find_unexpected_lines(role: str, text: str, allowed: Iterable[AllowedLog] = 
     return tuple(unexpected)
 
 
+def name_crashes(messages: Iterable[str]) -> tuple[str, ...]:
+    """Return what has crashed, without hosts or times. Each message has the unexpected lines of one member."""
+    kinds = []
+    for message in messages:
+        if ENDED.search(message):  # a dump or a segmentation fault is then a part of that crash
+            kinds.append("a broker that has crashed")
+        else:
+            named = [kind for kind, pattern in _KINDS_OF_CRASH.items() if pattern.search(message)]
+            kinds += named or ["another program that has crashed"]
+    return tuple(sorted(set(kinds)))
+
+
 def find_failed_boots(text: str) -> tuple[str, ...]:
     """Return the logged error for each unrequested exit of the broker, except the first one with a known cause."""
     errors = []
@@ -331,5 +348,6 @@ def blame_version(error: InvariantNotUpheld, defects: tuple[str, ...]) -> Invari
     """Return the same failure, attributed to known RabbitMQ bugs."""
     failure = InvariantNotUpheld(blamed_on_the_version(defects, error.args[0] if error.args else ""))
     vars(failure).update(vars(error))  # its verdicts, diagnosis and notes
+    failure.__traceback__ = error.__traceback__  # a known failure names the statement that has raised it
     failure.known_defects = defects
     return failure

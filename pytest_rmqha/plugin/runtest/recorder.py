@@ -31,6 +31,7 @@ from pytest_rmqha.plan.inputs import runs_profile_on_copy
 from pytest_rmqha.plugin.inputs import accept_deviations, compares_failures
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest import inapplicable
+from pytest_rmqha.plugin.runtest.error_origin import name_origin
 from pytest_rmqha.plugin.runtest.notes import CAMPAIGN, LOSSES, RUNBOOK, UPGRADE_STEP, collect_notes
 from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.stash import MEASURED, RUN, SETTINGS, list_scenario_tests
@@ -101,7 +102,7 @@ def to_error(error: BaseException) -> Error:
     further_errors = tuple(map(_first_line, get_further_errors(error)))
     if not isinstance(error, DiagnosedError):
         message = format_error(error) if str(error) else ""
-        return Error(name, _first_line(message), further_errors=further_errors)
+        return Error(name, _first_line(message), further_errors=further_errors, kinds=_list_kinds(error))
     return Error(
         type=name,
         message=_first_line(error.args[0] if error.args else ""),
@@ -118,7 +119,18 @@ def to_error(error: BaseException) -> Error:
         subject=error.subject,
         symptoms=tuple(map(str, error.symptoms)),
         further_subjects=tuple(map(_get_subject, get_further_errors(error).values())),
+        kinds=_list_kinds(error),
+        further_kinds=tuple(map(_list_kinds, get_further_errors(error).values())),
     )
+
+
+def _list_kinds(error: BaseException) -> tuple[str, ...]:
+    """Return what identifies a failure of the stack. One that no check names is known by its statement."""
+    if isinstance(error, DiagnosedError) and (error.check or error.verdicts):
+        return error.kinds
+    is_failure = isinstance(error, AssertionError | pytest.fail.Exception)
+    origin = name_origin(error) if is_failure else ""
+    return (origin,) if origin else ()
 
 
 def _get_subject(error: BaseException) -> str:

@@ -8,9 +8,11 @@ These rules hold beside those of docs/agreement.md:
 - A draft never accepts an undecided result. An entry with ``blocked_by`` never covers a starved machine, an error of
   the harness or an unsupported setting.
 - If a failure ends a test, the safety checks that it leaves undecided are recorded as ``the_safety_checks_are_made``.
-  That needs an entry of its own, with the number of unread messages.
+  That needs an entry of its own, with the number of unread messages. So do the messages that a blocked check
+  leaves in doubt.
 - Messages that are missing from a queue that was seen empty leave ``confirmed_messages_are_accounted_for`` undecided.
   Only an entry that accepts the loss of so many in that queue covers this.
-- An entry for ``the_stack_recovers`` without a subject also covers ``only queues`` and ``only keepalived``. One for
-  ``the_logs_are_clean`` does not cover ``a broker that has crashed``.
+- An entry for ``the_stack_recovers`` without a subject also covers ``only queues`` and ``only keepalived``.
+- The subject of an error that no check names is the statement that has raised it. A run that has stored none is
+  compared without a subject.
 """

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import product
@@ -18,6 +18,7 @@ from pytest_rmqha.results.known.observations import (
     name_metric,
     name_test,
     observe,
+    observe_as_unread,
 )
 from pytest_rmqha.results.known.subjects import SubjectNames, normalise_subject
 from pytest_rmqha.results.known.timers import KnownTimers
@@ -114,7 +115,9 @@ class Failures:
         has_usable_attempt = self._has_usable_attempt(record)
 
         is_undecided = False
-        for observation in observations:
+        pending = deque(observations)
+        while pending:
+            observation = pending.popleft()
             is_superseded = has_usable_attempt and observation.key.check and observation.seen in WITHOUT_EVIDENCE
             if observation.seen is Seen.HELD or is_superseded:
                 continue
@@ -124,6 +127,8 @@ class Failures:
                 item = replace(item, standing=Standing.UNDECIDED, can_be_listed=False)
             item = self._judge(record, observation, item)
             is_undecided = is_undecided or item.standing is Standing.UNDECIDED
+            if item.key.blocked_by and observation.may_be_loss:
+                pending.append(observe_as_unread(observation))
             yield item
 
     def _has_usable_attempt(self, record: ScenarioRecord) -> bool:
@@ -216,8 +221,8 @@ class Failures:
         """Return the single entries. They state no extent, so none accepts a loss or an endless outage."""
         key = observation.key
         single = self._entries.find_single(key)
-        if observation.is_milder:
-            single += self._entries.find_single(replace(key, subject=""))
+        if observation.worse_subject is not None:
+            single += self._entries.find_single(replace(key, subject=observation.worse_subject))
         if observation.extent.until_repaired and key.check in (WAITS, RECOVERS):
             self._entries.mark_used(single)
             return []
@@ -228,8 +233,9 @@ class Failures:
         effects = self._entries.find_beneath_cause(key)
         if observation.check and key.check == WAITS:
             effects += self._entries.find_beneath_cause(replace(key, check=observation.check.name))
-        if observation.is_milder:
-            effects += self._entries.find_beneath_cause(replace(key, subject=""))
+        if observation.worse_subject is not None:
+            worse = self._generalise(replace(key, subject=observation.worse_subject))
+            effects += self._entries.find_beneath_cause(worse)
         return effects
 
     def _judge_undecided(

@@ -55,8 +55,8 @@ class Observation:
     message: str
     check: Check | None = None
     extent: Extent = NO_EXTENT
-    is_milder: bool = False
-    """Whether the subject names a milder kind of failure, which an entry without a subject covers too."""
+    worse_subject: str | None = None
+    """If the subject names a milder kind of failure, that of the worse kind, whose entry covers it too."""
 
     @property
     def may_be_loss(self) -> bool:
@@ -151,6 +151,12 @@ def _observe_unread(record: ScenarioRecord, test: FailureKey, others: Sequence[O
         yield Observation(Seen.UNREAD, key, message, extent=Extent(messages=unread))
 
 
+def observe_as_unread(blocked: Observation) -> Observation:
+    """Return the messages that a blocked check has left in doubt. Its blocker explains why, but not how many."""
+    key = replace(blocked.key, check=SAFETY_IS_CHECKED, subject="")
+    return Observation(Seen.UNREAD, key, blocked.message, extent=Extent(messages=blocked.extent.messages))
+
+
 def _is_undecided_only_by_times(record: ScenarioRecord) -> bool:
     """Return whether the test ran to its end, and is undecided only because its missed time limits were excused."""
     has_further_errors = record.exception is not None and bool(record.exception.further_errors)
@@ -225,21 +231,28 @@ def _observe_ending(record: ScenarioRecord, test: FailureKey) -> Iterator[Observ
     # The lease's failure to recover is not the one that a check of the same name has seen.
     is_among_checks = is_among_checks and (error.repeats_check or error.check != RECOVERS)
     if error.is_failed_recovery:  # it is chance whether the heal or the audit afterwards finds that
-        yield _observe_error(replace(test, check=RECOVERS), error.message)
+        yield from _observe_error(replace(test, check=RECOVERS), error.message)
     elif not is_among_checks and error.type in FAILURE_TYPES:
-        yield _observe_error(replace(key, subject=error.subject), error.message)
+        yield from _observe_error(replace(key, subject=error.subject), error.message, error.kinds)
     elif not is_among_checks:
         yield Observation(Seen.UNUSABLE, key, error.message)
 
     further = zip_longest(error.further_errors, error.further_checks, error.further_subjects, fillvalue="")
-    for text, check, subject in further:
+    kinds = dict(enumerate(error.further_kinds))  # an earlier version has stored none
+    for index, (text, check, subject) in enumerate(further):
         if check:
-            yield _observe_error(replace(test, check=check, subject=subject), text)
+            yield from _observe_error(replace(test, check=check, subject=subject), text, kinds.get(index, ()))
         else:
             yield Observation(Seen.UNUSABLE, test, text)
 
 
-def _observe_error(key: FailureKey, message: str) -> Observation:
-    """Return a failure that was raised. A stack that stays unhealthy is worse than one that has needed a restart."""
+def _observe_error(key: FailureKey, message: str, kinds: Sequence[str] = ()) -> Iterator[Observation]:
+    """Yield a failure that was raised. A stack that stays unhealthy is worse than one that has needed a restart."""
     extent = Extent(until_repaired=key.check == RECOVERS)
-    return Observation(Seen.FAILED, key, message, extent=extent, is_milder=bool(key.subject) and key.check != LOGS)
+    is_milder = bool(key.subject) and key.check != LOGS
+    for kind in map(normalise_subject, kinds or ("",)):
+        subject = ", ".join(part for part in (kind, key.subject) if part)
+        worse_subject = kind if is_milder else None
+        yield Observation(
+            Seen.FAILED, replace(key, subject=subject), message, extent=extent, worse_subject=worse_subject
+        )

@@ -214,7 +214,9 @@ def test_known_failure_that_ends_a_test_does_not_excuse_its_unread_messages(rmqh
     suite = tmp_path / "suites/test_one.py"
     marked = "@pytest.mark.rmq_safety_checks\ndef test_one(request)"
     suite.write_text(suite.read_text().replace("def test_one(request)", marked))
-    entry = "{scenario: R9, check: the_test_finishes, owner: ops, reason: later, expires: 2099-01-01}"
+    entry = (
+        "{scenario: R9, check: the_test_finishes, subject: <module>, owner: ops, reason: later, expires: 2099-01-01}"
+    )
     (tmp_path / "agreement.yaml").write_text(f"known_failures: [{entry}]")
 
     result = rmqha(

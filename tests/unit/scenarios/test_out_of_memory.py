@@ -49,7 +49,7 @@ def test_other_kill_or_the_users_own_limit_still_fails(is_oom_killed, limit):
 
     with pytest.raises(InvariantNotUpheld, match="unexpected log messages") as raised, open_lease(stack):
         pass
-    assert raised.value.subject == "a broker that has crashed"
+    assert raised.value.kinds == ("a broker that has crashed",)
 
 
 def test_start_that_fails_for_lack_of_the_machines_memory_is_undecided():

@@ -16,7 +16,8 @@ from tests.support.stored_gates import GONE, Ending, Missing, StoredTest, replay
 
 HOLDS = Verdict(Outcome.HELD, "disconnected_pair_pauses", "both have paused")
 STAYS_DOWN = replace(entry(scenario="P7", check=RECOVERS), cause="P7", extent=Extent(until_repaired=True))
-ENDS = [STAYS_DOWN, entry(scenario="P7", check=FINISHES)]
+NOT_SERVED = '_run: raise InvariantNotUpheld("clients are not served")'
+ENDS = [STAYS_DOWN, entry(scenario="P7", check=FINISHES, subject=NOT_SERVED)]
 UNREAD = replace(entry(scenario="P7", check=SAFETY_IS_CHECKED), cause="P7", extent=Extent(messages=250))
 KNOWN = [*ENDS, UNREAD]
 STALLS = StoredTest("P7", "test_a", [HOLDS], ending=Ending.STALLS_BEFORE_ITS_CHECKS, recovers=False)

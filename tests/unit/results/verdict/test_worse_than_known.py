@@ -151,6 +151,24 @@ def test_blocker_does_not_excuse_unverified_messages():
     assert draft_run(assess(run(blocked))) == ""
 
 
+def test_blocker_does_not_excuse_the_messages_of_an_undecided_check():
+    def run_blocked(unread, entries):
+        blocked = measuring(record("G20", check("whole_again"), check(LOSS, "undecided")), undecided=unread)
+        return run(blocked, entries=entries)
+
+    entries = [entry(scenario="G20", check="whole_again"), entry(scenario="G20", check=LOSS, blocked_by="G20")]
+    counted = [
+        *entries,
+        replace(entry(scenario="G20", check=SAFETY_IS_CHECKED), cause="G20", extent=Extent(messages=2500)),
+    ]
+
+    assert assess(run_blocked(0, entries)).exit_code == SAFE
+    assert assess(run_blocked(500, entries)).exit_code == UNSAFE
+    assert "messages: 2500" in draft_run(assess(run_blocked(500, entries)))
+    assert assess(run_blocked(600, counted)).exit_code == SAFE
+    assert assess(run_blocked(25_000, counted)).exit_code == UNSAFE
+
+
 @pytest.mark.parametrize(
     ("pair", "explanation"),
     [

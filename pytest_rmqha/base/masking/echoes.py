@@ -8,10 +8,12 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
+from pytest_rmqha.base.masking.public import is_name
 from pytest_rmqha.base.masking.quotable import is_quotable
 from pytest_rmqha.base.masking.words import MASKED
 
 _MAX_CONTEXT = 80  # characters before the word
+_QUOTES = ("'", '"')
 _ABOUT_CREDENTIALS = re.compile(r"(?i)pass(?!ed|ive)|pwd|secret|cookie|token|credential|log[ -]?in|auth|\bkey\b")
 _BEFORE_VALUE = re.compile(
     r"""
@@ -42,7 +44,7 @@ _ANNOUNCED = re.compile(
 
 
 def mask_echoes(text: str, passwords: Collection[str]) -> str:
-    """Mask what is announced as a secret, and each password where a line about credentials has it as a value."""
+    """Mask what is announced as a secret, and each password that is quoted or is the value of a credential."""
     text = _ANNOUNCED.sub(_mask_announced, text)
     for password in passwords:
         # Not a part of a path, an id or an address, such as /etc/WORD/, WORD.conf or rabbit@WORD
@@ -62,5 +64,7 @@ def _mask_announced(phrase: re.Match[str]) -> str:
 
 def _mask_if_value(word: re.Match[str]) -> str:
     context = word.string[max(0, word.start() - _MAX_CONTEXT) : word.start()].rpartition("\n")[2]
-    is_value = _ABOUT_CREDENTIALS.search(context) and _BEFORE_VALUE.search(context)
+    # A program quotes a word of its input, as in "unknown keyword 'WORD'". Unless that is a name, it is the password.
+    is_quoted = context.endswith(_QUOTES) and word.string.startswith(_QUOTES, word.end()) and not is_name(word[0])
+    is_value = is_quoted or (_ABOUT_CREDENTIALS.search(context) and _BEFORE_VALUE.search(context))
     return MASKED if is_value and not _BEFORE_NAME.search(context) else word[0]

@@ -36,6 +36,11 @@ def is_public(text: str, *, as_whole_word: bool) -> bool:
     return _is_in_names(text, _names, as_whole_word) or _is_own(text, as_whole_word)
 
 
+def is_name(text: str) -> bool:
+    """Return whether the text is a name in the user's files, or a word of one."""
+    return _is_in_names(text, _names, True)
+
+
 @lru_cache(maxsize=1024)
 def _is_in_names(text: str, names: frozenset[str], as_whole_word: bool) -> bool:
     if _GENERATED.match(text):

@@ -222,3 +222,10 @@ def test_secret_that_no_file_has_is_masked_in_a_log(line: str, secret: str) -> N
 )
 def test_sentence_about_a_secret_stays_readable_in_a_log(line: str) -> None:
     assert known.clean_log(line) == line
+
+
+def test_password_that_is_a_word_of_ours_is_masked_where_a_program_quotes_it() -> None:
+    known.learn(["production"])
+
+    assert known.clean_log("unknown keyword 'production'") == "unknown keyword '***'"
+    assert known.clean_log("not fit for production") == "not fit for production"

@@ -12,20 +12,20 @@ class HostEntry(NamedTuple):
     line: int
 
 
-def read_host_entries(lines: Iterable[str]) -> dict[str, HostEntry]:
-    """Return for each name the first IPv4 address at which other hosts can reach it."""
+def read_host_entries(lines: Iterable[str], *, with_loopback: bool = False) -> dict[str, HostEntry]:
+    """Return for each name its first IPv4 address, by default the first at which other hosts can reach it."""
     entries: dict[str, HostEntry] = {}
     for number, line in enumerate(lines, 1):
         words = line.partition("#")[0].split()
-        if words and _is_reachable(words[0]):
+        if words and _is_usable(words[0], with_loopback=with_loopback):
             for name in words[1:]:
                 entries.setdefault(name, HostEntry(words[0], number))
     return entries
 
 
-def _is_reachable(text: str) -> bool:
+def _is_usable(text: str, *, with_loopback: bool) -> bool:
     try:
         address = IPv4Address(text)
     except ValueError:
         return False
-    return not address.is_loopback and not text.startswith("0.")
+    return (with_loopback or not address.is_loopback) and not text.startswith("0.")

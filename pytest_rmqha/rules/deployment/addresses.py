@@ -100,6 +100,20 @@ def _list_conflicts(files: Configuration) -> Iterator[_Conflict]:
 
 def _list_beliefs(files: Configuration) -> Iterator[_Belief]:
     for host, file in files.deployment.hosts_files.items():
-        for name, (address, number) in read_host_entries(file.lines).items():
+        entries = read_host_entries(file.lines)
+        for name, entry in read_host_entries(file.lines, with_loopback=True).items():
+            if _is_peer_of_broker(name, host, files):  # for any other name, a loopback address may be meant
+                entries[name] = entry
+        for name, (address, number) in entries.items():
             line = SourceLine(file, number, file.lines[number - 1].strip())
             yield _Belief(host=host, name=name, address=address, line=line)
+
+
+def _is_peer_of_broker(name: str, host: str, files: Configuration) -> bool:
+    """Return whether the host runs a broker, and the name is that of another one which has a hosts file of its own."""
+    hosts_files = files.deployment.hosts_files
+    brokers = [broker.hostname for broker in files.topology.brokers if broker.hostname in hosts_files]
+    if host not in brokers:
+        return False
+    peers = [broker for broker in brokers if hosts_files[broker].origin != hosts_files[host].origin]
+    return any(name in (peer, peer.partition(".")[0]) for peer in peers)

@@ -23,6 +23,7 @@ def find_conflicts(folder, host, old, new):
         ("mq3", ".11 mq1", ".111 mq1", 1),
         ("east", ".11 mq1", ".111 mq1", 1),
         ("mq2", ".12 mq2", ".13 mq2", 2),
+        ("mq1", "198.18.5.13 mq3", "127.0.0.1 mq3", 3),
         ("west", ".100 bus", ".10 bus", 6),
     ],
 )

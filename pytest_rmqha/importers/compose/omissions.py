@@ -63,7 +63,8 @@ def note_omissions(
 
 def _name_variable(name: str) -> str:
     """Mask what Compose only takes for a name: a password after a comma or a $, or a whole entry that lacks its =."""
-    return name if _USUAL_VARIABLE.fullmatch(name) or is_quotable(name) else MASKED
+    is_safe = name == PART_OF_VALUE or _USUAL_VARIABLE.fullmatch(name) or is_quotable(name)
+    return name if is_safe else MASKED
 
 
 def _list_unread_compose_files(files_read: Sequence[str], paths: Sequence[Path]) -> Iterator[Path]:

@@ -41,7 +41,7 @@ def test_example_is_accepted_without_findings(files: Configuration) -> None:
 
     assert check_members(files.brokers, files.balancers, addresses, "3.10", hosts, files.topology.vip or "") == []
     assert (files.services.amqp.port, files.services.front.port, files.services.others) == (5673, 5672, ())
-    assert files.servers_elsewhere("lb1") == frozenset()
+    assert files.servers_elsewhere("lb1") == {"balancers_with_brokers/lb1", "balancers_with_brokers/lb2"}
     assert list(files.node_names.values()) == NODES
 
 

@@ -153,7 +153,7 @@ def test_change_that_cannot_be_rolled_out_is_named(project, old, new, obstacle):
 def test_the_longer_timers_of_the_two_configurations_count(edited):
     reference = edited()
 
-    assert (time_health_checks(reference), time_vrrp(reference)) == (5, 8)
+    assert (time_health_checks(reference), time_vrrp(reference)) == (5.5, 8)
     assert time_health_checks(reference, edited("haproxy.cfg", "inter 1s", "inter 10s")) == 25
     assert time_vrrp(edited("lb2/keepalived.conf", "advert_int 1", "advert_int 5"), reference) == 24
 

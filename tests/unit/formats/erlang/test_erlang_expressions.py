@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from pytest_rmqha.formats.erlang.erlang_expressions import UNKNOWN_VALUE, parse_expressions
 from pytest_rmqha.formats.erlang.erlang_settings import parse_erlang_settings
 from pytest_rmqha.formats.erlang.erlang_terms import ErlangSyntaxError, UnsupportedTermError
-from tests.support.inputs.balancer_pair import list_all_findings, write_pair
+from tests.support.inputs.balancer_pair import COMPARISON, HAPROXY, list_all_findings, write_pair
 
 
 def read_values(value):
@@ -70,7 +70,7 @@ def test_expression_is_a_defect_only_where_it_is_not_evaluated(version, name, is
 def test_no_defect_rests_on_what_only_the_broker_can_evaluate(text, tmp_path):
     changes = [("rabbitmq.conf", "cluster_partition_handling = pause_minority", ""), ("advanced.config", "", text)]
 
-    findings = list_all_findings(write_pair(tmp_path, changes))
+    findings = list_all_findings(write_pair(tmp_path, [*changes, (HAPROXY, "", COMPARISON)]))
 
     assert {finding.rule for finding in findings if finding.kind == "defect"} == {"deployment.release-loses-messages"}
     assert any(finding.severity == "not checked" for finding in findings)

@@ -13,6 +13,7 @@ from pytest_rmqha.base.masking.words import MASKED
 from pytest_rmqha.deployment.deployment import Service
 from pytest_rmqha.deployment.origin import find_boot_definitions
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.formats.compose.merging import PART_OF_VALUE
 from pytest_rmqha.formats.config_file import MemberFiles
 from pytest_rmqha.importers.common.listing import read_head
 from pytest_rmqha.importers.common.manual_setup import find_setup_files, has_setup_command, is_export

@@ -430,7 +430,7 @@ class Workload:
         began, _ = history.window  # the client's window ends with the last publisher that has finished, as a backlog's
         return dataclasses.replace(history, window=(began, read_at))
 
-    def await_new_connections(self, *, stable_for: float, within: Budget) -> None:
+    def await_new_connections(self, *, stable_for: float, within: Budget | float) -> None:
         """Wait until a new probe has connected, and none has failed for ``stable_for`` seconds, or else time runs out.
 
         The checks judge the latter.

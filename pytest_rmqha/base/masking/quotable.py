@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
+from collections.abc import Sequence
 
 from pytest_rmqha.base.masking.public import is_public
 from pytest_rmqha.base.masking.words import MASKED
@@ -31,14 +32,18 @@ def is_quotable(text: str, *, key: str = "") -> bool:
     return all(_SHORT_OR_AMOUNT.fullmatch(word) or is_public(word, as_whole_word=True) for word in words)
 
 
-def mask_unquotable(message: str) -> str:
-    """Return a message on one line, and mask the words that it may have taken from a damaged file."""
+def mask_unquotable(message: str, *, known_keys: Sequence[str] = ()) -> str:
+    """Return a message on one line, and mask the words that it may have taken from a damaged file.
+
+    A misspelling of one of ``known_keys`` is shown, because the reader has to find it.
+    """
     words = []
     key = ""
     for word in message.split():
         core = word.strip(_PUNCTUATION)
         is_shown = not core or _PLACE.fullmatch(core) or is_quotable(core, key=key)
-        words.append(word if is_shown else word.replace(core, MASKED))
+        is_misspelt_key = not key and any(is_misspelling(core, known) for known in known_keys)
+        words.append(word if is_shown or is_misspelt_key else word.replace(core, MASKED))
         key = word if word.endswith((":", "=")) else ""
     return " ".join(words)
 

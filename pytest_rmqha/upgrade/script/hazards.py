@@ -91,9 +91,9 @@ def _find_expiring_policy(sources: Sources, queue: Entry) -> str | None:
 
 
 def _sets_expiry(policy: Entry, queue_type: str) -> bool:
-    """Return whether the policy has ``expires``, and no key for which a broker may pass over it."""
+    """Return whether the policy has ``expires``, and no other key for which a broker may pass over it."""
     keys = set(policy.get("definition") or {})
-    return "expires" in keys and not select_doubtful_keys(queue_type, keys)
+    return "expires" in keys and not select_doubtful_keys(queue_type, keys - {"expires"})
 
 
 def _find_matching_policies(sources: Sources, vhost: str, name: str, queue_type: object) -> dict[str, Entry]:

@@ -35,7 +35,7 @@ CHANGES = {
     "brokers": "vip=None, balancers=()",
 }
 OF_HAPROXY = {"G23", "V10", "V11", "V12", "V18", "V20", "P16"}
-OF_KEEPALIVED = {"L6", "G7", "G8", "K13", "V1", "V2", "V3", "V4", "V5", "V6", "V8", "V19", "V21", "V23"}
+OF_KEEPALIVED = {"L6", "G7", "G8", "K13", "V1", "V2", "V3", "V4", "V5", "V6", "V8", "V19", "V21", "V23", "V28"}
 
 
 @functools.cache

@@ -92,7 +92,7 @@ def test_run_passes_with_its_draft_until_a_later_check_fails(rmqha, tmp_path):
 def test_plan_says_how_to_get_a_long_draft_and_annotates_a_smaller_stack(rmqha, tmp_path):
     definitions = tmp_path / "config/definitions.json"
     queues = [
-        {"vhost": "/", "name": f"q{n}", "durable": True, "auto_delete": False, "arguments": {}} for n in range(400)
+        {"vhost": "/", "name": f"q{n}", "durable": True, "auto_delete": False, "arguments": {}} for n in range(600)
     ]
     definitions.write_text(json.dumps({"vhosts": [{"name": "/"}], "queues": queues}))
     plan = ["verify", "config", "--plan", "--fail-on-new"]

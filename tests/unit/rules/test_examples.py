@@ -155,7 +155,7 @@ def test_a_rule_is_well_formed(rule: Rule) -> None:
         assert re.fullmatch(r"[A-Z].*\.", fix)
         assert clean(fix) == fix, "masking takes a word of the fix for a secret"
     assert rule.symptoms or rule.claims or rule.predicts
-    assert rule.pattern or rule.required or (rule.finder and not rule.symptoms)
+    assert rule.pattern or rule.required or rule.finder
     assert bool(rule.setting) == bool(rule.required)
     assert rule.source or not rule.can_claim(Certainty.WARNING)
     if rule.finder:

@@ -33,6 +33,7 @@ from pytest_rmqha.deployment.files.masked_digests import mask_settings
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.formats.compose.secrets import register_project_secrets
 from pytest_rmqha.importers.compose.container_settings import PROJECT
+from pytest_rmqha.importers.compose.members.service import SERVICE_KEYS
 
 # Time limits of Compose's commands, in seconds.
 CONFIG_LIMIT = 30.0
@@ -121,7 +122,7 @@ def _format_error(stderr: str) -> str:
     for line in stderr.splitlines():
         if "level=warning" not in line and not PROGRESS.match(line):
             words += line.split()
-    message = mask_unquotable(" ".join(words))
+    message = mask_unquotable(" ".join(words), known_keys=SERVICE_KEYS)
     return message[-400:].rstrip(".") or "no output"
 
 

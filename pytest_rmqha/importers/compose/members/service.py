@@ -80,6 +80,9 @@ NOTED_KEYS = (
     "deploy.resources.reservations",
 )
 """The keys that are dropped with a note, because they may change the behaviour. A dot separates nested keys."""
+_TOPOLOGY_KEYS = ("image", "build", "hostname", "container_name", "networks", "ports", "volumes", "labels", "restart")
+SERVICE_KEYS = (*_TOPOLOGY_KEYS, *KEPT_KEYS, *NOTED_KEYS, "env_file", "extra_hosts", "sysctls")
+"""The usual keys of a service."""
 _RESTART_BY_DEPLOY_CONDITION = {"any": "always", "on-failure": "on-failure", "none": "no"}
 
 _CONFIG_FILE_NAME = re.compile(r"[^.]*|.*\.(?:cookie|conf|config|cfg|json|sh|env|ya?ml|toml|ini|properties|pem|key)")

@@ -36,7 +36,7 @@ def stack(folder: Path, dump_policy: str = "on-failure") -> Stack:
         config_files=files,
         imported=file("topology.json", '{"cookie": "c00kie"}'),
     )
-    known._build_mask = lambda: Stack._build_mask(cast(Stack, known))
+    known._build_mask = lambda mask: Stack._build_mask(cast(Stack, known), mask)
     return cast(Stack, known)
 
 

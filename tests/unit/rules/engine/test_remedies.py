@@ -36,6 +36,7 @@ CONF_SYNTAX = re.compile(r"rabbitmq\.conf\b|\b[a-z_]+\.[a-z_]+\.[a-z_]+|\b[a-z]+
 CONF_IS_RIGHT = {
     "rabbitmq.no-import-backend",  # it is reported only in rabbitmq.conf
     "rabbitmq.not-a-setting",  # it is reported only in that file
+    "deployment.standby-cannot-bind",  # a line of sysctl.conf
     "deployment.overlapping-update",  # a key of the Compose file
 }
 HEDGE = re.compile(r"\b(if|unless|whether) (your|the|this) (release|version|series)", re.IGNORECASE)

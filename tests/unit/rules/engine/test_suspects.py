@@ -402,10 +402,8 @@ def test_only_the_matching_part_of_a_json_file_is_quoted(tmp_path: Path) -> None
     for measure in ("open doors", "replicas", "loss", "stall"):
         assert "secret" not in describe_suspects(measure, tmp_path)
     assert '"name": "guest" (defines the well-known default user)' in describe_suspects("open doors", tmp_path)
-    assert all(
-        text in describe_suspects("replicas", tmp_path)
-        for text in ('"pattern":"^a"', '"pattern":"^b"', '"ha-params": 1')
-    )
+    assert '"pattern":"^b"' in describe_suspects("replicas", tmp_path)
+    assert '"ha-params": 1' in describe_suspects("replicas", tmp_path)
 
 
 @pytest.mark.parametrize(

@@ -37,9 +37,11 @@ TYPICAL_DEFECTS = {
     "haproxy.read-only-check": (HAPROXY, 25, "P16"),
     "haproxy.slow-check": (HAPROXY, 28, "V12"),
     "keepalived.process-only-command": (GW1, 5, "G7"),
+    "keepalived.holder-without-brokers": (GW1, 5, None),
     "keepalived.no-garp-refresh": (GW1, 9, None),
     "keepalived.preemption": (GW1, 9, "G8"),
 }
+NEED_OWN_EDIT = TYPICAL_DEFECTS.keys() - {"keepalived.process-only-command"}  # the check of the brokers replaces it
 
 
 def list_predicted_rules(*words):
@@ -76,7 +78,7 @@ def test_fix_begins_with_the_confirmed_edits_and_drafts_the_decision(tmp_path):
     plan = plan_fix(open_workspace(tmp_path, TYPICAL_PAIR), "4.3")
 
     edited = {judged.repair.rule.id for judged in plan.repairs}
-    assert TYPICAL_DEFECTS.keys() - edited == {"haproxy.read-only-check"}
+    assert NEED_OWN_EDIT - edited == {"haproxy.read-only-check"}
     assert [decision.rule.id for decision in plan.decisions] == ["haproxy.read-only-check"]
     [for_risk] = [judged for judged in plan.repairs if judged.repair.rule.id == "haproxy.short-idle-timeout"]
     assert "defect" not in describe_proof(for_risk)
@@ -89,7 +91,7 @@ def test_fix_makes_no_edit_for_a_prediction_that_no_run_has_confirmed(tmp_path, 
     plan = plan_fix(open_workspace(tmp_path, TYPICAL_PAIR), "4.3")
 
     edited = {judged.repair.rule.id for judged in plan.repairs}
-    assert TYPICAL_DEFECTS.keys() - edited == {"haproxy.read-only-check", "haproxy.no-redispatch"}
+    assert NEED_OWN_EDIT - edited == {"haproxy.read-only-check", "haproxy.no-redispatch"}
 
 
 @pytest.mark.slow

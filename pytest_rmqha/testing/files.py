@@ -1,6 +1,5 @@
 """Readers of the deployment's files, for the shipped suites."""
 
-from pytest_rmqha.backends.containers.differences.inventions import list_invented_logins
 from pytest_rmqha.base.user_patterns import match_name
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.site_settings import locate_line
@@ -64,3 +63,4 @@ from pytest_rmqha.formats.rabbitmq.plugin_listeners import find_plugin_setting, 
 from pytest_rmqha.formats.route import RouteServer
 from pytest_rmqha.model.findings.loss import ON_BROKER, Loss, QuotedLine
 from pytest_rmqha.rules.changes.revision import Revision, quote_line
+from pytest_rmqha.rules.haproxy.check_needs import list_invented_logins

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.origin import find_boot_definitions
 from pytest_rmqha.formats.config_file import AmendedFile, ConfigFile, find_file, get_member
 from pytest_rmqha.formats.definitions.definitions import is_written_by_broker, read_definitions
@@ -22,8 +23,9 @@ from pytest_rmqha.formats.haproxy.checks.logins import (
 )
 from pytest_rmqha.formats.haproxy.parser import Section, find_option_value, find_unused_backends, list_variable_uses
 from pytest_rmqha.formats.rabbitmq.plugins import WITH_MANAGEMENT, read_enabled_plugins
+from pytest_rmqha.model.topology import HAPROXY, BalancerSpec
 from pytest_rmqha.rules.engine.context import Context
-from pytest_rmqha.rules.engine.stack_context import GUEST, StackContext
+from pytest_rmqha.rules.engine.stack_context import GUEST, StackContext, TopologyFacts
 
 
 class SuppliedLogin(NamedTuple):
@@ -141,3 +143,18 @@ def find_export_of_users(stack: StackContext) -> ConfigFile | None:
 
 def _list_definitions(stack: StackContext) -> list[ConfigFile]:
     return stack.configuration.definitions if stack.configuration else list(stack.definitions.files)
+
+
+def list_invented_logins(files: Configuration) -> list[CheckLogin]:
+    """Return the logins of health checks, other than the manual's two, whose users the copy must create."""
+    logins = [login for _, context in read_haproxies(files) for login, _ in list_other_logins(context)]
+    return list(dict.fromkeys(logins))
+
+
+def read_haproxies(files: Configuration) -> Iterator[tuple[BalancerSpec, Context]]:
+    """Yield each balancer that runs HAProxy, with its parsed files."""
+    stack = StackContext(list(files.members.values()), facts=TopologyFacts.of_topology(files.topology, files))
+    for balancer in files.topology.balancers:
+        context = Context(stack, files.members[balancer.service])
+        if balancer.program == HAPROXY and context.haproxy is not None:
+            yield balancer, context

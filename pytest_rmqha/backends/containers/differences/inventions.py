@@ -12,7 +12,7 @@ from dataclasses import replace
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import StandIn
 from pytest_rmqha.formats.config_file import ConfigFile, find_file
-from pytest_rmqha.formats.haproxy.checks.logins import CHECK_USER_TAGS, WRITING_LOGIN_VARIABLE, CheckLogin
+from pytest_rmqha.formats.haproxy.checks.logins import CHECK_USER_TAGS, WRITING_LOGIN_VARIABLE
 from pytest_rmqha.formats.haproxy.removed_keywords import (
     ADDRESS_IN_HEADING_SINCE,
     find_headings_with_address,
@@ -23,15 +23,15 @@ from pytest_rmqha.importers.compose.images.broker_image import is_official
 from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect, choose_effect, locate_need
 from pytest_rmqha.model.haproxy_series import NEWEST_PACKAGED
 from pytest_rmqha.model.releases import parse_version
-from pytest_rmqha.model.topology import HAPROXY, BalancerSpec
+from pytest_rmqha.model.topology import BalancerSpec
 from pytest_rmqha.rules.engine.context import Context
-from pytest_rmqha.rules.engine.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.rules.haproxy.check_needs import (
     find_export_of_users,
     list_declared_users,
     list_management_checks,
     list_other_logins,
     list_supplied_logins,
+    read_haproxies,
 )
 from pytest_rmqha.settings.image_spec import find_haproxy_series
 
@@ -43,7 +43,7 @@ _UPDATE_SYNTAX = "Change the line as the plan says, because a configuration fold
 def list_inventions(files: Configuration, image: str) -> list[Difference]:
     """Return them for a copy whose balancers run this image."""
     inventions = []
-    for balancer, context in _read_balancers(files):
+    for balancer, context in read_haproxies(files):
         inventions += [*_list_users(files, context), *_list_plugins(files, context)]
         if find_haproxy_series(image):  # any other image neither gets the variable, nor has its syntax translated
             inventions += [*_list_variables(balancer, context), *_list_versions(balancer, context)]
@@ -57,20 +57,6 @@ def _move_to_reference_hosts(invention: Difference) -> Difference:
     if invention.kind is DifferenceKind.VERSION:
         return replace(invention, remedy=_UPDATE_SYNTAX)
     return replace(invention, effect=Effect.NAMED)
-
-
-def list_invented_logins(files: Configuration) -> list[CheckLogin]:
-    """Return the logins of health checks, other than the manual's two, whose users the copy must create."""
-    logins = [login for _, context in _read_balancers(files) for login, _ in list_other_logins(context)]
-    return list(dict.fromkeys(logins))
-
-
-def _read_balancers(files: Configuration) -> Iterator[tuple[BalancerSpec, Context]]:
-    stack = StackContext(list(files.members.values()), facts=TopologyFacts.of_topology(files.topology, files))
-    for balancer in files.topology.balancers:
-        context = Context(stack, files.members[balancer.service])
-        if balancer.program == HAPROXY and context.haproxy is not None:
-            yield balancer, context
 
 
 def locate_assumption(assumption: Difference, file: ConfigFile, line: int) -> Difference:

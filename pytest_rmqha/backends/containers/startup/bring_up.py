@@ -18,7 +18,6 @@ from urllib.parse import quote
 from pytest_rmqha.backends.clients.management import Unauthorised, extract_words
 from pytest_rmqha.backends.common.accounts import ADMIN, CHECK_USER, SECRETS_FILE, Secrets
 from pytest_rmqha.backends.containers.differences.balancer_notes import note_changes
-from pytest_rmqha.backends.containers.differences.inventions import list_invented_logins
 from pytest_rmqha.backends.containers.docker import podman
 from pytest_rmqha.backends.containers.docker.archives import FileToPut
 from pytest_rmqha.backends.containers.docker.open_files import granted_limits, is_granted
@@ -52,6 +51,7 @@ from pytest_rmqha.formats.haproxy.checks.logins import CHECK_USER_TAGS, MEMBER_T
 from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
 from pytest_rmqha.model.findings.problems import Symptom, blaming
 from pytest_rmqha.model.protocols import ServiceState
+from pytest_rmqha.rules.haproxy.check_needs import list_invented_logins
 from pytest_rmqha.stack.node import Node
 
 T = TypeVar("T")

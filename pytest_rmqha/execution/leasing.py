@@ -39,7 +39,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.verdict import LOGS, RECOVERS, Outcome
-from pytest_rmqha.scenarios.checks import add_diagnosis
+from pytest_rmqha.scenarios.diagnosis import add_diagnosis
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
 from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
 from pytest_rmqha.stack.steady import ORDINARY_SUFFIX, VHOST_PREFIX

@@ -36,7 +36,7 @@ from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.model.findings.notes import format_count, format_list
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
-from pytest_rmqha.scenarios.oracle import choose_loss_symptom
+from pytest_rmqha.scenarios.diagnosis import choose_loss_symptom
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.steady import is_of_ordinary_clients
 from pytest_rmqha.workload.history import History

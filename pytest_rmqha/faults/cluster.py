@@ -9,6 +9,7 @@ from pytest_rmqha.base.waiting import Budget, await_match, seconds
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.node import all_nodes_joined, has_exited, start_if_stopped
 from pytest_rmqha.model.allowed_logs import BOOT_RACE
+from pytest_rmqha.model.objectives import BROKER_KILL, COLD_START
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.cluster import Cluster, Node
 
@@ -74,6 +75,7 @@ def killed_whole(cluster: Cluster) -> Fault:
         stops_cluster=True,
         is_combined=len(cluster.nodes) > 1,
         allowed_logs=(BOOT_RACE,),
+        situation=COLD_START,
     )
 
 
@@ -87,4 +89,5 @@ def killed_at_once(cluster: Cluster, nodes: Sequence[Node]) -> Fault:
         title=f"{names} killed at once",
         is_gone=lambda: all_nodes_joined(cluster),
         stops_cluster=is_majority,
+        situation=COLD_START if is_majority else BROKER_KILL,
     )

@@ -9,6 +9,7 @@ from enum import StrEnum
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.errors import FaultNotInjected
 from pytest_rmqha.model.allowed_logs import AllowedLog
+from pytest_rmqha.model.findings.problems import Symptom
 
 
 class FaultKind(StrEnum):
@@ -64,6 +65,10 @@ class Fault:
     """The log lines that the fault or its heal is known to cause. They do not fail the scenario that injects it."""
     is_crash: bool = False
     """Whether a broker's process ends at once while its host stays up, so that none of its clients is left waiting."""
+    situation: str = ""
+    """The situation whose time limits apply to it, such as ``BROKER_KILL``. ``Stage.limit`` looks them up."""
+    rules_out: tuple[Symptom, ...] = ()
+    """The symptoms that it cannot have. Their lines are not blamed for a failed move of the VIP."""
 
     def __str__(self) -> str:
         return self.title

@@ -17,6 +17,7 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError, PortRefused
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.model.objectives import CLEAN_PARTITION, SILENT_PARTITION
 from pytest_rmqha.model.protocols import Filter
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.dead_ends import explain_lasting_split
@@ -95,6 +96,7 @@ def _cut_silently(
         measures=(Symptom.HEALED,),
         kinds=(FaultKind.LINKS,),
         explain_no_recovery=lambda: explain_lasting_split(cluster),
+        situation=SILENT_PARTITION,
     )
 
 
@@ -111,6 +113,7 @@ def _cut_both_ways(
         inject=lambda: links.close_at_once(chosen),
         heal=lambda: links.open_again(chosen),
         in_effect=lambda: silent.in_effect() and _all_noticed(chosen),
+        situation=CLEAN_PARTITION,
     )
 
 

@@ -11,6 +11,7 @@ from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, PortRefused
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.model.allowed_logs import BOOT_RACE
+from pytest_rmqha.model.objectives import BROKER_FREEZE, BROKER_KILL
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node
@@ -112,6 +113,7 @@ def _make_fault(
         undone=lambda: node.state() == ServiceState.RUNNING,
         kinds=(FaultKind.BROKER,),
         allowed_logs=(BOOT_RACE,),
+        situation=BROKER_KILL,
     )
 
 
@@ -164,7 +166,7 @@ def frozen(cluster: Cluster, node: Node) -> Fault:
         return node.state() == ServiceState.FROZEN and not node.answers()
 
     fault = _make_fault(cluster, node, f"{node} frozen", inject=node.pause, in_effect=in_effect, within=10)
-    return replace(fault, heal=node.unpause, allowed_logs=())
+    return replace(fault, heal=node.unpause, allowed_logs=(), situation=BROKER_FREEZE)
 
 
 def restarted(cluster: Cluster, node: Node) -> Fault:

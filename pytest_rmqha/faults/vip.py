@@ -13,6 +13,8 @@ from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.network import packets_dropped
 from pytest_rmqha.faults.node import start_if_stopped
 from pytest_rmqha.model.allowed_logs import BOOT_RACE
+from pytest_rmqha.model.findings.problems import Symptom
+from pytest_rmqha.model.objectives import BALANCER_CUT_OFF, BALANCER_FAILOVER, BALANCER_HANDOVER
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.stack.advertisements import VRRP_PROTOCOL, match_advertisements
 from pytest_rmqha.stack.balancers import Balancer, BalancerProcess, list_processes
@@ -22,6 +24,8 @@ from pytest_rmqha.stack.vip import Vip
 HAPROXY_START = 10.0  # seconds until a started HAProxy has checked its servers
 
 Action = Callable[[], object]
+PROXY_CHECKS = (Symptom.DEAD_PROXY, Symptom.FROZEN_PROXY)
+"""keepalived's checks of HAProxy play no part when keepalived itself has ended."""
 
 
 def _is_healthy(balancer: Balancer, vip: Vip) -> bool:
@@ -84,6 +88,7 @@ def _make_fault(
         targets=(balancer.service,),
         undone=lambda: balancer.state() == ServiceState.RUNNING,
         kinds=(kind,),
+        situation=BALANCER_FAILOVER,
     )
 
 
@@ -106,6 +111,8 @@ def proxy_killed(balancer: Balancer, served: Callable[[], bool]) -> Fault:
         targets=(balancer.service,),
         allowed_logs=(BOOT_RACE,) if balancer.shares_host else (),
         undone=lambda: balancer.state() == ServiceState.RUNNING,
+        situation=BALANCER_FAILOVER,
+        rules_out=PROXY_CHECKS,
     )
 
 
@@ -117,7 +124,7 @@ def host_killed(balancer: Balancer, vip: Vip) -> Fault:
 
 def haproxy_killed(balancer: Balancer, vip: Vip) -> Fault:
     """Kill HAProxy while the host and keepalived keep running. Only a tracking script can detect this."""
-    return _make_fault(
+    fault = _make_fault(
         balancer,
         vip,
         f"haproxy killed on {balancer}",
@@ -126,6 +133,7 @@ def haproxy_killed(balancer: Balancer, vip: Vip) -> Fault:
         heal=lambda: balancer.ensure_running("haproxy"),
         in_effect=lambda: _is_unresponsive(balancer) and _only_program_is_down(balancer, "haproxy"),
     )
+    return replace(fault, rules_out=(Symptom.FROZEN_PROXY, Symptom.SILENT_HOLDER))
 
 
 def haproxy_frozen(balancer: Balancer, vip: Vip) -> Fault:
@@ -212,7 +220,7 @@ def _signal_parent(balancer: Balancer, processes: Mapping[str, BalancerProcess],
 
 
 def _signal_keepalived(balancer: Balancer, vip: Vip, signal: str, title: str) -> Fault:
-    return _make_fault(
+    fault = _make_fault(
         balancer,
         vip,
         title,
@@ -221,11 +229,13 @@ def _signal_keepalived(balancer: Balancer, vip: Vip, signal: str, title: str) ->
         heal=lambda: balancer.ensure_running("keepalived"),
         in_effect=lambda: _only_program_is_down(balancer, "keepalived"),
     )
+    return replace(fault, rules_out=PROXY_CHECKS)
 
 
 def keepalived_stopped(balancer: Balancer, vip: Vip) -> Fault:
     """Stop keepalived with SIGTERM. Its last advertisement has priority 0, so the backup takes over at once."""
-    return _signal_keepalived(balancer, vip, "TERM", f"keepalived stopped on {balancer}")
+    fault = _signal_keepalived(balancer, vip, "TERM", f"keepalived stopped on {balancer}")
+    return replace(fault, situation=BALANCER_HANDOVER)
 
 
 def keepalived_killed(balancer: Balancer, vip: Vip) -> Fault:
@@ -288,4 +298,4 @@ def brokers_unreachable(balancer: Balancer, vip: Vip, cluster: Cluster) -> Fault
         title=f"{balancer} cut off from all brokers",
         gone=lambda: _is_healthy(balancer, vip),
     )
-    return replace(fault, gone_within=_allow_for_rise(to_budget(fault.gone_within), vip))
+    return replace(fault, gone_within=_allow_for_rise(to_budget(fault.gone_within), vip), situation=BALANCER_CUT_OFF)

@@ -13,7 +13,7 @@ from pytest_rmqha.base.waiting import Budget, to_budget
 from pytest_rmqha.checkers.availability.timers import excuse_slow_return
 from pytest_rmqha.checkers.messages.delivery import select_suspects
 from pytest_rmqha.checkers.verdict import Checker
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, StackNotUp
+from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.severity import Severity
@@ -21,7 +21,6 @@ from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import describe_tick_time_cost
 from pytest_rmqha.rules.catalogue import RULES
 from pytest_rmqha.scenarios.leased_stack import LeasedStack
-from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 
@@ -224,26 +223,3 @@ def makes_progress(workload: Workload, within: Budget, **options: Any) -> bool:
     except (InvariantNotUpheld, NoVerdict):
         return False
     return True
-
-
-def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
-    """Add a diagnosis to the error, unless it already has suspect lines."""
-    if error.locations:
-        return
-    try:
-        if stage and stage.chaos.stayed_down and not error.hosts:
-            _add_unhealthy_hosts(stack, error)
-        diagnosis = stack.diagnose(error.symptoms, error.hosts, stage.started if stage else 0.0)
-        error.locations = diagnosis.locations
-        error.findings = error.findings + diagnosis.findings
-    except Exception as failure:  # the verdict stands, and the stack still has to be healed
-        error.add_note(f"The diagnosis failed: {type(failure).__name__}: {failure}")
-
-
-def _add_unhealthy_hosts(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld) -> None:
-    """Give the error the hosts that are not in steady state and, unless it has symptoms already, their symptoms."""
-    problems = stack.steady.problems()
-    error.hosts = tuple(stack.steady.find_hosts(problems))
-    if not error.symptoms:
-        symptoms = [problem.symptom for problem in problems if problem.symptom]
-        error.symptoms = tuple(dict.fromkeys(symptoms))

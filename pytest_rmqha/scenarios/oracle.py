@@ -25,7 +25,6 @@ from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.scenarios.checks import Diagnoser, attach_diagnosis, report_tick_time_cost, skip_diagnosis
-from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.workload.history import Stream
 
 INTEGRITY_CHECKERS: tuple[Checker, ...] = (nothing_comes_from_nowhere, redeliveries_are_flagged, order_is_kept)
@@ -46,8 +45,6 @@ STALL_SYMPTOMS: Mapping[str, tuple[Symptom, ...]] = {
     objectives.FAULT_ELSEWHERE: (),
 }
 """The mechanisms that can keep clients waiting, by situation."""
-PROXY_CHECKS = (Symptom.DEAD_PROXY, Symptom.FROZEN_PROXY)
-"""keepalived's checks of HAProxy play no part when keepalived itself has ended."""
 _PARTITIONS = (objectives.CLEAN_PARTITION, objectives.SILENT_PARTITION, objectives.ISOLATED_BROKER)
 
 
@@ -134,9 +131,3 @@ def require_testable(condition: object, reason: str) -> None:
 def require_confirmed(confirmed: Mapping[str, int], sent: int) -> None:
     """Raise NoVerdict unless each queue confirmed exactly the ``sent`` messages."""
     require(set(confirmed.values()) == {sent}, f"expected {sent} confirms per queue, got {format_names(confirmed)}")
-
-
-def choose_loss_symptom(stage: Stage) -> Symptom:
-    """Return a symptom that includes the partition strategy only if the scenario has cut links between brokers."""
-    has_partition = any(Symptom.HEALED in fault.measures for fault in stage.chaos.confirmed)
-    return Symptom.LOSS if has_partition else Symptom.FAILOVER_LOSS

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import contextlib
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -20,10 +20,13 @@ from pytest_rmqha.base.timeline import Event, EventKind, Timeline
 from pytest_rmqha.base.waiting import Budget, seconds
 from pytest_rmqha.checkers.availability.ordinary_record import OrdinaryRecord
 from pytest_rmqha.checkers.availability.vip import interruptions, stretches
+from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.allowed_logs import AllowedLog
+from pytest_rmqha.model.budgets import Budgets
+from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.objectives import Objectives
@@ -34,7 +37,10 @@ from pytest_rmqha.model.topology import Services
 from pytest_rmqha.scenarios import clients
 from pytest_rmqha.scenarios import queues as scenario_queues
 from pytest_rmqha.scenarios.at_risk import record_at_risk
+from pytest_rmqha.scenarios.backlog import LeaderBacklog
+from pytest_rmqha.scenarios.checks import Diagnoser, make_diagnoser
 from pytest_rmqha.scenarios.leased_stack import Guard, LeasedStack, require_disposable
+from pytest_rmqha.scenarios.oracle import build_checkers, build_connection_checker, build_safety_checkers
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
 from pytest_rmqha.scenarios.sharing import FaultSharing
 from pytest_rmqha.stack.applications.application import Application
@@ -80,6 +86,8 @@ class Stage:
     is_timeline_incomplete: bool = False
     """Set after the scenario, if a watcher of the VIP or of the balancers' servers had stopped."""
     objectives: Objectives = field(default_factory=Objectives)
+    stated_limits: Mapping[str, float] = field(default_factory=dict)
+    """The seconds that the marker ``rmq_slo`` has set."""
     application_file: Path | None = None
     applications: list[Application] = field(default_factory=list)
     rollout: object = None
@@ -123,6 +131,55 @@ class Stage:
         if self.stack.wire is not None and self.is_companion:
             return SessionWire(self.stack.wire, "companion")
         return self.stack.wire
+
+    @property
+    def budget(self) -> Budgets:
+        """The time limits of every situation."""
+        return Budgets(self.stated_limits, self.objectives)
+
+    @cached_property
+    def diagnose(self) -> Diagnoser:
+        """A function that finds the configuration lines which can cause a symptom."""
+        return make_diagnoser(self.stack)
+
+    @property
+    def situation(self) -> str:
+        """The situation of the faults that have taken effect. Raise HarnessError unless they agree on one."""
+        situations = {fault.situation for fault in self.chaos.confirmed}
+        if len(situations) != 1 or "" in situations:
+            faults = ", ".join(f"“{fault}”" for fault in self.chaos.confirmed) or "none"
+            raise HarnessError(
+                f"the faults so far ({faults}) do not name one situation, whose time limits would apply; "
+                "pass situation= to verify_service, or use budget.of"
+            )
+        return situations.pop()
+
+    def limit(self, metric: str) -> Budget:
+        """Return a time limit for the fault that has taken effect, such as that on ``"publishing"``."""
+        return self.budget.of(self.situation, metric)
+
+    def verify_service(
+        self,
+        history: History,
+        *,
+        situation: str = "",
+        symptoms: Sequence[Symptom] | None = None,
+        every_connection: bool = False,
+        **options: Any,
+    ) -> None:
+        """Verify that no message was harmed, and that clients were served within the limits of the fault's situation.
+
+        ``every_connection`` limits the time that each client takes to connect. See ``build_checkers`` for the rest.
+        """
+        situation = situation or self.situation
+        checkers = build_checkers(self.budget, situation, self.diagnose, symptoms=symptoms, **options)
+        if every_connection:
+            checkers += (build_connection_checker(self.budget, situation, self.diagnose, symptoms=symptoms),)
+        verify(history, *checkers)
+
+    def verify_safety(self, history: History, *, is_partition: bool = False) -> None:
+        """Verify only that no message was lost, invented or reordered, for a workload that is allowed to stall."""
+        verify(history, *build_safety_checkers(self.diagnose, is_partition=is_partition))
 
     def expect_loss(self, *streams: str, reason: str) -> None:
         """Declare that the scenario loses confirmed messages of these streams on purpose. Names may contain ``*``."""
@@ -205,11 +262,6 @@ class Stage:
     def is_disposable(self) -> bool:
         """Return whether the stack is a copy on a network of its own, in which a scenario may change anything."""
         return self.stack.guard is None
-
-    @property
-    def is_on_servers(self) -> bool:
-        """Return the opposite of ``is_disposable``, which replaces this name."""
-        return not self.is_disposable
 
     @property
     def guard(self) -> Guard:
@@ -319,6 +371,19 @@ class Stage:
         replicated = self.replicated("ha.load", home=home)
         quorum = self.quorum("quorum.load", home=quorum_home or home)
         return self.workload(replicated, quorum, **options)
+
+    def add_backlog(self, workload: Workload, victim: Node, *queues: str, keeper: Node | None = None) -> LeaderBacklog:
+        """Give queues that the victim leads a backlog and unsettled messages, for as long as the workload runs.
+
+        Without ``queues``, a quorum queue is declared, and a mirrored one if the stack mirrors any. The ``keeper`` is
+        a broker that outlasts the victim.
+        """
+        if not queues:
+            mirrored = [self.mirrored("ha.backlog", home=victim)] if self.series.has_mirrors else []
+            queues = (*mirrored, self.quorum("quorum.backlog", home=victim))
+        backlog = LeaderBacklog(workload, queues, victim, keeper or self.cluster.others(victim)[0])
+        workload.additions.append(backlog.at_risk)
+        return backlog
 
     def fill_queues(self, workload: Workload, queues: Sequence[str], count: int) -> dict[str, int]:
         """Publish ``count`` persistent messages to each queue, as a stream of its name. Return the confirm counts."""

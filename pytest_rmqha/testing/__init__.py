@@ -49,6 +49,7 @@ from pytest_rmqha.faults.resource import disk_alarm, memory_alarm
 from pytest_rmqha.faults.service import crashed, rebooted
 from pytest_rmqha.faults.upgrade import upgraded
 from pytest_rmqha.faults.vip import (
+    PROXY_CHECKS,
     brokers_unreachable,
     haproxy_frozen,
     haproxy_killed,
@@ -123,7 +124,6 @@ from pytest_rmqha.scenarios.lookups import (
 )
 from pytest_rmqha.scenarios.oracle import (
     INTEGRITY_CHECKERS,
-    PROXY_CHECKS,
     STALL_SYMPTOMS,
     build_checkers,
     build_connection_checker,
@@ -139,6 +139,7 @@ from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.client_link import ClientLink
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.vip import Vip
+from pytest_rmqha.testing.declaration import scenario
 from pytest_rmqha.workload.history import PROBER, Connect, History, Stream
 from pytest_rmqha.workload.workload import Workload
 
@@ -307,6 +308,7 @@ __all__ = [
     "restarted",
     "rule_out",
     "running_by_itself",
+    "scenario",
     "seconds",
     "skip_diagnosis",
     "slowed",

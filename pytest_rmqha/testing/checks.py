@@ -36,5 +36,5 @@ from pytest_rmqha.results.metrics.gaps import SHORTEST_WAIT_FOR_REPAIR
 from pytest_rmqha.results.metrics.ordinary import measure_delay, measure_outage
 from pytest_rmqha.scenarios.application_recovery import check_recovery, find_last_time, shows_recovery
 from pytest_rmqha.scenarios.checks import add_cost, makes_progress
+from pytest_rmqha.scenarios.diagnosis import choose_loss_symptom
 from pytest_rmqha.scenarios.lookups import find_last_event, list_events
-from pytest_rmqha.scenarios.oracle import choose_loss_symptom

@@ -3,7 +3,6 @@
 from pytest_rmqha.model.backlog import (
     BURST,
     MOST_PER_PUBLISHER,
-    TEST_BACKLOG,
     USER_BACKLOG,
     USER_TRAFFIC,
     divide_within,
@@ -46,6 +45,7 @@ from pytest_rmqha.model.queues.shovel import LossySetting, Shovel, read_shovels
 from pytest_rmqha.model.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.model.queues.witnesses import Witness
 from pytest_rmqha.model.queues.write_back import WRITEBACK, format_recovery_point, is_write_back_accepted
+from pytest_rmqha.scenarios.backlog import LeaderBacklog, await_further_confirms
 from pytest_rmqha.scenarios.user_queues.declared_queues import (
     TIMEOUT,
     UserQueues,

@@ -134,6 +134,8 @@ class Workload:
     """The lease uses this checker instead of ``nothing_confirmed_is_lost``, for one that can name the cause."""
     note_changes: Callable[[], None] = lambda: None
     """Puts the changes of peers and queue leaders from the brokers' logs on the timeline."""
+    additions: list[Callable[[], contextlib.AbstractContextManager[object]]] = field(default_factory=list)
+    """Further load, such as a backlog. Each begins once the clients run, and lasts for the block of ``running``."""
 
     @property
     def queue(self) -> str:
@@ -181,7 +183,10 @@ class Workload:
         self._batch.was_served = True
 
         try:
-            yield self
+            with contextlib.ExitStack() as additions:
+                for begin in self.additions:
+                    additions.enter_context(begin())
+                yield self
         except BaseException:
             self._abort(drain=consume)
             raise

@@ -26,13 +26,13 @@ from pytest_rmqha.testing import (
     Node,
     ToolFailed,
     balancer_host_killed,
-    experiment,
     isolated,
     judge,
     killed,
     memory_alarm,
     poll_until,
     require,
+    scenario,
     seconds,
     stopped_at_once,
 )
@@ -52,18 +52,19 @@ from .aimed_faults import (
     start_and_await_attempt,
 )
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("app")]
+pytestmark = pytest.mark.rmq_requires("app")
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "A1",
     title="the application recovers when the broker that it is connected to is killed",
     situation="application's broker killed",
     runs_with="clients",
     traits=["kills_broker"],
+    requires=["majority"],
+    seconds=40,
+    faults=[killed],
 )
-@pytest.mark.rmq_requires("majority")
-@experiment(seconds=40, faults=[killed])
 def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
     """Each broker to which the user's application has a working connection gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
@@ -82,15 +83,16 @@ def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "A2",
     title="the application recovers when the leader of its queue is killed",
     situation="application's queue leader killed",
     runs_with="clients",
     traits=["kills_broker"],
+    requires=["majority"],
+    seconds=30,
+    faults=[killed],
 )
-@pytest.mark.rmq_requires("majority")
-@experiment(seconds=30, faults=[killed])
 def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage, rmq_note):
     """Each node that leads a queue of the user's application gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
@@ -105,15 +107,16 @@ def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "A3",
     title="the application recovers when its broker is silently isolated",
     situation="application's broker silently isolated",
     runs_with="clients",
     traits=["cuts_network"],
+    requires=["majority", "links"],
+    seconds=50,
+    faults=[isolated],
 )
-@pytest.mark.rmq_requires("majority", "links")
-@experiment(seconds=50, faults=[isolated])
 def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rmq_note):
     """Each broker that the user's application works through loses all peer traffic in turn, without a TCP reset.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
@@ -128,15 +131,16 @@ def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rm
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "A4",
     title="the application recovers when the VIP holder is killed",
     situation="VIP holder killed under the application",
     runs_with="balancers",
     traits=["drops_vip"],
+    requires=["vip_amqp", "two_balancers"],
+    seconds=20,
+    faults=[balancer_host_killed],
 )
-@pytest.mark.rmq_requires("vip_amqp", "two_balancers")
-@experiment(seconds=20, faults=[balancer_host_killed])
 def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note):
     """The user's application must resume in time, leak no connection and lose nothing it logged as sent."""
     application = rmq_stage.start_application()
@@ -156,14 +160,15 @@ def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note)
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "A5",
     title="the application recovers from a restart of the whole cluster",
     situation="cluster restarted under the application",
     runs_with="clients",
+    requires=["all_disc"],
+    seconds=35,
+    faults=[stopped_at_once],
 )
-@pytest.mark.rmq_requires("all_disc")
-@experiment(seconds=35, faults=[stopped_at_once])
 def test_application_recovers_when_the_cluster_is_restarted(rmq_stage, rmq_note):
     """All brokers get SIGTERM at once under the user's application, and are started together 3 s after they exit.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
@@ -179,13 +184,14 @@ def test_application_recovers_when_the_cluster_is_restarted(rmq_stage, rmq_note)
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "A6",
     title="the application recovers from a memory alarm",
     situation="application blocked by a memory alarm",
     runs_with="clients",
+    seconds=25,
+    faults=[memory_alarm],
 )
-@experiment(seconds=25, faults=[memory_alarm])
 def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
     """One broker's memory high watermark is lowered to 10 MB until the user's application has been blocked for 3 s.
     The application must then resume in time, leak no connection and lose nothing it logged as sent."""
@@ -217,14 +223,15 @@ def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
     judge(*verdicts)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "A7",
     title="an application that starts while the brokers are down works once they are up",
     situation="application started before the brokers",
     runs_with="clients",
+    requires=["all_disc"],
+    seconds=45,
+    faults=[stopped_at_once],
 )
-@pytest.mark.rmq_requires("all_disc")
-@experiment(seconds=45, faults=[stopped_at_once])
 def test_application_can_start_while_the_brokers_are_down(rmq_stage, rmq_note):
     """A first instance shows what the application does. A second starts while all brokers are stopped (SIGTERM).
     Once they are back, it must publish and consume in time, leak no connection and lose nothing it logged as sent."""

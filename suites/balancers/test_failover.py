@@ -13,12 +13,10 @@ import pytest
 
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
-    BALANCER_HANDOVER,
     BROKER_FREEZE,
     BROKER_KILL,
     KNOWN_RISK,
     NOT_TESTED,
-    PROXY_CHECKS,
     STALL_SYMPTOMS,
     VIP_TRANSITION,
     Balancer,
@@ -30,6 +28,7 @@ from pytest_rmqha.testing import (
     Diagnosis,
     EventKind,
     Fault,
+    FaultKind,
     History,
     InvariantNotUpheld,
     Node,
@@ -50,7 +49,6 @@ from pytest_rmqha.testing import (
     check_time,
     clock,
     combine_diagnoses,
-    experiment,
     find_clients,
     find_event,
     format_count,
@@ -63,11 +61,11 @@ from pytest_rmqha.testing import (
     judge,
     keepalived_stopped,
     matches_in_time,
-    observes,
     one_holder_outside_transitions,
     poll_until,
     require,
     rule_out,
+    scenario,
     seconds,
     verify,
     with_grace,
@@ -96,9 +94,8 @@ from .vip_members import list_untried_standbys
 from .vip_moves import VipFailover, count_interruptions, has_preempted, measure_failover, omit_fail_back
 from .worst_moment import inject_at_worst_moment
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("quorum")]
+pytestmark = pytest.mark.rmq_requires("quorum")
 
-REQUIRES_KEEPALIVED = pytest.mark.rmq_requires("vip", "two_balancers")
 PREEMPT_DELAY = 10.0  # compose/variants/preempt-delay
 CONFIRM_TIMEOUT = 60.0  # seconds; longer than a freeze, so a client that reconnects was disconnected by a balancer
 EXPECTED_OUTAGE = 12.0  # seconds; longer than any outage that a balancer promise allows
@@ -115,16 +112,18 @@ PRIORITY = re.compile(r"^\s*priority\s+(\d+)", re.MULTILINE)  # "    priority 10
 STABLE_FOR = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 × advert_int plus skew time)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V1",
     title="the VIP fails over when keepalived is stopped",
     situation="keepalived stopped on the VIP holder",
     traits=["drops_vip"],
+    requires=["vip", "two_balancers"],
+    on_servers=True,
+    seconds=14,
+    faults=[keepalived_stopped],
+    under_load=True,
 )
-@REQUIRES_KEEPALIVED
-@pytest.mark.rmq_on_servers
-@experiment(seconds=14, faults=[keepalived_stopped], under_load=True)
-def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
+def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_note):
     """keepalived gets SIGTERM on the VIP's holder, so it advertises priority 0. The VIP must move once, in time."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
     old_holder = rmq_stage.vip.holder()
@@ -136,19 +135,20 @@ def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget
         workload.await_progress(within=seconds(15))
 
     rmq_note(*describe_preemption(rmq_stage, old_holder))
-    diagnose = rule_out(rmq_diagnose, *PROXY_CHECKS)
-    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, diagnose, situation=BALANCER_HANDOVER)
+    judge_failover(rmq_stage, workload.history, old_holder)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V2",
     title="the VIP fails over exactly once when its host is killed",
     situation="VIP holder's host killed",
     traits=["dead_balancer", "drops_vip"],
+    requires=["vip", "two_balancers"],
+    seconds=8,
+    faults=[balancer_host_killed],
+    under_load=True,
 )
-@REQUIRES_KEEPALIVED
-@experiment(seconds=8, faults=[balancer_host_killed], under_load=True)
-def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_diagnose):
+def test_killing_the_holders_host_moves_the_vip_once(rmq_stage):
     """The holder's host dies under load and boots again. Its peer must take over in time. G8 judges a fail-back."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
     old_holder = rmq_stage.vip.holder()
@@ -160,82 +160,81 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_
         await_preemption(rmq_stage)
         workload.await_progress(within=seconds(15))
 
-    diagnose = rule_out(rmq_diagnose, *PROXY_CHECKS)
-    has_killed_broker = any(node.address == old_holder.address for node in rmq_stage.cluster.nodes)
-    further = STALL_SYMPTOMS[BROKER_KILL] if has_killed_broker else ()
-    history = workload.history
-    judge_failover(rmq_stage, history, old_holder, rmq_budget, diagnose, situation=BALANCER_FAILOVER, further=further)
+    judge_failover(rmq_stage, workload.history, old_holder)
 
 
-def judge_failover(
-    stage: Stage,
-    history: History,
-    old_holder: Balancer,
-    budget: Budgets,
-    diagnose: Diagnoser,
-    *,
-    situation: str,
-    further: Sequence[Symptom] = (),
-) -> None:
-    """Check that the VIP moved once, within the limit for ``situation``, and that clients were served again in time.
-
-    ``further`` has the symptoms that can keep clients waiting after the VIP has moved.
-    """
+def judge_failover(stage: Stage, history: History, old_holder: Balancer) -> None:
+    """Check that the VIP moved once, within the limit for the fault, and that clients were served again in time."""
+    diagnose = build_diagnoser(stage)
     failover = measure_failover(stage, old_holder)
-    limit = budget.of(situation, "failover")
+    limit = stage.limit("failover")
     is_late = failover.took >= limit.seconds
     takeover_diagnosis = diagnose(Symptom.TAKE_OVER, host=failover.slow_host if is_late else None)
 
     moves_once = check_vip_moves_once(failover, takeover_diagnosis, diagnose)
-    one_holder = check_one_holder(failover, limit, budget)
+    one_holder = check_one_holder(failover, limit, stage.budget)
     in_time = check_time(
         "the_vip_is_taken_over", failover.took, limit, "the VIP", "fail over", diagnosis=takeover_diagnosis
     )
     # A late takeover explains a time without a holder. Any other wrong number of holders points to VRRP itself.
     holder_diagnosis = takeover_diagnosis if is_late else diagnose(Symptom.ONE_HOLDER)
     judge(moves_once, in_time, blame(one_holder, holder_diagnosis))
-    judge_clients(omit_fail_back(stage, history, old_holder), budget, diagnose, further=further, is_late=is_late)
+    judge_clients(stage, omit_fail_back(stage, history, old_holder), is_late=is_late)
 
 
-def judge_clients(
-    history: History, budget: Budgets, diagnose: Diagnoser, *, further: Sequence[Symptom] = (), is_late: bool = False
-) -> None:
+def build_diagnoser(stage: Stage) -> Diagnoser:
+    """Return a diagnoser that blames no line which the latest fault rules out."""
+    return rule_out(stage.diagnose, *stage.chaos.confirmed[-1].rules_out)
+
+
+def judge_clients(stage: Stage, history: History, *, is_late: bool = False) -> None:
     """Check that clients lost nothing, and were served again within the limits of a balancer's failover.
 
     If the takeover ``is_late``, that explains their wait, and what HAProxy does with a connection is not suspect.
     """
+    budget = stage.budget
+    diagnose = build_diagnoser(stage)
+    further = STALL_SYMPTOMS[BROKER_KILL] if has_killed_broker(stage) else ()
     stall_symptoms = [Symptom.TAKE_OVER, *further]
     symptoms = stall_symptoms if is_late else [Symptom.TAKE_OVER, Symptom.CONNECTIONS_SERVED, *further]
     served = build_connection_checker(budget, BALANCER_FAILOVER, diagnose, symptoms=symptoms)
     verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose, symptoms=stall_symptoms), served)
 
 
-@pytest.mark.rmq_scenario(
+def has_killed_broker(stage: Stage) -> bool:
+    """Return whether the latest fault has struck a whole host that also runs a broker."""
+    fault = stage.chaos.confirmed[-1]
+    addresses = {balancer.address for balancer in stage.balancers if balancer.service in fault.targets}
+    return FaultKind.HOST in fault.kinds and any(node.address in addresses for node in stage.cluster.nodes)
+
+
+@scenario(
     "V4",
     title="the VIP fails over when HAProxy is killed",
     situation="HAProxy killed on the VIP holder",
     traits=["failed_haproxy", "drops_vip"],
+    requires=["vip", "two_balancers"],
+    on_servers=True,
+    seconds=6,
+    faults=[haproxy_killed],
+    under_load=True,
 )
-@REQUIRES_KEEPALIVED
-@pytest.mark.rmq_on_servers
-@experiment(seconds=6, faults=[haproxy_killed], under_load=True)
-def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
+def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_note):
     """Only HAProxy gets SIGKILL, so keepalived's check must notice. The VIP must move once, and clients must resume."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
     kill = HaproxyKill(rmq_stage, haproxy_killed)
 
     old_holder = run_failover(rmq_stage, workload, kill.make_fault)
 
-    diagnose = rule_out(rmq_diagnose, Symptom.FROZEN_PROXY, Symptom.SILENT_HOLDER)
     if kill.was_restarted and rmq_stage.count_vip_moves() == 0:
         text = "the VIP's move after a kill of HAProxy, which something on the host started again first"
         rmq_note(Note(NOT_TESTED, text, (str(old_holder),)))
-        limit = rmq_budget.of(BALANCER_FAILOVER, "failover")
-        judge(check_one_holder(measure_failover(rmq_stage, old_holder), limit, rmq_budget))
-        judge_clients(workload.history, rmq_budget, diagnose)
+        limit = rmq_stage.limit("failover")
+        judge(check_one_holder(measure_failover(rmq_stage, old_holder), limit, rmq_stage.budget))
+        judge_clients(rmq_stage, workload.history)
         return
     rmq_note(*describe_preemption(rmq_stage, old_holder))
-    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, diagnose, situation=BALANCER_FAILOVER)
+    judge_failover(rmq_stage, workload.history, old_holder)
 
 
 def describe_preemption(stage: Stage, old: Balancer) -> list[Note]:
@@ -267,16 +266,15 @@ def check_one_holder(failover: VipFailover, limit: Budget, budget: Budgets) -> V
     return one_holder_outside_transitions(failover.events, VIP_TRANSITION, window=failover.window, unheld=unheld)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V6",
     kind="demonstration",
     title="both balancers hold the VIP while VRRP is blocked, and only one afterwards",
     situation="VRRP blocked between the balancers",
     traits=["drops_vip"],
+    requires=["vip", "two_balancers", "vip_amqp"],
+    observes=[drop_vrrp_packets],
 )
-@REQUIRES_KEEPALIVED
-@pytest.mark.rmq_requires("vip_amqp")
-@observes(drop_vrrp_packets)
 def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(rmq_observe, rmq_budget, rmq_diagnose):
     """A packet filter on the holder drops VRRP both ways. Clients must lose nothing and be served in time."""
     split = rmq_observe(drop_vrrp_packets)
@@ -286,11 +284,9 @@ def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(rmq_observe, rmq_budg
     verify(split.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=SPLIT_BRAIN))
 
 
-@pytest.mark.rmq_scenario("V6", kind="promise")
-@REQUIRES_KEEPALIVED
-@pytest.mark.rmq_requires("vip_amqp")
-@pytest.mark.rmq_on_servers
-@observes(drop_vrrp_packets)
+@scenario(
+    "V6", kind="promise", requires=["vip", "two_balancers", "vip_amqp"], on_servers=True, observes=[drop_vrrp_packets]
+)
 def test_vip_returns_to_one_holder_after_vrrp_is_restored(rmq_observe, rmq_budget, rmq_diagnose):
     """A packet filter on the holder drops VRRP both ways until both balancers hold the VIP, and is then removed.
     The client's ARP cache must point to the one remaining holder, and publishers must resume in time."""
@@ -347,15 +343,15 @@ def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
     return [check("clients_know_the_holder", knows_holder, reason, diagnosis, timed=True)]
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V11",
     title="HAProxy marks a killed broker down, and only that broker's sessions end",
     situation="broker killed behind the balancers",
     traits=["dead_broker", "kills_broker"],
+    requires=["majority", "haproxy", "proxy_amqp"],
+    on_servers=True,
+    observes=[kill_leader_node],
 )
-@pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
-@pytest.mark.rmq_on_servers
-@observes(kill_leader_node)
 def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_note
 ):
@@ -479,17 +475,19 @@ def freeze_broker(stage: Stage, victim: Node) -> Fault:
     return dataclasses.replace(fault, is_gone=is_gone)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V12",
     title="HAProxy marks a frozen broker down, and its clients move to other brokers",
     situation="broker frozen behind the balancers",
     runs_with="partitions",
     traits=["frozen_broker"],
+    requires=["majority", "haproxy", "proxy_amqp"],
+    on_servers=True,
+    seconds=10,
+    faults=[freeze_broker, frozen],
+    symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS],
 )
-@pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
-@pytest.mark.rmq_on_servers
-@experiment(seconds=10, faults=[freeze_broker, frozen], symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
-def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
+def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_note):
     """A frozen broker closes no connection, so HAProxy must notice the freeze and disconnect the broker's clients."""
     if rmq_stage.series.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
         victim = choose_victim(rmq_stage, "leader")
@@ -512,26 +510,26 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
 
     rmq_note(*list_untried_standbys(rmq_stage, "the sessions of a frozen broker"))
     require(clients, "no client was connected to the frozen broker")
-    limit = rmq_budget.of(BROKER_FREEZE, "noticed")
+    limit = rmq_stage.budget.of(BROKER_FREEZE, "noticed")
     servers_by_host = {str(balancer): servers for balancer, servers in victim_servers.items()}
     slowest = find_slowest_detections(rmq_stage, servers_by_host, down_after, is_frozen=True)
     stayed_up = any(math.isinf(took) for host, took in down_after.items() if host in serving_balancers)
-    clients_move = check_clients_move(victim, unmoved_clients, serving_balancers, rmq_diagnose, stayed_up=stayed_up)
+    clients_move = check_clients_move(
+        victim, unmoved_clients, serving_balancers, rmq_stage.diagnose, stayed_up=stayed_up
+    )
     verdicts = [
-        check_frozen_broker_is_down(victim, down_after, slowest, other_ports, limit, rmq_diagnose),
+        check_frozen_broker_is_down(victim, down_after, slowest, other_ports, limit, rmq_stage.diagnose),
         clients_move,
     ]
     if survivors.down or survivors.has_settled:
-        verdicts.append(check_healthy_servers_stay_up(survivors.down, rmq_diagnose))
+        verdicts.append(check_healthy_servers_stay_up(survivors.down, rmq_stage.diagnose))
     if unmoved_clients:  # their waits ended with the heal, and chance decided which other clients shared them
-        safety = [checker(workload.history) for checker in build_safety_checkers(rmq_diagnose)]
+        safety = [checker(workload.history) for checker in build_safety_checkers(rmq_stage.diagnose)]
         judge(*verdicts, *(explain_loss(verdict, unmoved_clients, clients_move) for verdict in safety))
         return
     judge(*verdicts)
     symptoms = STALL_SYMPTOMS[BROKER_FREEZE]
-    served = build_connection_checker(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=symptoms)
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=symptoms), served)
-    require(survivors.has_settled, "the health checks of the other brokers had no result when the freeze had to end")
+    rmq_stage.verify_service(workload.history, situation=BROKER_KILL, symptoms=symptoms, every_connection=True)
 
 
 def check_frozen_broker_is_down(
@@ -672,17 +670,16 @@ def await_reconnected(stage: Stage, clients: tuple[str, ...], since: float) -> s
     )
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "V3",
     kind="demonstration",
     title="killing keepalived leaves the VIP on two hosts until keepalived restarts",
     situation="keepalived killed on the VIP holder",
     traits=["drops_vip"],
+    profile="nightly",
+    requires=["vip", "two_balancers", "vip_amqp"],
+    observes=[kill_keepalived],
 )
-@REQUIRES_KEEPALIVED
-@pytest.mark.rmq_requires("vip_amqp")
-@observes(kill_keepalived)
 def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(rmq_observe, rmq_budget, rmq_diagnose):
     """keepalived gets SIGKILL on the holder, so it cannot remove the VIP from its interface at the failover."""
     split = rmq_observe(kill_keepalived)
@@ -695,29 +692,28 @@ def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(rmq_observe, rmq_bu
     verify(split.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=SPLIT_BRAIN))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("V3", kind="promise")
-@REQUIRES_KEEPALIVED
-@pytest.mark.rmq_requires("vip_amqp")
-@observes(kill_keepalived)
+@scenario(
+    "V3", kind="promise", profile="nightly", requires=["vip", "two_balancers", "vip_amqp"], observes=[kill_keepalived]
+)
 def test_vip_returns_to_one_holder_after_keepalived_restarts(rmq_observe, rmq_budget, rmq_diagnose):
     """keepalived gets SIGKILL on the holder, which leaves the VIP on both balancers, and is then started again.
     The client's ARP cache must point to the one remaining holder, and publishers must resume in time."""
     judge_split_brain_recovery(rmq_observe(kill_keepalived), rmq_budget, rmq_diagnose)
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "V5",
     kind="promise",
     title="the VIP leaves a frozen HAProxy, provided that the check requires a response",
     situation="HAProxy frozen on the VIP holder",
     traits=["drops_vip"],
+    profile="nightly",
+    requires=["vip", "two_balancers"],
+    on_servers=True,
+    seconds=18,
+    faults=[haproxy_frozen],
 )
-@REQUIRES_KEEPALIVED
-@pytest.mark.rmq_on_servers
-@experiment(seconds=18, faults=[haproxy_frozen])
-def test_freezing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
+def test_freezing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_note):
     """After SIGSTOP the process still exists, so keepalived's check notices only if it asks HAProxy for an answer."""
     holder = rmq_stage.vip.holder()
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
@@ -730,15 +726,19 @@ def test_freezing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq
         workload.await_progress(within=seconds(15))
 
     rmq_note(*describe_preemption(rmq_stage, holder))
-    judge_failover(rmq_stage, workload.history, holder, rmq_budget, rmq_diagnose, situation=BALANCER_FAILOVER)
+    judge_failover(rmq_stage, workload.history, holder)
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_variant("killall-check")
-@pytest.mark.rmq_scenario("V5", kind="demonstration")
-@REQUIRES_KEEPALIVED
-@experiment(seconds=53, faults=[haproxy_frozen])
-def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(rmq_stage, rmq_diagnose):
+@scenario(
+    "V5",
+    kind="demonstration",
+    profile="nightly",
+    variant="killall-check",
+    requires=["vip", "two_balancers"],
+    seconds=53,
+    faults=[haproxy_frozen],
+)
+def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(rmq_stage):
     """``killall -0`` only checks that a process exists, so the VIP stays on a balancer that serves no client."""
     holder = rmq_stage.vip.holder()
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
@@ -757,20 +757,20 @@ def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(rmq_stage, rmq_diagn
     longest = max((gap.seconds for gap in workload.history.gaps if gap.kind == "publish"), default=0.0)
     reason = f"a publisher waited {longest:.1f} s for a confirm (expected at least {EXPECTED_OUTAGE:g} s)"
     judge(check("an_outage_is_seen", longest >= EXPECTED_OUTAGE, reason))
-    verify(workload.history, *build_safety_checkers(rmq_diagnose))
+    rmq_stage.verify_safety(workload.history)
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "V8",
     title="a returning balancer interrupts clients again only if it preempts",
     situation="failed balancer returning",
     traits=["drops_vip"],
+    profile="nightly",
+    requires=["vip", "two_balancers", "reference"],
+    seconds=14,
+    faults=[keepalived_stopped, balancer_host_killed],
 )
-@REQUIRES_KEEPALIVED
-@pytest.mark.rmq_requires("reference")
-@experiment(seconds=14, faults=[keepalived_stopped, balancer_host_killed])
-def test_restarted_master_leaves_the_vip_alone_under_nopreempt(rmq_stage, rmq_budget, rmq_diagnose):
+def test_restarted_master_leaves_the_vip_alone_under_nopreempt(rmq_stage):
     """The host of the balancer with the higher VRRP priority is killed while it holds the VIP, and is booted again."""
     master = find_master(rmq_stage.balancers)
     move_vip_to(rmq_stage, master)
@@ -789,12 +789,18 @@ def test_restarted_master_leaves_the_vip_alone_under_nopreempt(rmq_stage, rmq_bu
         check("the_master_does_not_preempt", not took_vip_back, preemption_reason, timed=True),
         check("the_vip_moves_once", moves == 1, reason, timed=True, severity=Severity.OUTAGE),
     )
-    judge_return(rmq_stage, workload.history, window, rmq_budget, rmq_diagnose)
+    judge_return(rmq_stage, workload.history, window)
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("V8", kind="demonstration")
-@REQUIRES_KEEPALIVED
+@scenario(
+    "V8",
+    kind="demonstration",
+    profile="nightly",
+    requires=["vip", "two_balancers"],
+    seconds=60,
+    variant_seconds={"preempt-delay": 73},
+    faults=[keepalived_stopped, balancer_host_killed],
+)
 @pytest.mark.parametrize(
     "is_delayed",
     [
@@ -802,8 +808,7 @@ def test_restarted_master_leaves_the_vip_alone_under_nopreempt(rmq_stage, rmq_bu
         pytest.param(True, id="delayed", marks=pytest.mark.rmq_variant("preempt-delay")),
     ],
 )
-@experiment(seconds=60, variant_seconds={"preempt-delay": 73}, faults=[keepalived_stopped, balancer_host_killed])
-def test_restarted_master_preempts_and_interrupts_clients_again(rmq_stage, rmq_budget, rmq_diagnose, is_delayed):
+def test_restarted_master_preempts_and_interrupts_clients_again(rmq_stage, is_delayed):
     """Without ``nopreempt``, one failure moves the VIP twice. ``preempt_delay`` only postpones the second move."""
     master = find_master(rmq_stage.balancers)
     move_vip_to(rmq_stage, master)
@@ -823,7 +828,7 @@ def test_restarted_master_preempts_and_interrupts_clients_again(rmq_stage, rmq_b
     require(math.isfinite(took), f"the timeline does not show when {master} took the VIP back")
 
     judge(check_preemption_time(took, is_delayed=is_delayed))
-    judge_return(rmq_stage, workload.history, window, rmq_budget, rmq_diagnose)
+    judge_return(rmq_stage, workload.history, window)
 
 
 def check_preemption_time(took: float, *, is_delayed: bool) -> Verdict:
@@ -901,11 +906,9 @@ def require_preemption_settings(master: Balancer, expected: set[str]) -> None:
     require(settings == expected, f"the master's preemption settings: {format_names(settings)}")
 
 
-def judge_return(
-    stage: Stage, history: History, window: tuple[float, float], budget: Budgets, diagnose: Diagnoser
-) -> None:
+def judge_return(stage: Stage, history: History, window: tuple[float, float]) -> None:
     """Check that the VIP had one holder and clients were served, from the master's failure until after its return."""
     judge(one_holder_outside_transitions(tuple(stage.timeline.events), VIP_TRANSITION, window=window))
-    diagnose = rule_out(diagnose, *PROXY_CHECKS)
-    served = build_connection_checker(budget, BALANCER_FAILOVER, diagnose)
-    verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)
+    diagnose = build_diagnoser(stage)
+    served = build_connection_checker(stage.budget, BALANCER_FAILOVER, diagnose)
+    verify(history, *build_checkers(stage.budget, BALANCER_FAILOVER, diagnose), served)

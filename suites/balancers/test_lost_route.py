@@ -3,17 +3,13 @@
 import pytest
 
 from pytest_rmqha.testing import (
-    BALANCER_CUT_OFF,
-    Budgets,
     Stage,
     Symptom,
     Workload,
     brokers_unreachable,
-    build_checkers,
     clock,
-    experiment,
+    scenario,
     seconds,
-    verify,
 )
 from pytest_rmqha.testing.checks import makes_progress
 
@@ -21,17 +17,19 @@ from ..shared.waits import note_cut_short
 from .failover import await_preemption
 from .reaction import SERVED_WITHIN, await_reaction
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("quorum")]
+pytestmark = pytest.mark.rmq_requires("quorum")
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V28",
     title="clients are served when the VIP's holder can reach no broker",
     situation="VIP holder cut off from the brokers",
+    requires=["vip_amqp", "two_balancers", "separate_balancers"],
+    seconds=36,
+    faults=[brokers_unreachable],
+    under_load=True,
 )
-@pytest.mark.rmq_requires("vip_amqp", "two_balancers", "separate_balancers")
-@experiment(seconds=36, faults=[brokers_unreachable], under_load=True)
-def test_clients_are_served_when_the_holder_reaches_no_broker(rmq_stage, rmq_budget, rmq_diagnose):
+def test_clients_are_served_when_the_holder_reaches_no_broker(rmq_stage):
     """All packets between the VIP's holder and the brokers are dropped. Clients must be served again meanwhile.
     If another balancer keeps the VIP afterwards, it is cut off too, because each has its own check."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
@@ -42,18 +40,18 @@ def test_clients_are_served_when_the_holder_reaches_no_broker(rmq_stage, rmq_bud
         while is_served and (holder := rmq_stage.vip.holder()) not in tried:
             tried.append(holder)
             with rmq_stage.chaos.inject(brokers_unreachable(holder, rmq_stage.vip, rmq_stage.cluster)):
-                is_served = await_service(rmq_stage, workload, rmq_budget)
+                is_served = await_service(rmq_stage, workload)
             await_preemption(rmq_stage)
             workload.await_progress(within=seconds(30))
 
     symptoms = [Symptom.DEAD_BROKER if is_served else Symptom.CUT_OFF_PROXY, Symptom.DEAD_PROXY]
-    verify(workload.history, *build_checkers(rmq_budget, BALANCER_CUT_OFF, rmq_diagnose, symptoms=symptoms))
+    rmq_stage.verify_service(workload.history, symptoms=symptoms)
 
 
-def await_service(stage: Stage, workload: Workload, budget: Budgets) -> bool:
+def await_service(stage: Stage, workload: Workload) -> bool:
     """Return whether clients are served once the checks have reacted. Otherwise the wait outlasts their limits."""
     began = clock.now()
     if not await_reaction(stage, began):
         note_cut_short(stage)
-    limit = max(budget.of(BALANCER_CUT_OFF, metric) for metric in ("publishing", "delivery"))
+    limit = max(stage.limit(metric) for metric in ("publishing", "delivery"))
     return makes_progress(workload, max(limit.minus(clock.now() - began), SERVED_WITHIN))

@@ -28,9 +28,9 @@ from pytest_rmqha.testing import (
     format_names,
     format_seconds,
     judge,
-    observes,
     require,
     require_testable,
+    scenario,
     seconds,
     verify,
 )
@@ -53,7 +53,6 @@ from .monitoring import (
 )
 
 pytestmark = [
-    pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("majority", "haproxy", "quorum"),
     pytest.mark.rmq_profile("nightly"),
 ]
@@ -65,14 +64,14 @@ SERVERS_PER_BROKER = 2  # in HAProxy: one for AMQP, and one for the management A
 StatesByServer = Mapping[str, Sequence[str]]  # "backend/server" -> the states that it went through
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V18",
     title="new connections are spread across all brokers before and after a broker failure",
     situation="broker killed and restarted",
     traits=["kills_broker"],
+    requires=["proxy_amqp"],
+    observes=[kill_broker_then_haproxy],
 )
-@pytest.mark.rmq_requires("proxy_amqp")
-@observes(kill_broker_then_haproxy)
 def test_connections_are_spread_before_and_after_a_broker_restart(request, rmq_observe, rmq_budget, rmq_diagnose):
     """Of 24 connections that are opened before one node gets SIGKILL, each node must get at least 4.
     Of 24 more after its restart, it must get at least 4 and every other node some, which allows for ``leastconn``."""
@@ -107,14 +106,14 @@ def test_connections_are_spread_before_and_after_a_broker_restart(request, rmq_o
     verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V19",
     title="the management API accepts logins through the VIP across failovers",
     situation="VIP moved, management API in use",
     traits=["drops_vip"],
+    requires=["vip_management", "two_balancers"],
+    observes=[kill_broker_then_haproxy],
 )
-@pytest.mark.rmq_requires("vip_management", "two_balancers")
-@observes(kill_broker_then_haproxy)
 def test_management_api_accepts_logins_across_failovers(request, rmq_observe, rmq_budget, rmq_diagnose):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. In each phase, four logins in
     a row must succeed and reach this cluster, and the management UI must be served."""
@@ -178,13 +177,13 @@ def check_cluster(logins: Mapping[str, Login], cluster_names: frozenset[str]) ->
     return check("the_vip_leads_to_this_cluster", not others, reason)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V20",
     title="HAProxy's statistics page shows the actual state of each broker",
     situation="broker killed, statistics page watched",
     traits=["kills_broker"],
+    observes=[kill_broker_then_haproxy],
 )
-@observes(kill_broker_then_haproxy)
 def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budget, rmq_diagnose):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder, if there is one. In each phase,
     every running HAProxy must show a broker as UP if its AMQP and management ports are open, and otherwise as DOWN."""
@@ -213,14 +212,14 @@ def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budg
     verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V21",
     title="the keepalived notify script records every transition in order",
     situation="VIP moved, notify script watched",
     traits=["drops_vip"],
+    requires=["reference", "vip", "two_balancers"],
+    observes=[kill_broker_then_haproxy],
 )
-@pytest.mark.rmq_requires("reference", "vip", "two_balancers")
-@observes(kill_broker_then_haproxy)
 def test_notify_script_logs_each_vrrp_transition_in_order(rmq_observe, rmq_budget, rmq_diagnose):
     """HAProxy gets SIGKILL on the VIP's holder and restarts. keepalived's ``notify`` script must log FAULT there,
     then MASTER on the peer within 2 s of the VIP's move, and then BACKUP on the former holder."""
@@ -255,14 +254,14 @@ def check_notice_order(old: Sequence[Notice], new: Sequence[Notice]) -> Verdict:
     return check("transitions_are_notified_in_order", is_ordered, f"{rule}; it wrote: {old_lines} and {new_lines}")
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V23",
     title="HAProxy logs every broker state change and every client session",
     situation="broker killed, HAProxy log watched",
     traits=["kills_broker"],
+    requires=["reference", "vip", "two_balancers"],
+    observes=[kill_broker_then_haproxy],
 )
-@pytest.mark.rmq_requires("reference", "vip", "two_balancers")
-@observes(kill_broker_then_haproxy)
 def test_haproxy_logs_broker_transitions_and_client_sessions(rmq_observe, rmq_budget, rmq_diagnose):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. Each HAProxy must log only that
     broker going DOWN and UP, and must log in order the client sessions that ended while it served the VIP."""

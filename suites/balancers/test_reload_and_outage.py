@@ -22,19 +22,17 @@ from pytest_rmqha.testing import (
     Workload,
     await_match,
     build_checkers,
-    build_safety_checkers,
     check,
     check_time,
     check_vip_stays,
     clock,
     dialling,
-    experiment,
     format_count,
     format_names,
     judge,
-    observes,
     proxy_killed,
     require,
+    scenario,
     seconds,
     together,
     verify,
@@ -45,7 +43,6 @@ from ..shared.waits import count_confirmed, time_match
 from .reload import Reload, reload_haproxy, require_reload
 
 pytestmark = [
-    pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("proxy_amqp", "quorum"),
     pytest.mark.rmq_profile("nightly"),
 ]
@@ -53,11 +50,13 @@ pytestmark = [
 CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its missing confirms
 
 
-@pytest.mark.rmq_scenario(
-    "V10", title="reloading HAProxy keeps the established sessions and the VIP", situation="HAProxy reloaded"
+@scenario(
+    "V10",
+    title="reloading HAProxy keeps the established sessions and the VIP",
+    situation="HAProxy reloaded",
+    requires=["haproxy"],
+    observes=[reload_haproxy],
 )
-@pytest.mark.rmq_requires("haproxy")
-@observes(reload_haproxy)
 def test_reloading_haproxy_keeps_the_established_sessions(request, rmq_observe, rmq_budget, rmq_diagnose, rmq_note):
     """On SIGUSR2, the old worker must keep its sessions and a new worker accept new ones. The VIP must stay."""
     reload = require_reload(request.node, rmq_observe(reload_haproxy))
@@ -79,13 +78,14 @@ def check_sessions(reload: Reload, diagnose: Diagnoser) -> Verdict:
     return check("sessions_survive_a_reload", not ended, reason, diagnosis, Count(len(ended), "clients"), timed=True)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "V17",
     title="clients return without message loss when one proxy starts after all were down",
     situation="all proxies killed, one started again",
+    seconds=28,
+    faults=[together, proxy_killed],
 )
-@experiment(seconds=28, faults=[together, proxy_killed])
-def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
+def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_note):
     """Kill every proxy's host. Start the former standby first, because it must claim the VIP without a peer."""
     proxies = rmq_stage.entry_proxies
     holder = rmq_stage.find_vip_holder()
@@ -106,7 +106,7 @@ def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_b
         await_healthy(rmq_stage)
 
     history = workload.history
-    limit = rmq_budget.of(BALANCER_FAILOVER, "recovery")
+    limit = rmq_stage.budget.of(BALANCER_FAILOVER, "recovery")
     reason = f"the clients bypass the proxies: {format_count(confirmed, 'message')} confirmed while all were down"
     require(not confirmed, reason)
     if kills_brokers:
@@ -114,7 +114,7 @@ def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_b
     else:
         action = f"resume once {standby} accepted connections"
         judge(check_time("clients_return_with_one_proxy", took, limit, "the publisher", action, history=history))
-    verify(history, *build_safety_checkers(rmq_diagnose))
+    rmq_stage.verify_safety(history)
 
 
 def is_listening(stage: Stage, proxy: Balancer) -> bool:

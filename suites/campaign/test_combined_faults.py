@@ -2,12 +2,10 @@
 
 import pytest
 
-from pytest_rmqha.testing import experiment
+from pytest_rmqha.testing import scenario
 from pytest_rmqha.testing.run import Run
 
 from .episodes import create_episodes, list_campaign_numbers, replay_schedule, run_campaign
-
-pytestmark = pytest.mark.rmq_safety_checks
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -27,13 +25,14 @@ def episodes(request, rmq_stack):
     return create_episodes(request.node, rmq_stack)
 
 
-@pytest.mark.rmq_scenario(
+# the schedules name them
+@scenario(
     "L8",
     title="random combinations of faults lose no confirmed message, and the stack recovers from each",
     situation="random combinations of faults",
+    requires=["campaign"],
+    faults=[],
 )
-@pytest.mark.rmq_requires("campaign")
-@experiment(faults=[])  # the schedules name them
 def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settings, rmq_random, pytestconfig):
     """Random schedules of overlapping faults run under load until the time is up. After each, the stack must recover
     with no confirmed message lost; the VIP must have one holder, and clients be served wherever the faults allow."""
@@ -41,13 +40,14 @@ def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settin
     run_campaign(episodes, stream, rmq_settings.campaign, rmq_random, stops_at_failure=stops_at_failure)
 
 
-@pytest.mark.rmq_scenario(
+# the schedules name them
+@scenario(
     "L11",
     title="a schedule of faults loses no confirmed message, and the stack recovers",
     situation="replay of a schedule",
+    requires=["replay"],
+    faults=[],
 )
-@pytest.mark.rmq_requires("replay")
-@experiment(faults=[])  # the schedules name them
 def test_the_replay_of_a_schedule_loses_nothing(episodes, rmq_settings):
     """The faults in a schedule file run under load. The stack must recover in time with no confirmed message lost.
     With ``--rmq-shrink``, a failing schedule is reduced to the shortest one found that fails the same check."""

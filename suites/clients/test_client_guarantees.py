@@ -20,16 +20,15 @@ from pytest_rmqha.testing import (
     check_time,
     clock,
     diagnose_all,
-    experiment,
     find_clients,
     format_count,
     format_seconds,
     judge,
     keepalived_stopped,
     loss_is_seen,
-    observes,
     require,
     rule_out,
+    scenario,
     seconds,
     verify,
 )
@@ -42,21 +41,21 @@ from .heartbeat_waits import check_bounds, move_vip_and_await_heartbeats
 from .reconnection import await_more_subscriptions, await_stable_subscriptions, kill_broker_of_clients
 from .unsafe_clients import BACKLOG, PERSISTENT_MESSAGES, SENT_WHILE_FROZEN, is_not_found, kill_broker_of_unsafe_clients
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum")]
+pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
 PUBLISHER = "a publisher with default client settings"
 NO_PUBLISHER = "no ordinary publisher was using a queue that the killed broker led"
 CONSUMER_PREFIX = "c."  # the workload calls the consumer of ha.load "c.ha.load"
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "K1",
     title="a publish interrupted before its confirm has an unknown outcome until it is republished",
     situation="connection lost before a confirm",
     traits=["dead_broker", "kills_broker"],
+    on_servers=True,
+    observes=[kill_leader_node],
 )
-@pytest.mark.rmq_on_servers
-@observes(kill_leader_node)
 def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_observe, rmq_diagnose):
     """A publisher has up to 500 unconfirmed messages for a replicated queue when the leader, its node, gets SIGKILL.
     They are republished through the entry point. All must be confirmed and delivered; duplicates are allowed."""
@@ -98,14 +97,14 @@ def show_in_summary(verdict: Verdict) -> Verdict:
     return dataclasses.replace(verdict, cost=verdict.reason)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "K12",
     title="a publisher with default settings recovers from a killed leader (on 3.x it may hang)",
     situation="leader killed, publisher using defaults",
     traits=["dead_broker", "kills_broker"],
+    requires=["no_stranded_publishers"],
+    observes=[kill_leader_node],
 )
-@pytest.mark.rmq_requires("no_stranded_publishers")
-@observes(kill_leader_node)
 def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_budget, rmq_diagnose):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own."""
     publisher = rmq_observe(kill_leader_node).default_publisher
@@ -128,9 +127,7 @@ def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_bu
     judge(in_time, show_in_summary(recovered))
 
 
-@pytest.mark.rmq_scenario("K12", kind="demonstration")
-@pytest.mark.rmq_requires("stranded_publishers")
-@observes(kill_leader_node)
+@scenario("K12", kind="demonstration", requires=["stranded_publishers"], observes=[kill_leader_node])
 def test_default_publisher_outage_after_quorum_leader_kill_is_measured(rmq_observe):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own.
     This release series may never send the pending confirm, so the outage is reported and has no limit."""
@@ -141,15 +138,15 @@ def test_default_publisher_outage_after_quorum_leader_kill_is_measured(rmq_obser
     judge(show_in_summary(check("default_publisher_outage", measured, describe_outage(publisher))))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "K13",
     title="after the VIP has moved, ordinary clients wait no longer than their heartbeat explains",
     situation="VIP moved under clients without timers",
     traits=["drops_vip"],
+    profile="nightly",
+    requires=["vip_amqp", "two_balancers"],
+    observes=[move_vip_and_await_heartbeats],
 )
-@pytest.mark.rmq_requires("vip_amqp", "two_balancers")
-@observes(move_vip_and_await_heartbeats)
 def test_waits_of_ordinary_clients_stay_within_the_gates_bounds(rmq_observe, rmq_diagnose):
     """keepalived gets SIGTERM on the VIP's holder. The gate only bounds what follows; this test sits it out."""
     move = rmq_observe(move_vip_and_await_heartbeats)
@@ -158,11 +155,14 @@ def test_waits_of_ordinary_clients_stay_within_the_gates_bounds(rmq_observe, rmq
     verify(move.history, *build_safety_checkers(rmq_diagnose))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_variant("kept-sessions")
-@pytest.mark.rmq_scenario("K13", kind="demonstration")
-@pytest.mark.rmq_requires("vip_amqp", "two_balancers")
-@observes(move_vip_and_await_heartbeats)
+@scenario(
+    "K13",
+    kind="demonstration",
+    profile="nightly",
+    variant="kept-sessions",
+    requires=["vip_amqp", "two_balancers"],
+    observes=[move_vip_and_await_heartbeats],
+)
 def test_old_holders_sessions_keep_messages_until_their_heartbeats_expire(rmq_observe):
     """Nothing ends the sessions of the VIP's old holder, so the broker keeps a consumer's prefetched messages there."""
     record = rmq_observe(move_vip_and_await_heartbeats).record
@@ -172,13 +172,13 @@ def test_old_holders_sessions_keep_messages_until_their_heartbeats_expire(rmq_ob
     judge(check("messages_are_held", delay > record.heartbeat, reason), *check_bounds(record))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "K4",
     title="a consumer resubscribes after losing its broker or the VIP, leaving no stale consumer",
     situation="consumer's connection lost",
+    profile="nightly",
+    observes=[kill_broker_of_clients],
 )
-@observes(kill_broker_of_clients)
 def test_consumer_resubscribes_after_its_broker_is_killed(rmq_observe, rmq_budget, rmq_diagnose):
     """The consumer's node gets SIGKILL; its replicated queue is led elsewhere. No stale subscription may remain."""
     kill = rmq_observe(kill_broker_of_clients)
@@ -201,11 +201,8 @@ def test_consumer_resubscribes_after_its_broker_is_killed(rmq_observe, rmq_budge
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("K4")
-@pytest.mark.rmq_requires("vip_amqp", "two_balancers")
-@experiment(seconds=43, faults=[keepalived_stopped])
-def test_consumers_resubscribe_after_vip_move_and_stale_ones_expire(rmq_stage, rmq_budget, rmq_diagnose):
+@scenario("K4", profile="nightly", requires=["vip_amqp", "two_balancers"], seconds=43, faults=[keepalived_stopped])
+def test_consumers_resubscribe_after_vip_move_and_stale_ones_expire(rmq_stage):
     """The VIP moves away from a running HAProxy, whose sessions may stay until their heartbeats expire."""
     cluster = rmq_stage.cluster
     holder = rmq_stage.vip.holder()
@@ -228,7 +225,10 @@ def test_consumers_resubscribe_after_vip_move_and_stale_ones_expire(rmq_stage, r
     require(reconnected_consumers, "no consumer had to subscribe again when the VIP moved")
 
     judge(check_no_stale_subscription(expiry, expected=subscriptions))
-    verify(workload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rule_out(rmq_diagnose, *PROXY_CHECKS)))
+    verify(
+        workload.history,
+        *build_checkers(rmq_stage.budget, BALANCER_FAILOVER, rule_out(rmq_stage.diagnose, *PROXY_CHECKS)),
+    )
 
 
 @dataclasses.dataclass(frozen=True)
@@ -260,14 +260,14 @@ def check_no_stale_subscription(expiry: SubscriptionExpiry, *, expected: int) ->
     return check("no_zombie_consumer", expiry.final_count == expected, reason, timed=True)
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "K9",
     title="clients reconnect in time using a node list, a short-lived DNS name or the entry point",
     situation="clients' broker killed",
     traits=["kills_broker"],
+    profile="nightly",
+    observes=[kill_broker_of_clients],
 )
-@observes(kill_broker_of_clients)
 def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rmq_budget, rmq_diagnose):
     """A node gets SIGKILL under three publishers, which use a list of all nodes, a name that is then repointed, and
     the entry point. Their replicated queue is led elsewhere, and each must get a confirm again in time."""
@@ -292,15 +292,15 @@ def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rm
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "K11",
     kind="demonstration",
     title="unsafe client settings lose messages where a careful client loses none",
     situation="broker of unsafe clients killed",
     traits=["kills_broker"],
+    profile="nightly",
+    observes=[kill_broker_of_unsafe_clients],
 )
-@observes(kill_broker_of_unsafe_clients)
 def test_publishing_without_confirms_loses_messages_silently(rmq_observe):
     """The publisher's node is frozen while 200 or more messages are sent, then gets SIGKILL. The queue is elsewhere."""
     kill = rmq_observe(kill_broker_of_unsafe_clients)
@@ -314,9 +314,7 @@ def test_publishing_without_confirms_loses_messages_silently(rmq_observe):
     judge(check("loss_is_seen", kill.never_arrived > 0, f"{lost}; {sent}"))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("K11")
-@observes(kill_broker_of_unsafe_clients)
+@scenario("K11", profile="nightly", observes=[kill_broker_of_unsafe_clients])
 def test_auto_ack_loses_messages_when_the_consumers_node_is_killed(rmq_observe):
     """The consumer's node is frozen, then gets SIGKILL, while it relays a backlog from a queue on another node."""
     kill = rmq_observe(kill_broker_of_unsafe_clients)
@@ -329,9 +327,7 @@ def test_auto_ack_loses_messages_when_the_consumers_node_is_killed(rmq_observe):
     judge(loss_is_seen(kill.auto_acked, at_least=1))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("K11")
-@observes(kill_broker_of_unsafe_clients)
+@scenario("K11", profile="nightly", observes=[kill_broker_of_unsafe_clients])
 def test_confirmed_transient_messages_are_lost_in_a_broker_kill(rmq_observe):
     """An unreplicated queue's node gets SIGKILL. Its 300 transient messages must be lost, 50 persistent ones kept."""
     kill = rmq_observe(kill_broker_of_unsafe_clients)
@@ -344,9 +340,7 @@ def test_confirmed_transient_messages_are_lost_in_a_broker_kill(rmq_observe):
     judge(loss_is_seen(kill.transient, at_least=kill.transient.confirmed.count()))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("K11")
-@observes(kill_broker_of_unsafe_clients)
+@scenario("K11", profile="nightly", observes=[kill_broker_of_unsafe_clients])
 def test_exchange_without_bindings_accepts_and_drops_a_message(rmq_observe):
     """With no fault, the management API must answer ``routed: false``, and refuse a get from an undeclared queue."""
     unroutable = rmq_observe(kill_broker_of_unsafe_clients).unroutable
@@ -361,9 +355,7 @@ def test_exchange_without_bindings_accepts_and_drops_a_message(rmq_observe):
     )
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("K11", kind="promise")
-@observes(kill_broker_of_unsafe_clients)
+@scenario("K11", kind="promise", profile="nightly", observes=[kill_broker_of_unsafe_clients])
 def test_client_with_confirms_and_manual_acks_loses_nothing(rmq_observe, rmq_diagnose):
     """A node is frozen, then gets SIGKILL, under clients that use confirms, persistent messages and manual
     acknowledgements, and that reconnect. Their unreplicated queue is on another node."""

@@ -5,8 +5,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Sequence
 
-import pytest
-
 from pytest_rmqha.testing import (
     KNOWN_RISK,
     Cluster,
@@ -16,17 +14,15 @@ from pytest_rmqha.testing import (
     Note,
     Stage,
     Workload,
-    experiment,
     isolated,
     matches_in_time,
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
     require,
+    scenario,
     seconds,
     verify,
 )
-
-pytestmark = pytest.mark.rmq_safety_checks
 
 SOURCE = "quorum.source"
 TARGET = "quorum.dead"
@@ -48,15 +44,16 @@ DELAYED = (
 )
 
 
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "K7",
     title="at-least-once dead-lettering loses no messages during a partition",
     situation="dead-lettering queue's leader isolated",
     traits=["cuts_network"],
+    profile="weekly",
+    requires=["majority", "links", "quorum", "safe_dead_lettering"],
+    seconds=22,
+    faults=[isolated],
 )
-@pytest.mark.rmq_requires("majority", "links", "quorum", "safe_dead_lettering")
-@experiment(seconds=22, faults=[isolated])
 def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(rmq_stage, rmq_note):
     """Messages expire from one quorum queue into another, while the broker that leads both is isolated.
 

@@ -6,22 +6,21 @@ from collections.abc import Callable
 
 import pytest
 
-from pytest_rmqha.testing import experiment, judge
+from pytest_rmqha.testing import judge, scenario
 from pytest_rmqha.testing.run import Run
 
 from .client_limits import check_agreed_connections, list_headroom_risks
 
-pytestmark = pytest.mark.rmq_safety_checks
 
-
-@pytest.mark.rmq_scenario(
+@scenario(
     "G24",
     title="the limits on clients allow the agreed connections with one broker down",
     situation="limits on clients read",
     traits=["capacity"],
+    on_servers=True,
+    seconds=1,
+    faults=[],
 )
-@pytest.mark.rmq_on_servers
-@experiment(seconds=1, faults=[])
 def test_limits_allow_the_agreed_connections(request: pytest.FixtureRequest, rmq_note: Callable[..., None]) -> None:
     """Only the files are read. With any one broker down, they must admit the connections of the agreement's load."""
     verdict = check_agreed_connections(request.node)

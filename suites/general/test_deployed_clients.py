@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.testing import experiment, judge
+from pytest_rmqha.testing import judge, scenario
 from pytest_rmqha.testing.run import Run, add_losses, deselect
 
 from .deployed.keys import publish_deployed_keys
 from .deployed.rights import try_deployed_rights
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("deployed")]
+pytestmark = pytest.mark.rmq_requires("deployed")
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G27",
     title="the broker keeps each route of the deployed files, or its loss is reported",
     situation="deployed keys published",
     traits=["no_fault"],
+    seconds=1,
+    faults=[],
 )
-@experiment(seconds=1, faults=[])
 def test_deployed_keys_reach_their_queues_or_are_reported(request, rmq_stage, rmq_note):
     """Each key that reached a queue which still exists is published. A loss fails only ``--fail-on-new``."""
     tally = publish_deployed_keys(rmq_stage, *Run(request.config).revisions)
@@ -31,13 +32,14 @@ def test_deployed_keys_reach_their_queues_or_are_reported(request, rmq_stage, rm
     judge(tally.summarise("deployed_routes_are_tried", "route"))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G28",
     title="the broker keeps each right of the deployed users, or its loss is reported",
     situation="deployed rights tried",
     traits=["no_fault"],
+    seconds=1,
+    faults=[],
 )
-@experiment(seconds=1, faults=[])
 def test_deployed_users_keep_their_rights_or_are_reported(request, rmq_stage, rmq_note):
     """A stand-in logs in, configures, writes and reads as each user could. A loss fails only ``--fail-on-new``."""
     tally = try_deployed_rights(rmq_stage, *Run(request.config).revisions)

@@ -9,8 +9,8 @@ from pytest_rmqha.testing import (
     TESTED,
     Note,
     judge,
-    observes,
     require_testable,
+    scenario,
 )
 from pytest_rmqha.testing.run import deselect
 
@@ -19,19 +19,19 @@ from ..shared.port_gaps import require_no_gap
 from .ports.entry_ports import try_ports_without_each_broker
 from .ports.port_survey import check_survey, list_coverage, list_limits
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
+pytestmark = pytest.mark.rmq_requires("two_nodes")
 
 REFUSAL_NOTE = "it did not serve the test client, and may select its clients by address, server name or certificate"
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G22",
     title="every MQTT, STOMP and stream port answers while any one broker is down",
     situation="each broker's ports closed in turn",
     runs_with="balancers",
     traits=["plugin_ports", "kills_broker"],
+    observes=[try_ports_without_each_broker],
 )
-@observes(try_ports_without_each_broker)
 def test_every_plugin_port_answers_while_each_broker_is_down(request, rmq_observe, rmq_note):
     """Each broker is taken down in turn, while a client greets every MQTT, STOMP, WebSocket and stream port.
     The address that each broker advertises to stream clients must not be a loopback one, and must answer."""
@@ -48,14 +48,14 @@ def test_every_plugin_port_answers_while_each_broker_is_down(request, rmq_observ
     require_no_gap(ports.plugin_gaps)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G16",
     title="every AMQP port of the entry point serves clients while any one broker is down",
     situation="each broker's ports closed in turn",
     runs_with="balancers",
     traits=["kills_broker"],
+    observes=[try_ports_without_each_broker],
 )
-@observes(try_ports_without_each_broker)
 def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_observe, rmq_note):
     """Each broker is taken down in turn, while a client logs in at every AMQP port of the entry point."""
     ports = rmq_observe(try_ports_without_each_broker)

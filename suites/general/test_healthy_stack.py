@@ -24,13 +24,12 @@ from pytest_rmqha.testing import (
     Symptom,
     Verdict,
     check,
-    experiment,
     format_list,
     format_names,
     judge,
-    observes,
     require,
     require_testable,
+    scenario,
 )
 from pytest_rmqha.testing.queues import read_inventory, user_queues
 from pytest_rmqha.testing.run import Run, deselect
@@ -54,29 +53,33 @@ from .queues.routes import check_exchange_types, check_routes, count_routes, fin
 from .queues.shovels import follow_shovels
 from .spare_brokers import SpareBrokers, try_spare_brokers
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
+pytestmark = pytest.mark.rmq_requires("two_nodes")
 
 NOTHING_TO_FILL = "requires a queue that has a length limit of 3,000 to 20,000 messages, and can be loaded"
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G10",
     title="every node has the declared members, users, policies and definitions",
     situation="no fault (start of the run)",
     traits=["before_faults", "every_shard", "no_fault"],
+    on_servers=True,
+    seconds=1,
+    faults=[],
 )
-@pytest.mark.rmq_on_servers
-@experiment(seconds=1, faults=[])
 def test_declared_objects_exist_on_every_node(resources, idle_clients, rmq_diagnose):
     """Before any fault, each node must see all its peers and have every permanent object in the definitions files."""
     judge_resources(resources, rmq_diagnose)
 
 
-@pytest.mark.rmq_scenario(
-    "G3", title="each durable queue has enough replicas, all synchronised", situation="no fault", traits=["no_fault"]
+@scenario(
+    "G3",
+    title="each durable queue has enough replicas, all synchronised",
+    situation="no fault",
+    traits=["no_fault"],
+    on_servers=True,
+    observes=[inspect_healthy_stack],
 )
-@pytest.mark.rmq_on_servers
-@observes(inspect_healthy_stack)
 def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, queues, rmq_note):
     """With no fault, a user's classic queue needs 2 replicas in sync; a quorum queue or stream, 3 (2 on two nodes)."""
     baseline = rmq_observe(inspect_healthy_stack)
@@ -89,15 +92,15 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, qu
     require_judged(baseline.unjudged)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G6",
     title="connections to the entry point are served, and every broker can receive them",
     situation="no fault",
     traits=["no_fault"],
+    requires=["proxy_amqp"],
+    on_servers=True,
+    observes=[inspect_healthy_stack, try_spare_brokers],
 )
-@pytest.mark.rmq_requires("proxy_amqp")
-@pytest.mark.rmq_on_servers
-@observes(inspect_healthy_stack, try_spare_brokers)
 def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(
     rmq_observe, rmq_stack, rmq_diagnose, rmq_note
 ):
@@ -161,14 +164,14 @@ def check_spare_brokers(spares: SpareBrokers, baseline: HealthyStack, diagnose: 
     return check("connections_are_spread", not spares.unused, reason, diagnosis, timed=True).about(spares.unused)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G9",
     title="the entry point exposes no default login and no open management or statistics page",
     situation="no fault",
     traits=["no_fault"],
+    on_servers=True,
+    observes=[inspect_healthy_stack],
 )
-@pytest.mark.rmq_on_servers
-@observes(inspect_healthy_stack)
 def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diagnose):
     """AMQP and the management API must refuse guest:guest; the API and HAProxy's statistics must require a login."""
     baseline = rmq_observe(inspect_healthy_stack)
@@ -204,10 +207,14 @@ def check_endpoints(baseline: HealthyStack, diagnose: Diagnoser) -> Iterator[Ver
         yield verdict.about(findings)
 
 
-@pytest.mark.rmq_scenario(
-    "G15", title="each route that can be tried works through every broker", situation="no fault", traits=["no_fault"]
+@scenario(
+    "G15",
+    title="each route that can be tried works through every broker",
+    situation="no fault",
+    traits=["no_fault"],
+    seconds=2,
+    faults=[],
 )
-@experiment(seconds=2, faults=[])
 def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
     """One message is published on each of the user's bindings through each broker. Each broker must route it.
     Each shovel within the cluster must deliver the messages that are published to its source."""
@@ -224,14 +231,14 @@ def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
     judge(types, routes, *alternates, *shovels.verdicts, *shovels.defects)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G17",
     title="the certificates of every balancer and broker are within their validity period",
     situation="no fault",
     traits=["no_fault"],
+    on_servers=True,
+    observes=[inspect_healthy_stack],
 )
-@pytest.mark.rmq_on_servers
-@observes(inspect_healthy_stack)
 def test_certificates_are_within_their_validity_period(request, rmq_observe, rmq_note):
     """The certificate and intermediates on each TLS port of the proxies and brokers must be valid now."""
     ports = rmq_observe(inspect_healthy_stack).tls_ports
@@ -243,16 +250,17 @@ def test_certificates_are_within_their_validity_period(request, rmq_observe, rmq
     judge(check_certificates(ports, now))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G18",
     title="a full queue behaves as defined, and its length limit outlasts a failover",
     situation="length limits and dead-lettering checked",
+    seconds=2,
+    faults=[],
 )
-@experiment(seconds=2, faults=[])
-def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, rmq_note):
+def test_full_queue_behaves_as_defined(request, rmq_stage, queues, rmq_note):
     """The user's bounded queues are filled beyond their length limit. Only those defined to drop messages may do so.
     No broker may replace a setting that keeps messages, such as reject-publish or at-least-once dead-lettering."""
-    failover = rmq_budget.objectives(BROKER_KILL, "delivery")
+    failover = rmq_stage.budget.objectives(BROKER_KILL, "delivery")
 
     full = fill_bounded_queues(Run(request.config), rmq_stage)
     log = read_warnings(rmq_stage.cluster.nodes, full.judged)

@@ -9,24 +9,25 @@ import pytest
 from pytest_rmqha.testing import (
     Event,
     EventKind,
-    experiment,
     require,
+    scenario,
 )
 
 from .queues.declared_resources import judge_resources
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
+pytestmark = pytest.mark.rmq_requires("two_nodes")
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G11",
     title="the declared definitions survive all faults of the run",
     situation="all faults healed (end of the run)",
     runs_with="end",
     traits=["after_faults", "every_shard", "no_fault"],
+    on_servers=True,
+    seconds=1,
+    faults=[],
 )
-@pytest.mark.rmq_on_servers
-@experiment(seconds=1, faults=[])
 def test_declared_objects_remain_on_every_node_after_the_faults(resources, rmq_stack, rmq_diagnose):
     """After the faults, each node must see all its peers and have every permanent object in the definitions files."""
     faults = find_faults_since_build(rmq_stack.timeline.events)

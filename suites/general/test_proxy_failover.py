@@ -24,19 +24,17 @@ from pytest_rmqha.testing import (
     Workload,
     blame,
     build_checkers,
-    build_safety_checkers,
     check,
     check_time,
     dialling,
-    experiment,
     format_count,
     judge,
     matches_in_time,
-    observes,
     proxy_killed,
     require,
     require_testable,
     rule_out,
+    scenario,
     seconds,
     verify,
     with_grace,
@@ -45,7 +43,7 @@ from pytest_rmqha.testing import (
 from .balancer_failover import LONGEST_WATCH, Takeover, TakeoverCause, fail_over_each_balancer, name_turn
 from .redundancy import diagnose_single_proxy
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
+pytestmark = pytest.mark.rmq_requires("two_nodes")
 
 SERVED_BY_OTHER_PROXY_WITHIN = seconds(15)
 WATCH_WITHOUT_PROXY = seconds(5)
@@ -54,15 +52,15 @@ RESUMED_WITHIN = seconds(30)
 CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its missing confirms
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G7",
     title="each balancer can carry the load when it holds the VIP",
     situation="VIP moved to each balancer in turn",
     runs_with="balancers",
     traits=["dead_balancer", "failed_haproxy", "drops_vip"],
+    requires=["vip", "two_balancers"],
+    observes=[fail_over_each_balancer],
 )
-@pytest.mark.rmq_requires("vip", "two_balancers")
-@observes(fail_over_each_balancer)
 def test_each_balancer_takes_over_the_vip_and_serves_clients(rmq_observe, rmq_budget, rmq_diagnose, rmq_note):
     """The VIP holder's host is killed. Each balancer then holds each VIP for AMQP in turn, and its HAProxy is frozen.
     Another balancer must take over every time."""
@@ -116,15 +114,15 @@ def check_takeover(
         yield served.about_one(f"VIP {takeover.address} on {successor}")
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G8",
     title="a returning balancer causes no further outage",
     situation="balancer returning",
     runs_with="balancers",
     traits=["dead_balancer", "failed_haproxy", "drops_vip"],
+    requires=["vip", "two_balancers"],
+    observes=[fail_over_each_balancer],
 )
-@pytest.mark.rmq_requires("vip", "two_balancers")
-@observes(fail_over_each_balancer)
 def test_restarted_balancer_does_not_interrupt_clients(rmq_observe, rmq_diagnose):
     """The VIP holder's host is killed and booted again. It must not take the VIP back from its successor."""
     failovers = rmq_observe(fail_over_each_balancer)
@@ -152,15 +150,17 @@ def test_restarted_balancer_does_not_interrupt_clients(rmq_observe, rmq_diagnose
     )
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G13",
     title="the entry point has no single point of failure",
     situation="each proxy's host killed in turn",
     runs_with="balancers",
+    requires=["proxy_amqp", "no_vip_pair"],
+    seconds=14,
+    faults=[proxy_killed],
+    under_load=True,
 )
-@pytest.mark.rmq_requires("proxy_amqp", "no_vip_pair")
-@experiment(seconds=14, faults=[proxy_killed], under_load=True)
-def test_the_entry_point_has_no_single_point_of_failure(rmq_stage, rmq_diagnose):
+def test_the_entry_point_has_no_single_point_of_failure(rmq_stage):
     """The host of each proxy is killed in turn. Running and new publishers must be served without it."""
     queue = rmq_stage.quorum("quorum.entry", home=rmq_stage.cluster.nodes[0])
     workload = rmq_stage.workload(queue)
@@ -175,7 +175,7 @@ def test_the_entry_point_has_no_single_point_of_failure(rmq_stage, rmq_diagnose)
     history = workload.collect()
 
     judge(*verdicts)
-    verify(history, *build_safety_checkers(rmq_diagnose))
+    rmq_stage.verify_safety(history)
 
 
 def kill_proxy_and_check(stage: Stage, workload: Workload, proxy: Balancer) -> Verdict:

@@ -20,9 +20,9 @@ from pytest_rmqha.testing import (
     format_list,
     judge,
     mark_time_limit,
-    observes,
     require,
     require_testable,
+    scenario,
     verify,
     with_grace,
 )
@@ -37,17 +37,17 @@ from .queues.queue_leader_killed import (
     kill_leaders_of_user_queues,
 )
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
+pytestmark = pytest.mark.rmq_requires("two_nodes")
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G4",
     title="each durable queue survives the loss of its home node",
     situation="queue's home node killed",
     traits=["dead_broker", "kills_broker"],
+    on_servers=True,
+    observes=[kill_leaders_of_user_queues],
 )
-@pytest.mark.rmq_on_servers
-@observes(kill_leaders_of_user_queues)
 def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_diagnose, queues, rmq_note):
     """The node that leads one of each kind of the user's queues gets SIGKILL under load, and is started again.
     Each queue must get a new leader, resynchronise its replicas and lose no confirmed message."""
@@ -64,14 +64,14 @@ def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_
     require_every_kind(kills)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G12",
     title="confirmed messages are kept for as long as a failover may take",
     situation="consumers absent during a failover",
     traits=["dead_broker", "kills_broker"],
+    on_servers=True,
+    observes=[kill_leaders_of_user_queues],
 )
-@pytest.mark.rmq_on_servers
-@observes(kill_leaders_of_user_queues)
 def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queues, rmq_note):
     """The node that leads the user's queues gets SIGKILL, and their consumers then stay away from a backlog for 20 s.
     No TTL, expiry or length limit may drop it, and no timer may do so within the longest outage that is allowed.
@@ -87,14 +87,14 @@ def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queu
     require_every_kind(kills)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G5",
     title="the remaining brokers can serve all clients when one is down",
     situation="one broker down",
     traits=["dead_broker", "kills_broker"],
+    on_servers=True,
+    observes=[kill_leaders_of_user_queues],
 )
-@pytest.mark.rmq_on_servers
-@observes(kill_leaders_of_user_queues)
 def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagnose, queues):
     """The leader of the user's queues gets SIGKILL, and stays down until the health checks have finished reacting.
     Publishers must then get confirms, and 24 new clients connect. A queue without a leader is left to G4."""

@@ -6,48 +6,49 @@ from collections.abc import Callable
 
 import pytest
 
-from pytest_rmqha.testing import experiment
+from pytest_rmqha.testing import scenario
 from pytest_rmqha.testing.run import Run
 
 from .redundancy import judge_brokers, judge_defects, judge_pods
 
-pytestmark = pytest.mark.rmq_safety_checks
 
-
-@pytest.mark.rmq_scenario(
+@scenario(
     "G14",
     title="the deployment survives the loss of one broker",
     situation="brokers and hosts counted",
     traits=["redundancy"],
+    on_servers=True,
+    seconds=1,
+    faults=[],
 )
-@pytest.mark.rmq_on_servers
-@experiment(seconds=1, faults=[])
 def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq_note: Callable[..., None]) -> None:
     """Only the files are read. Losing any host must leave brokers that do not pause and have any needed majority."""
     judge_brokers(Run(pytestconfig), rmq_note)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G21",
     title="the pods keep their data, and start again after a full stop",
     situation="volumes and start order read",
     traits=["pods"],
+    requires=["kubernetes"],
+    seconds=1,
+    faults=[],
 )
-@pytest.mark.rmq_requires("kubernetes")
-@experiment(seconds=1, faults=[])
 def test_pods_keep_their_data_and_start_again(pytestconfig: pytest.Config) -> None:
     """Only the resources are read. The data must outlive a pod, and no pod may wait for one that waits for it."""
     judge_pods(Run(pytestconfig))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G25",
     title="the files and the release have no defect that loses messages or causes an outage",
     situation="defects of the files counted",
     traits=["proven_defects"],
+    on_servers=True,
+    seconds=1,
+    faults=[],
 )
-@pytest.mark.rmq_on_servers
-@experiment(seconds=1, faults=[])
 def test_files_prove_no_loss_and_no_outage(pytestconfig: pytest.Config, rmq_note: Callable[..., None]) -> None:
     """Only the files are read. A defect of the plan fails even if no fault shows it, unless a deviation accepts it."""
     judge_defects(Run(pytestconfig), rmq_note)

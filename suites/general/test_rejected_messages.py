@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import pytest
-
-from pytest_rmqha.testing import experiment, judge
+from pytest_rmqha.testing import judge, scenario
 from pytest_rmqha.testing.run import Run, deselect
 
 from .queues.dead_letters import check_dead_letters, follow_dead_letters
 
-pytestmark = pytest.mark.rmq_safety_checks
-
 NOTHING_TO_REJECT = "requires a queue whose dead letters can be followed to another"
 
 
-@pytest.mark.rmq_scenario(
-    "G26", title="a rejected message reaches its dead-letter queue", situation="messages rejected", traits=["no_fault"]
+@scenario(
+    "G26",
+    title="a rejected message reaches its dead-letter queue",
+    situation="messages rejected",
+    traits=["no_fault"],
+    seconds=1,
+    faults=[],
 )
-@experiment(seconds=1, faults=[])
 def test_rejected_message_reaches_its_dead_letter_queue(request, rmq_stage, rmq_note):
     """One message is rejected on each kind of the user's queues that has dead-lettering. It must reach a queue."""
     defects, _conditions = Run(request.config).check_defects()

@@ -8,22 +8,22 @@ from pytest_rmqha.testing import (
     build_checkers,
     check_vip_stays,
     judge,
-    observes,
+    scenario,
     verify,
 )
 
 from ..balancers.reload import reload_haproxy, require_reload
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes", "proxy_amqp", "haproxy", "quorum")]
+pytestmark = pytest.mark.rmq_requires("two_nodes", "proxy_amqp", "haproxy", "quorum")
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G23",
     title="a reload of HAProxy loses no messages and leaves the VIP in place",
     situation="HAProxy reloaded",
     runs_with="balancers",
+    observes=[reload_haproxy],
 )
-@observes(reload_haproxy)
 def test_reload_of_haproxy_loses_no_messages_and_keeps_the_vip(
     request, rmq_observe, rmq_budget, rmq_diagnose, rmq_note
 ):

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-import pytest
-
-from pytest_rmqha.testing import NOT_TESTED, Note, experiment, judge, require_testable
+from pytest_rmqha.testing import NOT_TESTED, Note, judge, require_testable, scenario
 from pytest_rmqha.testing.run import deselect
 
 from .users.entry_logins import check_logins, find_other_users, list_logins, try_logins
 
-pytestmark = pytest.mark.rmq_safety_checks
 
-
-@pytest.mark.rmq_scenario(
-    "G29", title="your users can log in through the entry point", situation="users' logins tried", traits=["no_fault"]
+@scenario(
+    "G29",
+    title="your users can log in through the entry point",
+    situation="users' logins tried",
+    traits=["no_fault"],
+    seconds=1,
+    faults=[],
 )
-@experiment(seconds=1, faults=[])
 def test_users_can_log_in_through_the_entry_point(request, rmq_stage, rmq_note):
     """A stand-in for each user that has permissions, except guest, logs in. At least one must be admitted."""
     logins = list_logins(rmq_stage)

@@ -20,22 +20,20 @@ from pytest_rmqha.testing import (
     Verdict,
     Workload,
     await_match,
-    build_checkers,
     check,
     check_vip_stays,
     count_confirmed,
     count_lost,
-    experiment,
     find_stream,
     format_count,
     format_names,
     judge,
     require,
+    scenario,
     seconds,
-    verify,
 )
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum", "mirroring_policy")]
+pytestmark = pytest.mark.rmq_requires("majority", "quorum", "mirroring_policy")
 
 
 BACKLOG = "backlog"  # the stream of messages that wait in the old queue when the shovel starts
@@ -63,14 +61,15 @@ COUNT_MESSAGES = (
 """Erlang that counts ready and unacknowledged messages. The management API reports them several seconds late."""
 
 
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "R8",
     title="a shovel migrates a mirrored queue to a quorum queue under load without message loss",
     situation="queue migrated to a quorum queue",
+    profile="weekly",
+    seconds=90,
+    faults=[],
 )
-@experiment(seconds=90, faults=[])
-def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(rmq_stage):
     """Consumers move first, a shovel forwards the backlog, publishers follow, and the old queue is deleted."""
     cluster = rmq_stage.cluster
     home, other, *_ = cluster.nodes
@@ -106,7 +105,7 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(r
         check("the_old_queue_is_gone", not undeleted, deletion_reason),
         *check_vip_stays(holders, moves),
     )
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history, situation=BROKER_KILL)
 
 
 def start_clients_of_old_queue(workload: Workload) -> None:

@@ -14,8 +14,8 @@ from pytest_rmqha.testing import (
     Note,
     judge,
     nothing_confirmed_is_lost,
-    observes,
     require,
+    scenario,
 )
 
 from .rollout import roll_out_and_back
@@ -30,18 +30,17 @@ from .rollout_checks import (
 from .rollout_pass import check_healthy
 
 pytestmark = [
-    pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("rollout", "majority", "all_disc"),
     pytest.mark.rmq_fresh_cluster,
 ]
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "R7",
     title="the change rolls out to the running stack, one host at a time, without loss or a long outage",
     situation="change rolled out and back",
+    observes=[roll_out_and_back],
 )
-@observes(roll_out_and_back)
 def test_every_step_of_the_rollout_keeps_the_service(rmq_observe, rmq_budget, rmq_note, request):
     """New files are applied under load: the definitions, then each changed proxy (standby first), then each broker.
     Each step must end healthy, within the outage limits and with one VIP holder; no confirmed message may be lost."""
@@ -56,12 +55,12 @@ def test_every_step_of_the_rollout_keeps_the_service(rmq_observe, rmq_budget, rm
     judge(*check_steps(rollout, rollout.forward, rmq_budget, "rollout"), *safety, check_backlogs(rollout.backlogs))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "R10",
     title="the rolled-out stack is like a fresh boot of the new files, apart from what they retire",
     situation="change rolled out and back",
+    observes=[roll_out_and_back],
 )
-@observes(roll_out_and_back)
 def test_the_rollout_ends_like_a_fresh_boot(rmq_observe, rmq_note):
     """After new files are applied host by host, the running settings and definitions must match a fresh boot."""
     rollout = rmq_observe(roll_out_and_back)
@@ -71,12 +70,12 @@ def test_the_rollout_ends_like_a_fresh_boot(rmq_observe, rmq_note):
     judge(check_applied(rollout.applied))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "R11",
     title="the change rolls back, one host at a time, without a long outage",
     situation="change rolled out and back",
+    observes=[roll_out_and_back],
 )
-@observes(roll_out_and_back)
 def test_every_step_of_the_rollback_keeps_the_service(rmq_observe, rmq_budget, rmq_note, request):
     """After a rollout, the old files are restored under load: each changed broker, each proxy, then the definitions.
     Each step must end healthy and, if the rollout was complete, stay within the outage limits with one VIP holder."""

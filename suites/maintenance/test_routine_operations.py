@@ -9,27 +9,24 @@ from pytest_rmqha.testing import (
     BROKER_KILL,
     PortState,
     Verdict,
-    build_checkers,
     check,
     check_vip_stays,
     count_confirmed,
     dialling,
     drained,
-    experiment,
     format_names,
     judge,
     poll_until,
     rebalanced,
     require_confirmed,
+    scenario,
     seconds,
     stopped,
-    verify,
 )
 
 from .rebalance import await_spread, is_spread
 
 pytestmark = [
-    pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("majority", "quorum"),
     pytest.mark.rmq_profile("nightly"),
 ]
@@ -40,12 +37,15 @@ MESSAGES = 500
 DIRECT = "direct"  # a publisher that connects to the drained broker itself
 
 
-@pytest.mark.rmq_scenario(
-    "R1", title="a rolling restart under load loses no messages", situation="brokers restarted one by one"
+@scenario(
+    "R1",
+    title="a rolling restart under load loses no messages",
+    situation="brokers restarted one by one",
+    requires=["all_disc"],
+    seconds=55,
+    faults=[stopped],
 )
-@pytest.mark.rmq_requires("all_disc")
-@experiment(seconds=55, faults=[stopped])
-def test_a_rolling_restart_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_rolling_restart_loses_nothing(rmq_stage):
     """Each broker in turn gets SIGTERM and is started again, once the stack is healthy. The VIP must not move.
     A backlog stays queued, so every replica must catch up."""
     cluster = rmq_stage.cluster
@@ -65,18 +65,19 @@ def test_a_rolling_restart_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
     vip_verdicts = check_vip_stays((holder, rmq_stage.find_vip_holder()), rmq_stage.count_vip_moves())
 
     require_confirmed(count_confirmed(workload.history, BACKLOG), MESSAGES)
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history)
     if vip_verdicts:
         judge(*vip_verdicts)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "R4",
     title="a drained broker hands over its clients and quorum queue leaders, and serves again when revived",
     situation="broker drained and revived",
+    seconds=15,
+    faults=[drained],
 )
-@experiment(seconds=15, faults=[drained])
-def test_drained_broker_hands_over_clients_and_leaders(rmq_stage, rmq_budget, rmq_diagnose):
+def test_drained_broker_hands_over_clients_and_leaders(rmq_stage):
     """The leaders' broker enters maintenance mode. Only quorum queues must move: mirrored leaders stay in place."""
     cluster = rmq_stage.cluster
     node = cluster.nodes[-1]
@@ -100,7 +101,7 @@ def test_drained_broker_hands_over_clients_and_leaders(rmq_stage, rmq_budget, rm
 
     judge(*check_drain(str(node), port, clients))
     # The direct publisher can connect to no other broker, so its waits are no outage.
-    verify(workload.history.without_waits_of(DIRECT), *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history.without_waits_of(DIRECT), situation=BROKER_KILL)
 
 
 def check_drain(broker: str, port: str, clients: Sequence[str]) -> tuple[Verdict, Verdict]:
@@ -112,13 +113,14 @@ def check_drain(broker: str, port: str, clients: Sequence[str]) -> tuple[Verdict
     )
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "R6",
     title="a rebalance under load spreads the quorum queue leaders without message loss",
     situation="queue leaders rebalanced",
+    seconds=10,
+    faults=[rebalanced],
 )
-@experiment(seconds=10, faults=[rebalanced])
-def test_a_rebalance_spreads_the_leaders_and_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_rebalance_spreads_the_leaders_and_loses_nothing(rmq_stage):
     """One node leads a quorum queue per broker. ``rabbitmq-queues rebalance`` under load must leave one on each."""
     cluster = rmq_stage.cluster
     queues = [rmq_stage.quorum(f"quorum.{number}", home=cluster.nodes[0]) for number in range(len(cluster.nodes))]
@@ -128,7 +130,7 @@ def test_a_rebalance_spreads_the_leaders_and_loses_nothing(rmq_stage, rmq_budget
         leaders = await_spread(rmq_stage, queues)
 
     judge(check_spread(leaders))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history, situation=BROKER_KILL)
 
 
 def check_spread(leaders: Mapping[str, str | None]) -> Verdict:

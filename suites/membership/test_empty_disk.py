@@ -15,14 +15,12 @@ from pytest_rmqha.testing import (
     Severity,
     Symptom,
     Verdict,
-    build_safety_checkers,
     check,
     count_confirmed,
-    experiment,
     format_list,
     judge,
     require_confirmed,
-    verify,
+    scenario,
 )
 
 from .empty_disk import (
@@ -42,8 +40,6 @@ from .empty_disk import (
     returned_empty,
 )
 
-pytestmark = pytest.mark.rmq_safety_checks
-
 OUTCOMES = {
     Arrival.REJOINED: "it returned with an empty disk, and rejoined by itself",
     Arrival.ALONE: "it returned with an empty disk, and became a cluster of one",
@@ -56,22 +52,24 @@ WITHOUT_HAPROXY = (
 OTHER_PROTOCOLS = "HAProxy sends their clients to a broker that has returned with an empty disk, as a cluster of one"
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "C17",
     title="a broker that returns with an empty disk rejoins with its replicas, or gets no clients",
     situation="broker returning with an empty disk",
     traits=["empty_disk"],
+    profile="nightly",
+    requires=["majority", "quorum", "disposable"],
+    seconds=45,
+    faults=[returned_empty],
+    symptoms=[Symptom.SECOND_CLUSTER],
 )
 @pytest.mark.rmq_fresh_cluster  # it discards the stack, so it comes after the tests that judge the whole run
-@pytest.mark.rmq_requires("majority", "quorum", "disposable")
 @pytest.mark.rmq_allows_log(
     r"the broker ended with \d+ by itself|Crash dump is being written",
     reason="a broker that its peers reject may fail to boot, and then gets no clients",
 )
 @pytest.mark.parametrize("position", ["first", "last"])
-@experiment(seconds=45, faults=[returned_empty], symptoms=[Symptom.SECOND_CLUSTER])
-def test_broker_with_an_empty_disk_rejoins_or_gets_no_clients(rmq_stage, rmq_diagnose, rmq_note, position):
+def test_broker_with_an_empty_disk_rejoins_or_gets_no_clients(rmq_stage, rmq_note, position):
     """A broker is killed, loses its data directory and is started again. New clients then publish.
     No confirmed message may go to a second cluster, and a broker that rejoins must regain its replicas."""
     victim = choose_victim(rmq_stage, position)
@@ -88,7 +86,7 @@ def test_broker_with_an_empty_disk_rejoins_or_gets_no_clients(rmq_stage, rmq_dia
         arrival = await_arrival(rmq_stage, victim)
         if arrival is Arrival.ALONE:
             second_cluster = probe_second_cluster(rmq_stage, workload, victim, keeper)
-            verdicts += check_second_cluster(victim, second_cluster, rmq_diagnose)
+            verdicts += check_second_cluster(victim, second_cluster, rmq_stage.diagnose)
             victim.kill()  # so that the consumers read from the real cluster
         else:
             publish_as_new_clients(workload)
@@ -108,7 +106,7 @@ def test_broker_with_an_empty_disk_rejoins_or_gets_no_clients(rmq_stage, rmq_dia
     require_confirmed(count_confirmed(history, BACKLOG), BACKLOG_SIZE)
     if verdicts:
         judge(*verdicts)
-    verify(history, *build_safety_checkers(rmq_diagnose))
+    rmq_stage.verify_safety(history)
 
 
 def check_second_cluster(victim: Node, second_cluster: SecondCluster, diagnose: Diagnoser) -> list[Verdict]:

@@ -34,7 +34,6 @@ from pytest_rmqha.testing import (
     check,
     check_time,
     clock,
-    experiment,
     find_clients,
     find_event,
     format_count,
@@ -45,11 +44,11 @@ from pytest_rmqha.testing import (
     join_by_hand,
     judge,
     left_by_reset,
-    observes,
     read_end_time,
     require,
     require_confirmed,
     running_by_itself,
+    scenario,
     seconds,
     verify,
 )
@@ -64,7 +63,7 @@ from ..shared.port_gaps import require_no_gap
 from ..shared.waits import await_counter, count_delivered, read_counter
 from .refused_join import REFUSED, misconfigure_cookie_and_host_names, reason_of
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum")]
+pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
 
 NO_NAME = ""  # the cluster name that is recorded for the entry point if no login succeeded in time
@@ -76,14 +75,14 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
 )
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "C9",
     title="definitions declared while a node is down reach every node",
     situation="definitions declared while a node is down",
     traits=["dead_broker", "kills_broker"],
+    on_servers=True,
+    observes=[kill_leader_node],
 )
-@pytest.mark.rmq_on_servers
-@observes(kill_leader_node)
 def test_definitions_declared_while_a_node_is_down_reach_every_node(rmq_observe, rmq_diagnose, rmq_topology):
     """A queue, an exchange, a binding, a policy and a user are declared between a node's SIGKILL and its restart."""
     kill = rmq_observe(kill_leader_node)
@@ -103,13 +102,13 @@ def test_definitions_declared_while_a_node_is_down_reach_every_node(rmq_observe,
     verify(kill.history, *build_safety_checkers(rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "C14",
     title="the cluster name is the same on every node and through the entry point after a restart",
     situation="cluster renamed and restarted",
+    requires=["all_disc"],
+    observes=[restart_cluster_in_reverse_order],
 )
-@pytest.mark.rmq_requires("all_disc")
-@observes(restart_cluster_in_reverse_order)
 def test_every_node_reports_the_same_cluster_name_after_restart(rmq_observe, rmq_note):
     """The cluster is renamed through the management API; all nodes then get SIGTERM and start in reverse order.
     The new name must remain, unless the configuration sets ``cluster_name``, which each boot restores."""
@@ -148,13 +147,16 @@ def check_cluster_name(renaming: ClusterName) -> Verdict:
     return check("one_cluster_name", all_agree, reason, timed=is_only_late)
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
-    "C4", title="a broker can leave the cluster by reset and rejoin under load", situation="broker reset and rejoined"
+@scenario(
+    "C4",
+    title="a broker can leave the cluster by reset and rejoin under load",
+    situation="broker reset and rejoined",
+    profile="nightly",
+    requires=["three_nodes", "links", "all_disc", "disposable"],
+    seconds=31,
+    faults=[left_by_reset],
 )
-@pytest.mark.rmq_requires("three_nodes", "links", "all_disc", "disposable")
-@experiment(seconds=31, faults=[left_by_reset])
-def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage):
     """A broker is reset and joined with ``join_cluster``. Members and replicas must be as they were before."""
     cluster = rmq_stage.cluster
     keeper, third, leaver = cluster.nodes
@@ -191,9 +193,9 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, 
         check_groups("replicas_are_restored", "replicas after the rejoin", replicas_after, everyone),
     )
 
-    limit = rmq_budget.of(REJOIN, "recovery")
+    limit = rmq_stage.budget.of(REJOIN, "recovery")
     judge(check_time("joined_again", joined_after, limit, leaver.name, "rejoin the cluster"))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history, situation=BROKER_KILL)
 
 
 def time_manual_join(stage: Stage, joiner: Node, member: Node, queues: tuple[str, ...]) -> float:
@@ -247,19 +249,20 @@ def await_fully_replicated(cluster: Cluster, queues: tuple[str, ...]) -> None:
     )
 
 
+@scenario(
+    "C7",
+    title="a broker with a different Erlang cookie is rejected, and its peers log the reason",
+    situation="broker restarted with another cookie",
+    profile="nightly",
+    requires=["disposable"],
+    seconds=35,
+    faults=[another_cookie],
+)
 @pytest.mark.rmq_allows_log(
     r"the broker ended with 1 by itself|Crash dump is being written",
     reason="a broker that every peer refuses may give up; the service manager restarts it",
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
-    "C7",
-    title="a broker with a different Erlang cookie is rejected, and its peers log the reason",
-    situation="broker restarted with another cookie",
-)
-@pytest.mark.rmq_requires("disposable")
-@experiment(seconds=35, faults=[another_cookie])
-def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stage):
     """A broker restarts with another Erlang cookie. It must serve no client, and a peer must log the refusal."""
     keeper, *others, outsider = rmq_stage.cluster.nodes
     workload = rmq_stage.workload_led_by(keeper)
@@ -282,7 +285,7 @@ def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stag
         check("refused_node_serves_no_clients", not exclusion.served, ports),
     )
     require(exclusion.proves_exclusion, f"only {format_count(exclusion.polls, 'poll')} in {exclusion.lasted:.0f} s")
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history, situation=BROKER_KILL)
 
 
 def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None:
@@ -302,15 +305,15 @@ def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None
     )
 
 
-@ALLOW_FAILED_START
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "C15",
     title="a wrong cookie, cookie file mode or host name is rejected with a reason",
     situation="wrong cookie, file mode or host name",
+    profile="weekly",
+    requires=["disposable"],
+    observes=[misconfigure_cookie_and_host_names],
 )
-@pytest.mark.rmq_requires("disposable")
-@observes(misconfigure_cookie_and_host_names)
+@ALLOW_FAILED_START
 def test_bad_cookie_permissions_and_wrong_cookie_are_reported(rmq_observe, rmq_budget, rmq_diagnose):
     """A node restarts with its Erlang cookie file world-readable, and then unreadable. Its log must name each cause.
     ``rabbitmqctl`` with a wrong ``--erlang-cookie`` must fail with ``Erlang distribution failed``."""
@@ -336,11 +339,8 @@ def to_one_line(text: str) -> str:
     return " ".join(text.split())
 
 
+@scenario("C15", profile="weekly", requires=["disposable"], observes=[misconfigure_cookie_and_host_names])
 @ALLOW_FAILED_START
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario("C15")
-@pytest.mark.rmq_requires("disposable")
-@observes(misconfigure_cookie_and_host_names)
 def test_join_cluster_reports_an_unknown_host(rmq_observe):
     """After ``stop_app``, ``join_cluster`` names a host that does not exist. It must fail and report it unreachable."""
     attempts = rmq_observe(misconfigure_cookie_and_host_names)
@@ -353,11 +353,8 @@ def test_join_cluster_reports_an_unknown_host(rmq_observe):
     judge(check("a_misspelt_host_is_refused_with_a_reason", code != 0 and bool(cause), reason))
 
 
+@scenario("C15", profile="weekly", requires=["disposable"], observes=[misconfigure_cookie_and_host_names])
 @ALLOW_FAILED_START
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario("C15")
-@pytest.mark.rmq_requires("disposable")
-@observes(misconfigure_cookie_and_host_names)
 def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(rmq_observe):
     """A peer's name resolves to a third node, so ``status`` for it must fail with ``Erlang distribution failed``."""
     attempts = rmq_observe(misconfigure_cookie_and_host_names)
@@ -375,15 +372,16 @@ REPLICATED = "on.every.broker"
 MESSAGES = 100  # in each of these two queues
 
 
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "C10",
     kind="demonstration",
     title="resetting a broker loses the data held only on that broker",
     situation="broker reset",
+    profile="weekly",
+    requires=["three_nodes", "links", "mnesia", "all_disc", "disposable"],
+    seconds=45,
+    faults=[left_by_reset],
 )
-@pytest.mark.rmq_requires("three_nodes", "links", "mnesia", "all_disc", "disposable")
-@experiment(seconds=45, faults=[left_by_reset])
 def test_node_reset_deletes_its_unreplicated_queues(rmq_stage):
     """``rabbitmqctl reset`` deletes a queue that only that broker hosts. A replicated queue keeps its messages."""
     cluster = rmq_stage.cluster
@@ -476,14 +474,15 @@ def delete_vhost(api: BrokerApi, vhost: str) -> Fault:
     )
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "C11",
     title="faults in one virtual host do not affect clients of another",
     situation="faults in another virtual host",
+    profile="nightly",
+    seconds=4,
+    faults=[revoke_permissions, delete_vhost],
 )
-@experiment(seconds=4, faults=[revoke_permissions, delete_vhost])
-def test_faults_in_one_vhost_do_not_affect_another(rmq_stage, rmq_budget, rmq_diagnose):
+def test_faults_in_one_vhost_do_not_affect_another(rmq_stage):
     """A second vhost is filled, has its permissions revoked and is deleted, while the first carries the load.
 
     Both have a queue of the same name, so that a misrouted message is detected.
@@ -514,7 +513,7 @@ def test_faults_in_one_vhost_do_not_affect_another(rmq_stage, rmq_budget, rmq_di
 
     reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(disconnected)}"
     judge(check("other_vhosts_stay_connected", not disconnected, reason, timed=True))
-    verify(history, *build_checkers(rmq_budget, FAULT_ELSEWHERE, rmq_diagnose))
+    rmq_stage.verify_service(history, situation=FAULT_ELSEWHERE)
 
 
 def park_messages(workload: Workload, vhost: str) -> int:

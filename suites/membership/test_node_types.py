@@ -28,9 +28,9 @@ from pytest_rmqha.testing import (
     judge,
     killed,
     left_by_reset,
-    observes,
     require,
     require_confirmed,
+    scenario,
     seconds,
     stopped,
     verify,
@@ -134,16 +134,16 @@ def check_remaining_messages(restart: RestartAfterDiscLoss, *, keeps_late_queue:
     return early_is_kept, check("later_queue_is_lost", remaining[LATE_QUEUE] is None, reason)
 
 
-@ALLOW_FAILED_START
-@pytest.mark.rmq_scenario(
+@scenario(
     "C2",
     kind="demonstration",
     title="RAM nodes keep serving without the only disc node, but new declarations are not persisted",
     situation="only disc node killed",
     traits=["kills_broker"],
+    requires=["one_disc"],
+    observes=[kill_disc_node_then_restart_cluster],
 )
-@pytest.mark.rmq_requires("one_disc")
-@observes(kill_disc_node_then_restart_cluster)
+@ALLOW_FAILED_START
 def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(rmq_observe):
     """The disc node gets SIGKILL, a durable queue is filled on a RAM node, the RAM nodes get SIGTERM, and all restart.
     That queue must be gone, while one that was declared before the kill must keep its 100 messages."""
@@ -152,15 +152,15 @@ def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(rmq_obse
     judge(*check_remaining_messages(restart, keeps_late_queue=False))
 
 
-@ALLOW_FAILED_START
-@pytest.mark.rmq_scenario(
+@scenario(
     "C3",
     title="with one of two disc nodes down, the cluster serves clients and persists declarations",
     situation="one of two disc nodes killed",
     traits=["kills_broker"],
+    requires=["two_discs"],
+    observes=[kill_disc_node_then_restart_cluster],
 )
-@pytest.mark.rmq_requires("two_discs")
-@observes(kill_disc_node_then_restart_cluster)
+@ALLOW_FAILED_START
 def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(rmq_observe):
     """One disc node gets SIGKILL, a durable queue is filled on the RAM node, the rest get SIGTERM, and all restart.
     The disc node that stopped last boots before the other. That queue and an older one must keep their messages."""
@@ -169,15 +169,15 @@ def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(rmq_o
     judge(*check_remaining_messages(restart, keeps_late_queue=True))
 
 
-@ALLOW_FAILED_START
-@pytest.mark.rmq_scenario(
+@scenario(
     "B11",
     kind="demonstration",
     title="a RAM node cannot boot first, and logs the reason",
     situation="RAM node started first",
     chapter=4,
+    observes=[kill_disc_node_then_restart_cluster],
 )
-@observes(kill_disc_node_then_restart_cluster)
+@ALLOW_FAILED_START
 def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(rmq_observe):
     """With every node down, a RAM node is started alone. It must log ``failed_to_cluster_with`` and serve no client."""
     restart = rmq_observe(kill_disc_node_then_restart_cluster)
@@ -187,13 +187,13 @@ def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(rmq_observe):
     judge(check("ram_node_cannot_boot_alone", alone.logged_failure and not alone.served, reason))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "C8",
     kind="promise",
     title="changing a node's type keeps replicated data and loses data held only on that node",
     situation="node type changed between RAM and disc",
+    observes=[change_ram_node_to_disc_and_back],
 )
-@observes(change_ram_node_to_disc_and_back)
 def test_node_type_change_keeps_replicated_messages(rmq_observe, rmq_budget, rmq_diagnose):
     """``change_cluster_node_type`` runs twice under load. A replicated queue that the node led must lose nothing."""
     change = rmq_observe(change_ram_node_to_disc_and_back)
@@ -213,8 +213,7 @@ def test_node_type_change_keeps_replicated_messages(rmq_observe, rmq_budget, rmq
     verify(change.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("C8", kind="demonstration")
-@observes(change_ram_node_to_disc_and_back)
+@scenario("C8", kind="demonstration", observes=[change_ram_node_to_disc_and_back])
 def test_node_type_change_deletes_its_unreplicated_queues(rmq_observe):
     """``change_cluster_node_type disc`` resets a RAM node, which must delete a durable queue that only it hosts."""
     change = rmq_observe(change_ram_node_to_disc_and_back)
@@ -229,14 +228,15 @@ def test_node_type_change_deletes_its_unreplicated_queues(rmq_observe):
     judge(check("unreplicated_queue_is_deleted", change.remaining[UNREPLICATED] is None, reason))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "C12",
     title="RAM nodes serve clients and keep persistent messages across a restart",
     situation="queue's RAM node restarted",
+    requires=["two_rams"],
+    seconds=35,
+    faults=[stopped],
 )
-@pytest.mark.rmq_requires("two_rams")
-@experiment(seconds=35, faults=[stopped])
-def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage, rmq_budget, rmq_diagnose):
+def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage):
     """One RAM node serves the load, while another, which hosts an unreplicated durable queue, is restarted."""
     cluster = rmq_stage.cluster
     rams = list_nodes_of_type(cluster, RAM)
@@ -266,16 +266,17 @@ def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage, rmq_bud
 
     reason = f"{remaining} of {PERSISTENT + TRANSIENT} messages remain; expected the {PERSISTENT} persistent ones"
     judge(check("a_ram_node_keeps_persistent_messages", remaining == PERSISTENT, reason))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "C13",
     title="the last disc node cannot leave, and a RAM node can join through another RAM node",
     situation="last disc node asked to leave",
+    requires=["links", "one_disc", "two_rams"],
+    seconds=60,
+    faults=[app_stopped, left_by_reset],
 )
-@pytest.mark.rmq_requires("links", "one_disc", "two_rams")
-@experiment(seconds=60, faults=[app_stopped, left_by_reset])
 def test_last_disc_node_cannot_leave_and_ram_node_accepts_a_join(rmq_stage):
     """The last disc node can neither be reset nor become a RAM node. A reset node can join through a RAM node."""
     cluster = rmq_stage.cluster

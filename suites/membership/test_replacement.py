@@ -3,10 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 
-import pytest
-
 from pytest_rmqha.testing import (
-    BROKER_KILL,
     REJOIN,
     Cluster,
     Count,
@@ -19,13 +16,11 @@ from pytest_rmqha.testing import (
     ToolFailed,
     Verdict,
     await_match,
-    build_checkers,
     check,
     check_time,
     clock,
     count_confirmed,
     dialling,
-    experiment,
     format_names,
     grow_replicas,
     join_by_hand,
@@ -33,28 +28,27 @@ from pytest_rmqha.testing import (
     killed,
     poll_until,
     require_confirmed,
+    scenario,
     seconds,
-    verify,
 )
 
 from ..restart.lost_disk import WIPE
-
-pytestmark = pytest.mark.rmq_safety_checks
 
 BACKLOG = "quorum.backlog"
 MESSAGES = 500
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "C5",
     title="a blank broker replaces a dead one under load, and every queue regains its replicas",
     situation="dead broker replaced by a blank one",
     traits=["kills_broker"],
+    profile="nightly",
+    requires=["three_nodes", "links", "quorum", "all_disc", "disposable"],
+    seconds=35,
+    faults=[killed],
 )
-@pytest.mark.rmq_requires("three_nodes", "links", "quorum", "all_disc", "disposable")
-@experiment(seconds=35, faults=[killed])
-def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rmq_stage):
     """A killed broker is forgotten, a blank one starts under its name, and the quorum queues are grown onto it."""
     cluster = rmq_stage.cluster
     keeper, *_, dead = cluster.nodes
@@ -89,9 +83,9 @@ def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rm
     require_confirmed(count_confirmed(workload.history, BACKLOG), MESSAGES)
     judge(check_replicas(in_sync, brokers))
 
-    limit = rmq_budget.of(REJOIN, "recovery")
+    limit = rmq_stage.budget.of(REJOIN, "recovery")
     judge(check_time("joined_again", complete_after, limit, "the blank broker", "get its replicas"))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history)
 
 
 def check_replicas(in_sync: Mapping[str, frozenset[str]], brokers: frozenset[str]) -> Verdict:

@@ -53,7 +53,6 @@ from ..balancers.reaction import await_lasting_service
 from ..balancers.slow_timers import await_late_detection
 from ..clients import default_publisher
 from ..shared import unreplicated_queues
-from ..shared.backlog import LeaderBacklog, declare_backlog_queues
 from ..shared.definitions import NamesByKind, declare_everything, read_exports
 from ..shared.events import find_injection_time, list_down_events
 from ..shared.waits import await_counter
@@ -95,8 +94,7 @@ class LeaderLoad:
     def running(self) -> Iterator[None]:
         """Run live traffic, and give the victim a backlog, unacknowledged deliveries and unconfirmed publishes."""
         self._prepare()
-        backlog = LeaderBacklog(self._workload, self._queues.backlogs, self._victim, self._keeper)
-        with self._workload.running(), backlog.at_risk():
+        with self._workload.running():
             self._before_fault()
             yield
             self._after_fault()
@@ -109,6 +107,7 @@ class LeaderLoad:
         queues = _declare_queues(stage, victim=self._victim, keeper=self._keeper)
         self._queues = queues
         self._workload = stage.workload(queues.replicated, queues.quorum, queues.led_elsewhere, rate=RATE)
+        self._backlog = stage.add_backlog(self._workload, self._victim)
         self._servers = _find_servers(stage, self._victim)
         self._in_sync = stage.cluster.replicas(queues.replicated).in_sync
         self._two_replicas_before = stage.cluster.replicas(queues.two_replicas) if queues.two_replicas else None
@@ -125,7 +124,7 @@ class LeaderLoad:
         self._stage.chaos.on_strike.remove(self._start_burst)
         with contextlib.suppress(HarnessError):  # K1 then lacks its evidence, but a shared kill must go on
             self._workload.publish(
-                self._queues.backlogs[0],
+                self._backlog.queues[0],
                 stream=BURST_STREAM,
                 host=self._victim.address,
                 window=500,
@@ -237,7 +236,6 @@ class Queues:
     replicated: str  # led by the victim, and must get a new leader; mirrored if the release series has mirrors
     quorum: str  # led by the victim, and must get a new leader
     led_elsewhere: str  # led by the keeper; its clients on the victim must reconnect
-    backlogs: tuple[str, ...]  # led by the victim, and have no consumer; the first also gets the burst
     two_replicas: str | None  # has its only mirror on the victim, and must get a new one; None without mirroring
     unreplicated: str  # exists only on the victim, and must return with its messages
 
@@ -332,7 +330,6 @@ def _declare_queues(stage: Stage, *, victim: Node, keeper: Node) -> Queues:
         replicated=stage.replicated("ha.load", home=victim),
         quorum=stage.quorum("quorum.load", home=victim),
         led_elsewhere=stage.replicated("ha.elsewhere", home=keeper),
-        backlogs=declare_backlog_queues(stage, victim),
         two_replicas=_declare_with_mirror_on(victim, keeper, stage) if stage.series.has_mirrors else None,
         unreplicated=stage.cluster.declare("plain.durable", home=victim),
     )

@@ -17,13 +17,10 @@ from pytest_rmqha.testing import (
     Node,
     Symptom,
     Verdict,
-    build_checkers,
-    build_safety_checkers,
     check,
     check_time,
     clock,
     count_confirmed,
-    experiment,
     format_count,
     frozen,
     judge,
@@ -32,8 +29,8 @@ from pytest_rmqha.testing import (
     measure_stall_after,
     require,
     require_confirmed,
+    scenario,
     seconds,
-    verify,
     with_grace,
 )
 
@@ -41,7 +38,7 @@ from ..partitions.cuts import detection_budget, recovery_budget
 from ..shared.waits import note_held
 from .rejoin import time_rejoin
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum", "all_disc")]
+pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
 
 BACKLOG = "quorum.backlog"
 MESSAGES = 500
@@ -49,8 +46,7 @@ ENOUGH_ATTEMPTS = 100  # with fewer publishes, the absence of confirms proves no
 WATCH_ON_MNESIA = seconds(8)  # a resumed node that has not rejoined by then is restarted
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "N13",
     kind="promise",
     default_kind="demonstration",
@@ -58,9 +54,11 @@ WATCH_ON_MNESIA = seconds(8)  # a resumed node that has not rejoined by then is 
     situation="majority of the brokers killed",
     expects="majority_lost",
     traits=["kills_broker"],
+    profile="nightly",
+    seconds=35,
+    faults=[killed_at_once],
 )
-@experiment(seconds=35, faults=[killed_at_once])
-def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage, rmq_budget, rmq_diagnose):
+def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage):
     """A majority of the nodes gets SIGKILL under a publisher on a survivor. Clients must resume when they return.
     Only quorum queues are loaded: a mirrored queue needs no majority, and can stay stopped after a pause."""
     rmq_stage.tolerate_stopped_mirrors()
@@ -94,13 +92,13 @@ def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage, 
     require_confirmed(count_confirmed(history, BACKLOG), MESSAGES)
 
     stall = measure_stall_after(history, started_at)
-    limit = rmq_budget.of(COLD_START, "boot")
+    limit = rmq_stage.budget.of(COLD_START, "boot")
     action = "resume after the start"
     judge(
         check_minority(str(survivor), attempted_after - attempted_before, confirmed, is_paused),
         check_time("clients_return_with_the_majority", stall, limit, "clients", action, history=history),
     )
-    verify(history, *build_safety_checkers(rmq_diagnose))
+    rmq_stage.verify_safety(history)
 
 
 def check_minority(survivor: str, attempted: int, confirmed: int, is_paused: bool) -> Verdict:
@@ -129,14 +127,16 @@ def _freeze_until_given_up(cluster: Cluster, node: Node, tick_time: float) -> Fa
     )
 
 
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "N11",
     title="a quorum queue survives a freeze beyond the tick time, and the broker rejoins (on Mnesia, after a restart)",
     situation="queue leader frozen beyond the tick time",
+    profile="weekly",
+    seconds=35,
+    faults=[_freeze_until_given_up, killed, frozen],
+    ticks=1.25,
 )
-@experiment(seconds=35, faults=[_freeze_until_given_up, killed, frozen], ticks=1.25)
-def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage):
     """Freeze the leader's node until its peers give it up, as a suspended virtual machine would, and resume it.
 
     On Mnesia, it may continue as a separate cluster whatever the partition handling strategy (docs/known-behaviour.md).
@@ -166,12 +166,9 @@ def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage,
                 restarted_at = clock.now()  # leaving the block starts the broker
             rejoined_after = time_rejoin(rmq_stage, restarted_at, seconds(30))
 
-    judge(check_rejoin(str(victim), rejoined_after, rmq_budget.of(REJOIN, "recovery"), needs_restart))
+    judge(check_rejoin(str(victim), rejoined_after, rmq_stage.budget.of(REJOIN, "recovery"), needs_restart))
     symptoms = [Symptom.SILENT_PEER, Symptom.FROZEN_BROKER, Symptom.KEPT_SESSIONS]
-    verify(
-        workload.history,
-        *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=tick_time, symptoms=symptoms),
-    )
+    rmq_stage.verify_service(workload.history, situation=SILENT_PARTITION, tick_time=tick_time, symptoms=symptoms)
 
 
 def check_rejoin(victim: str, after: float, limit: Budget, was_restarted: bool) -> Verdict:

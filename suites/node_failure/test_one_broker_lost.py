@@ -9,7 +9,6 @@ from collections.abc import Sequence
 import pytest
 
 from pytest_rmqha.testing import (
-    BROKER_FREEZE,
     BROKER_KILL,
     ClientEventKind,
     Count,
@@ -29,7 +28,6 @@ from pytest_rmqha.testing import (
     check_time,
     clock,
     diagnose_all,
-    experiment,
     find_clients,
     find_event,
     find_stream,
@@ -42,9 +40,9 @@ from pytest_rmqha.testing import (
     killed,
     list_client_events,
     loss_is_seen,
-    observes,
     read_end_time,
     require,
+    scenario,
     seconds,
     stopped,
     verify,
@@ -53,7 +51,6 @@ from pytest_rmqha.testing import (
 from ..balancers.detection import check_misrouted, omit_misrouted
 from ..balancers.reaction import await_lasting_service
 from ..shared import unreplicated_queues as plain
-from ..shared.backlog import LeaderBacklog, declare_backlog_queues
 from ..shared.events import find_injection_time, require_graceful_stops
 from ..shared.unreplicated_queues import UnreplicatedQueues, is_out_of_reach
 from ..shared.waits import await_counter, read_counter
@@ -69,22 +66,22 @@ from .unacknowledged_messages import (
     the_leaders_app_is_stopped,
 )
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority")]
+pytestmark = pytest.mark.rmq_requires("majority")
 
 KILLED_WITHIN = 2.0  # seconds; the engine needs 0.2 s for a kill, on a busy machine more than 1 s
 EARLIEST_DETECTION = 0.75  # a silent peer is detected after 0.75 to 1.25 times the tick time
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N1",
     title="a synchronised replica takes over from a killed queue leader",
     situation="queue leader killed",
     expects="leader_killed",
     traits=["dead_broker", "kills_broker"],
+    requires=["quorum"],
+    on_servers=True,
+    observes=[kill_leader_node],
 )
-@pytest.mark.rmq_requires("quorum")
-@pytest.mark.rmq_on_servers
-@observes(kill_leader_node)
 def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_series
 ):
@@ -98,44 +95,46 @@ def test_killing_the_leader_promotes_a_synced_mirror_and_elects_a_quorum_leader(
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N2",
     title="a stopped queue leader hands over without message loss",
     situation="queue leader stopped",
     expects="leader_stopped",
     traits=["dead_broker"],
+    requires=["quorum"],
+    on_servers=True,
+    seconds=18,
+    faults=[stopped],
+    under_load=True,
 )
-@pytest.mark.rmq_requires("quorum")
-@pytest.mark.rmq_on_servers
-@experiment(seconds=18, faults=[stopped], under_load=True)
-def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_budget, rmq_diagnose):
+def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage):
     """The leaders' node gets SIGTERM under load. A synchronised mirror and a quorum queue follower must take over."""
     victim = rmq_stage.choose_broker_with_clients(rmq_stage.cluster.nodes[-1])
     workload = rmq_stage.workload_led_by(victim)
     in_sync = rmq_stage.cluster.replicas("ha.load").in_sync
-    keeper = rmq_stage.cluster.others(victim)[0]
-    backlog = LeaderBacklog(workload, declare_backlog_queues(rmq_stage, victim), victim, keeper)
+    rmq_stage.add_backlog(workload, victim)
 
-    with workload.running(), backlog.at_risk(), rmq_stage.chaos.inject(stopped(rmq_stage.cluster, victim)):
+    with workload.running(), rmq_stage.chaos.inject(stopped(rmq_stage.cluster, victim)):
         failover = await_failover(rmq_stage.cluster, victim, in_sync)
         await_lasting_service(rmq_stage, workload, since=clock.now())
 
     history = omit_misrouted(rmq_stage, workload.history)
     judge(*check_new_leaders(failover, rmq_stage.series, ends="shutdown"))
-    verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(history)
     require_graceful_stops(rmq_stage.events)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N17",
     title="a queue leader is replaced when its host becomes unreachable",
     situation="queue leader's host down",
     traits=["dead_broker", "kills_broker"],
+    profile="nightly",
+    requires=["quorum"],
+    seconds=19,
+    faults=[host_killed],
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
-@experiment(seconds=19, faults=[host_killed])
-def test_leader_is_replaced_when_its_host_is_killed(rmq_stage, rmq_budget, rmq_diagnose):
+def test_leader_is_replaced_when_its_host_is_killed(rmq_stage):
     """The host of both queue leaders is killed, so peers, balancers and clients time out instead of being refused."""
     victim = choose_host_to_kill(rmq_stage)
     workload = rmq_stage.workload_led_by(victim)
@@ -146,7 +145,7 @@ def test_leader_is_replaced_when_its_host_is_killed(rmq_stage, rmq_budget, rmq_d
         workload.await_progress(within=seconds(15))
 
     judge(*check_new_leaders(failover, rmq_stage.series))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history)
 
 
 def choose_host_to_kill(stage: Stage) -> Node:
@@ -158,16 +157,16 @@ def choose_host_to_kill(stage: Stage) -> Node:
     return candidates[-1]
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N5",
     title="clients of a killed broker reconnect, and queues led elsewhere are unaffected",
     situation="clients' broker killed",
     expects="leader_killed",
     traits=["dead_broker", "kills_broker"],
+    requires=["quorum"],
+    on_servers=True,
+    observes=[kill_leader_node],
 )
-@pytest.mark.rmq_requires("quorum")
-@pytest.mark.rmq_on_servers
-@observes(kill_leader_node)
 def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rmq_budget, rmq_diagnose):
     """A node gets SIGKILL while its clients publish to a replicated queue on another node, whose leader must stay."""
     kill = rmq_observe(kill_leader_node)
@@ -192,15 +191,15 @@ def test_clients_of_killed_node_reconnect_and_other_leaders_stay(rmq_observe, rm
     verify(kill.history, *build_safety_checkers(rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N15",
     kind="demonstration",
     title="an unreplicated queue is down with its node and keeps only durable, persistent data",
     situation="unreplicated queue's node down",
     expects="unmirrored",
+    requires=["quorum"],
+    observes=[kill_leader_node],
 )
-@pytest.mark.rmq_requires("quorum")
-@observes(kill_leader_node)
 def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_series
 ):
@@ -217,15 +216,15 @@ def test_unreplicated_queue_is_unavailable_until_its_killed_node_returns(
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N3",
     title="killing a mirror or follower does not move the queue leader",
     situation="mirror or follower killed",
     traits=["dead_broker", "kills_broker"],
+    profile="nightly",
+    requires=["quorum"],
+    observes=[a_followers_node_is_killed],
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
-@observes(a_followers_node_is_killed)
 def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_observe, rmq_budget, rmq_diagnose):
     """A node that leads neither loaded queue gets SIGKILL. Once back, it must resynchronise its replicas of both."""
     kill = rmq_observe(a_followers_node_is_killed)
@@ -245,15 +244,15 @@ def test_killing_a_mirror_and_follower_leaves_the_leaders_where_they_are(rmq_obs
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N16",
     title="a queue is usable through a node other than its home node",
     situation="no fault (clients on another node)",
     traits=["dead_broker"],
+    profile="nightly",
+    requires=["quorum"],
+    observes=[a_followers_node_is_killed],
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
-@observes(a_followers_node_is_killed)
 def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_observe, rmq_budget, rmq_diagnose):
     """An unreplicated, a quorum and, if available, a mirrored queue must each carry 3,000 messages by both routes.
     A follower's node gets SIGKILL only afterwards, which must lose no confirmed message."""
@@ -274,16 +273,16 @@ def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_ob
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N4",
     title="a message confirmed just before the leader is killed survives",
     situation="queue leader killed just after a confirm",
     expects="leader_killed",
     traits=["kills_broker"],
+    profile="nightly",
+    requires=["quorum"],
+    observes=[kill_leader_with_unsettled_messages],
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
-@observes(kill_leader_with_unsettled_messages)
 def test_a_message_confirmed_just_before_the_leader_dies_is_on_the_survivors(rmq_observe, rmq_budget, rmq_diagnose):
     """A mirrored (if available) and a quorum queue each confirm one message; within 2 s their leader gets SIGKILL."""
     kill = rmq_observe(kill_leader_with_unsettled_messages)
@@ -307,16 +306,16 @@ def check_redeliveries(redelivered: int, series: Series) -> Verdict:
     return check("redeliveries_to_connected_consumer", redelivered == expected, reason)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N7",
     title="unacknowledged messages are redelivered after the leader is killed",
     situation="leader killed, messages unacknowledged",
     expects="leader_killed",
     traits=["kills_broker"],
+    profile="nightly",
+    requires=["quorum"],
+    observes=[kill_leader_with_unsettled_messages],
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
-@observes(kill_leader_with_unsettled_messages)
 def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, rmq_budget, rmq_diagnose, rmq_series):
     """Two consumers each hold 50 unacknowledged messages when the node that leads their queues gets SIGKILL.
     One, on that node, reads a quorum queue. The other stays connected, and gets repeats only from a mirrored queue."""
@@ -336,15 +335,15 @@ def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, 
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N18",
     title="the next consumer takes over when the single active consumer's broker is killed",
     situation="single active consumer's broker killed",
     traits=["kills_broker"],
+    profile="nightly",
+    requires=["quorum"],
+    observes=[kill_leader_with_unsettled_messages],
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
-@observes(kill_leader_with_unsettled_messages)
 def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe, rmq_budget):
     """A quorum queue has ``x-single-active-consumer``. The active consumer's node, not the leader's, gets SIGKILL.
     The waiting consumer must take over within the delivery limit plus any ``consumer_disconnected_timeout``."""
@@ -359,15 +358,17 @@ def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe
     judge(add_consumer_timeout_cost(verdict, timeout))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N10",
     title="a freeze of half the tick time stalls publishers but causes no partition",
     situation="queue leader frozen briefly",
+    profile="nightly",
+    requires=["quorum"],
+    seconds=6,
+    faults=[frozen],
+    ticks=0.5,
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
-@experiment(seconds=6, faults=[frozen], ticks=0.5)
-def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rmq_stage):
     """Freeze the leader's node, as a paused virtual machine would, and resume it before its peers can give it up."""
     cluster = rmq_stage.cluster
     victim = cluster.nodes[1]
@@ -406,7 +407,7 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rm
         judge(check("the_leader_stays", leader_after == victim.name, reason, timed=True))
     reason = f"the freeze must not cause a partition; partitions by node: {format_groups(partitions)}"
     judge(check("a_short_freeze_is_no_partition", not any(partitions.values()), reason, timed=True))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_FREEZE, rmq_diagnose))
+    rmq_stage.verify_service(workload.history)
 
 
 def hold_freeze(stage: Stage, half_tick: float) -> float:
@@ -436,15 +437,15 @@ def list_partitions(node: Node) -> set[str]:
     return peers
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N14",
     title="stop_app hands the queues over while the node stays reachable",
     situation="queue leader stopped by stop_app",
     expects="leader_stopped",
+    profile="nightly",
+    requires=["quorum"],
+    observes=[the_leaders_app_is_stopped],
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
-@observes(the_leaders_app_is_stopped)
 def test_stopping_the_app_hands_the_queues_over_while_the_node_stays_reachable(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_series
 ):
@@ -510,15 +511,13 @@ def check_deliveries_after_outage(unreplicated: UnreplicatedQueues) -> Verdict:
     return check("only_persistent_messages_survive", unreplicated.delivered == expected, reason)
 
 
-@pytest.mark.rmq_scenario("N15")
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
+# its experiment is a parameter
+@scenario("N15", profile="nightly", requires=["quorum"], observes=[])
 @pytest.mark.parametrize(
     "failure",
     [kill_leader_with_unsettled_messages, the_leaders_app_is_stopped],
     ids=["kill", "stop_app"],
 )
-@observes()  # its experiment is a parameter
 def test_unreplicated_queue_keeps_persistent_messages(rmq_observe, rmq_budget, rmq_diagnose, rmq_series, failure):
     """The node of two classic queues gets SIGKILL or ``stop_app``. The durable one must be unavailable meanwhile and
     keep only its persistent messages. The non-durable one, where allowed, must vanish and be declarable elsewhere."""
@@ -528,11 +527,8 @@ def test_unreplicated_queue_keeps_persistent_messages(rmq_observe, rmq_budget, r
     verify(outage.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario("N15")
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
-@experiment(seconds=18, faults=[stopped])
-def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(rmq_stage, rmq_budget, rmq_diagnose):
+@scenario("N15", profile="nightly", requires=["quorum"], seconds=18, faults=[stopped])
+def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(rmq_stage):
     """The node of two classic queues gets SIGTERM. The durable one must be unavailable meanwhile and keep only its
     persistent messages. The non-durable one, where allowed, must vanish and be declarable on another node."""
     keeper, *_, home = rmq_stage.cluster.nodes
@@ -549,20 +545,21 @@ def test_graceful_stop_keeps_persistent_messages_of_unreplicated_queue(rmq_stage
     unreplicated.count_deliveries()
 
     judge(*check_only_persistent_messages_survive(unreplicated, rmq_stage.series))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history)
     require_graceful_stops(rmq_stage.events)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N6",
     title="a consumer with x-cancel-on-ha-failover is cancelled and can resubscribe",
     situation="leader killed, x-cancel-on-ha-failover set",
     traits=["kills_broker"],
+    profile="weekly",
+    requires=["mirroring_policy"],
+    seconds=40,
+    faults=[killed],
 )
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_requires("mirroring_policy")
-@experiment(seconds=40, faults=[killed])
-def test_cancel_on_ha_failover_notifies_consumer_which_resubscribes(rmq_stage, rmq_budget, rmq_diagnose):
+def test_cancel_on_ha_failover_notifies_consumer_which_resubscribes(rmq_stage):
     """Kill a mirrored queue's leader under two consumers on another node. The cancelled one subscribes again."""
     keeper, victim, _ = rmq_stage.cluster.nodes
     queue = rmq_stage.replicated("ha.load", home=victim)
@@ -580,7 +577,7 @@ def test_cancel_on_ha_failover_notifies_consumer_which_resubscribes(rmq_stage, r
             workload.await_progress(within=seconds(15))
 
     judge(*check_cancellations(rmq_stage.events, killed_at, opted_in=opted_in, opted_out=opted_out))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history)
 
 
 def await_first_deliveries(stage: Stage, consumers: set[str]) -> None:
@@ -608,16 +605,17 @@ def check_cancellations(
     )
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "N8",
     kind="demonstration",
     title="automatic acknowledgement loses in-flight messages when the leader is killed",
     situation="leader killed, consumer using auto-ack",
     traits=["kills_broker"],
+    profile="weekly",
+    requires=["mirroring_policy"],
+    seconds=45,
+    faults=[frozen, killed],
 )
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_requires("mirroring_policy")
-@experiment(seconds=45, faults=[frozen, killed])
 def test_auto_ack_loses_messages_when_the_leader_is_killed(rmq_stage):
     """A mirrored queue's leader gets SIGKILL while a consumer on its node drains a backlog; some of it must be lost.
     The node is frozen briefly first, so that the mirrors process everything that it sent."""

@@ -2,26 +2,19 @@
 
 from typing import Any
 
-import pytest
-
 from pytest_rmqha.testing import (
-    BROKER_KILL,
     EventKind,
     Node,
     NoVerdict,
     Stage,
     Workload,
     await_match,
-    build_checkers,
-    experiment,
     find_event,
     killed,
     require,
+    scenario,
     seconds,
-    verify,
 )
-
-pytestmark = pytest.mark.rmq_safety_checks
 
 SHARED = "stream.shared"  # consumed through the entry point
 PINNED = "stream.pinned"  # consumed on the broker that is killed
@@ -30,16 +23,17 @@ READER = "reader.pinned"
 START = {"x-stream-offset": "first"}
 
 
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "N19",
     title="a stream survives its leader, and its consumers resume at their offset",
     situation="stream leader killed",
     traits=["kills_broker"],
+    profile="weekly",
+    requires=["majority", "streams", "all_disc"],
+    seconds=30,
+    faults=[killed],
 )
-@pytest.mark.rmq_requires("majority", "streams", "all_disc")
-@experiment(seconds=30, faults=[killed])
-def test_a_stream_survives_its_leader_and_consumers_resume_at_their_offset(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_stream_survives_its_leader_and_consumers_resume_at_their_offset(rmq_stage):
     """One consumer connects through the entry point. The other starts on the killed broker, and must resume on another.
 
     A stream never sets the redelivered flag, so a wrong offset shows as either a loss or an unflagged duplicate.
@@ -66,7 +60,7 @@ def test_a_stream_survives_its_leader_and_consumers_resume_at_their_offset(rmq_s
     killed_at = find_event(rmq_stage.events, EventKind.FAULT_INJECTED).at
     has_resumed = any(connect.ok and connect.role == READER and connect.at > killed_at for connect in history.connects)
     require(has_resumed, "the consumer on the killed broker did not connect again")
-    verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, prober=False))
+    rmq_stage.verify_service(history, prober=False)
 
 
 def consume_on(node: Node, stage: Stage, workload: Workload) -> None:

@@ -29,7 +29,6 @@ from pytest_rmqha.testing.checks import LATEST, PartitionOutcome, expect_partial
 from pytest_rmqha.testing.stack import EarlyEnd, explain_no_pause, has_noticed_isolation, read_partition_strategy
 
 from ..balancers.reaction import await_new_client, await_reaction
-from ..shared.backlog import LeaderBacklog
 from ..shared.events import find_injection_time
 from ..shared.user_backlog import UserBacklog, UserTraffic
 from ..shared.waits import note_cut_short, note_early_end, time_match
@@ -82,10 +81,10 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
     with user_backlog.at_risk():
         workload = stage.workload_led_by(keeper, patience=confirm_timeout(tick_time))
         pinned_queue = stage.replicated("ha.pinned", home=victim)
-        backlog = LeaderBacklog(workload, [pinned_queue, stage.quorum("quorum.backlog", home=victim)], victim, keeper)
+        stage.add_backlog(workload, victim, pinned_queue, stage.quorum("quorum.backlog", home=victim))
         stage.aim_ordinary_clients(victim)
 
-        with workload.running(), backlog.at_risk():
+        with workload.running():
             workload.pin_publisher(victim, pinned_queue)
             clients = place_clients_on(stage, workload, victim)
             with inject_with_new_channel(stage, cut, keeper):

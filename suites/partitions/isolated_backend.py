@@ -38,7 +38,6 @@ from pytest_rmqha.testing.stack import Counters
 
 from ..balancers.reaction import await_reaction
 from ..balancers.slow_timers import await_late_detection
-from ..shared.backlog import LeaderBacklog
 from ..shared.events import find_injection_time, list_down_events
 from ..shared.user_backlog import UserBacklog, UserTraffic
 from .new_channel import inject_with_new_channel
@@ -100,7 +99,7 @@ def _isolate(stage: Stage, victim: Node, role: Role, *, silently: bool) -> Isola
     keeper = cluster.others(victim)[0]
     workload = stage.workload(stage.quorum("quorum.load", home=keeper), patience=CONFIRM_TIMEOUT)
     pinned_queue = stage.quorum("quorum.pinned", home=victim)
-    backlog = LeaderBacklog(workload, [pinned_queue], victim, keeper)
+    stage.add_backlog(workload, victim, pinned_queue)
     cut = isolated(cluster, stage.links, victim, silently=silently)  # Toxiproxy drops all data, or closes the links
 
     # An ordinary publisher either opens its channel while its queue's leader is silent, or stays on a follower.
@@ -110,7 +109,7 @@ def _isolate(stage: Stage, victim: Node, role: Role, *, silently: bool) -> Isola
         stage.connect_ordinary_publisher(victim)
         stage.await_ordinary_publisher()
 
-    with workload.running(), backlog.at_risk():
+    with workload.running():
         workload.pin_publisher(victim, pinned_queue)
         held = stage.place_publishers(workload, "quorum.load", victim, patience=CONFIRM_TIMEOUT)
         # Count now, because a silent cut is confirmed only seconds after it begins.

@@ -14,7 +14,6 @@ import pytest
 
 from pytest_rmqha.testing import (
     BROKER_KILL,
-    CLEAN_PARTITION,
     ISOLATED_BROKER,
     SILENT_PARTITION,
     STALL_SYMPTOMS,
@@ -44,7 +43,6 @@ from pytest_rmqha.testing import (
     clock,
     count_lost,
     diagnose_all,
-    experiment,
     find_stream,
     format_count,
     format_groups,
@@ -54,11 +52,11 @@ from pytest_rmqha.testing import (
     judge,
     loss_is_seen,
     measure_stall_after,
-    observes,
     one_way_cut,
     pair_cut,
     require,
     rule_out,
+    scenario,
     seconds,
     slowed,
     verify,
@@ -67,7 +65,6 @@ from pytest_rmqha.testing.checks import find_last_event
 
 from ..balancers.detection import omit_misrouted
 from ..balancers.reaction import await_lasting_service
-from ..shared.backlog import LeaderBacklog
 from ..shared.events import find_injection_time
 from ..shared.waits import await_counter
 from .cuts import (
@@ -91,7 +88,7 @@ from .exclusive_queue import isolate_exclusive_queue
 from .isolated_backend import NEWCOMERS, IsolatedBackend, isolate_backend, isolate_metadata_leader_silently
 from .split import SplitRepair, check_no_repair
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "links")]
+pytestmark = pytest.mark.rmq_requires("majority", "links")
 
 ENOUGH_ATTEMPTS = 200  # publishes that must reach an isolated broker for its confirms to be judged
 ENOUGH_ON_NEW_CHANNEL = 100
@@ -153,50 +150,48 @@ def verify_clients(history: History, paused_after: float, diagnose: Diagnoser, *
         verify(history, *build_safety_checkers(diagnose, is_partition=True))
 
 
-@pytest.mark.rmq_requires("mnesia")
-@pytest.mark.rmq_scenario(
+@scenario(
     "P2",
     title="an isolated broker pauses and its clients continue on other brokers",
     situation="one broker isolated",
     expects="pause_minority",
     traits=["dead_broker", "cuts_network"],
+    requires=["mnesia"],
+    on_servers=True,
+    seconds=14,
+    faults=[isolated],
+    under_load=True,
 )
-@pytest.mark.rmq_on_servers
-@experiment(seconds=14, faults=[isolated], under_load=True)
-def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_stage):
     """The queue leaders' node has its connections to all peers closed, and new ones refused, so it notices at once."""
     cluster = rmq_stage.cluster
     victim = rmq_stage.choose_broker_with_clients(cluster.nodes[-1])  # G1's idle clients need the first one
-    keeper = cluster.others(victim)[0]
+    others = cluster.others(victim)
     workload = rmq_stage.workload_led_by(victim)
-    backlog = LeaderBacklog(workload, [rmq_stage.quorum("quorum.backlog", home=victim)], victim, keeper)
-    cut = isolated(cluster, rmq_stage.links, victim)  # Toxiproxy closes the victim's links to its peers
+    rmq_stage.add_backlog(workload, victim, rmq_stage.quorum("quorum.backlog", home=victim))
     repair = SplitRepair(rmq_stage)  # acts only on a stack whose brokers do not pause
 
-    with workload.running(), backlog.at_risk():
+    with workload.running():
         clients = place_clients_on(rmq_stage, workload, victim)
-        with repair.inject(cut, workload, sides=(victim, keeper)):
+        # Toxiproxy closes the victim's links to its peers.
+        with repair.inject(isolated(cluster, rmq_stage.links, victim), workload, sides=(victim, others[0])):
             paused_after = await_pause(rmq_stage, victim, PAUSED_WITHIN, rule_out_pause(cluster, victim))
-            if math.isfinite(paused_after):
+            has_paused = math.isfinite(paused_after)
+            if has_paused:
                 await_clients_moved(rmq_stage, workload, clients, within=seconds(15))
             else:
                 await_clients_without_pause(rmq_stage, workload)
-            others_answered = all(node.answers() for node in cluster.others(victim))
+            others_answered = all(node.answers() for node in others)
 
-    limit = rmq_budget.of(CLEAN_PARTITION, "noticed")
-    judge_minority_pause(paused_after, others_answered, limit, rmq_diagnose, repair.reason)
-
+    judge_minority_pause(paused_after, others_answered, rmq_stage.limit("noticed"), rmq_stage.diagnose, repair.reason)
     history = omit_misrouted(rmq_stage, workload.history)
-    served = build_connection_checker(rmq_budget, CLEAN_PARTITION, rmq_diagnose)
-    verify_clients(
-        history, paused_after, rmq_diagnose, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served
-    )
+    if has_paused:
+        rmq_stage.verify_service(history, every_connection=True)
+    else:  # chance decides which clients reach the broker, and they wait until the cut ends
+        rmq_stage.verify_safety(history, is_partition=True)
 
 
-@pytest.mark.rmq_requires("mnesia")
-@pytest.mark.rmq_scenario("P2")
-@pytest.mark.rmq_on_servers
-@observes(isolate_broker_silently)
+@scenario("P2", requires=["mnesia"], on_servers=True, observes=[isolate_broker_silently])
 def test_a_silently_isolated_broker_pauses_and_its_clients_go_on_elsewhere(rmq_observe, rmq_budget, rmq_diagnose):
     """All traffic between one node and its peers is dropped with no TCP reset, so only ``net_ticktime`` reveals it."""
     isolation = rmq_observe(isolate_broker_silently)
@@ -232,16 +227,16 @@ def check_minority_confirms(isolation: Isolation | IsolatedBackend, diagnose: Di
     return check("what_a_minority_confirms_survives", not lost, reason, diagnosis, Count(lost, "messages"))
 
 
-@pytest.mark.rmq_requires("mnesia")
-@pytest.mark.rmq_scenario(
+@scenario(
     "P3",
     title="messages confirmed by an isolated broker survive, except on new channels to mirrored queues",
     situation="broker isolated, clients still publishing",
     expects="pause_minority",
     traits=["dead_broker", "cuts_network"],
+    requires=["mnesia"],
+    on_servers=True,
+    observes=[isolate_broker_silently],
 )
-@pytest.mark.rmq_on_servers
-@observes(isolate_broker_silently)
 def test_messages_confirmed_by_isolated_mnesia_node_survive(rmq_observe, rmq_budget, rmq_diagnose, rmq_note):
     """All traffic between a replicated queue's leader and its peers is dropped with no TCP reset, until it pauses.
     A publisher stays on that node with a channel opened before the cut, and must lose no confirmed message."""
@@ -273,10 +268,15 @@ def check_no_loss(name: str, channel: str, stream: Stream) -> Verdict:
     return check(name, not lost, reason, count=Count(lost, "messages"))
 
 
-@pytest.mark.rmq_scenario("P3", kind="demonstration")
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("mirroring_policy")
-@experiment(seconds=29, faults=[isolated], ticks=1.25)
+@scenario(
+    "P3",
+    kind="demonstration",
+    profile="nightly",
+    requires=["mirroring_policy"],
+    seconds=29,
+    faults=[isolated],
+    ticks=1.25,
+)
 def test_new_channel_on_isolated_mirrored_leader_loses_confirmed_messages(rmq_stage):
     """Channels are opened on a broker whose silent isolation has not been detected yet.
 
@@ -337,9 +337,7 @@ def check_recovery(stage: Stage, history: History, limit: Budget, diagnosis: Dia
     return check_time("served_again", stall, limit, "the slowest client", action, diagnosis=diagnosis, history=history)
 
 
-def run_partial_partition(
-    stage: Stage, build_workload: Callable[[Node], Workload], budget: Budgets, diagnose: Diagnoser
-) -> None:
+def run_partial_partition(stage: Stage, build_workload: Callable[[Node], Workload]) -> None:
     """Cut the link between two followers, one with clients. Both or neither must pause, as the strategy prescribes.
 
     ``build_workload`` takes the broker that is to lead its queues. One of the two leads a further quorum queue, which
@@ -349,36 +347,35 @@ def run_partial_partition(
     third = stage.choose_broker_with_clients(cluster.nodes[2])
     leader, second, *_ = cluster.others(third)
     workload = build_workload(leader)
-    backlog = LeaderBacklog(workload, [stage.quorum("quorum.backlog", home=third)], third, leader)
+    stage.add_backlog(workload, third, stage.quorum("quorum.backlog", home=third))
     keeps_serving, expectation = predict_partial_partition(stage, leader)
     repair = SplitRepair(stage)
     cut = repair.add_to(pair_cut(cluster, stage.links, second, third))
 
-    with workload.running(), backlog.at_risk():
+    with workload.running():
         with stage.chaos.inject(cut):
             paused = observe_pauses(cluster, expects_pause=not keeps_serving)
             if keeps_serving:
                 await_lasting_service(stage, workload, since=find_injection_time(stage.events))
         workload.await_progress(within=seconds(30))
 
-    diagnosis = diagnose_all(diagnose, PAUSE_SYMPTOMS)
+    diagnosis = diagnose_all(stage.diagnose, PAUSE_SYMPTOMS)
     reason = f"the link between {second} and {third} was cut; paused brokers: {format_names(paused)}; {expectation}"
     if keeps_serving:
         pair_verdict = check("disconnected_pair_keeps_serving", not paused, reason, diagnosis, timed=True)
     else:
         only_pair_paused = paused == {str(second), str(third)}
         pair_verdict = check("disconnected_pair_pauses", only_pair_paused, reason, diagnosis, timed=True)
-    verdicts = [pair_verdict, *check_no_repair(repair.reason, diagnose)]
+    verdicts = [pair_verdict, *check_no_repair(repair.reason, stage.diagnose)]
     # Without the pause, the clients wait for restarts, and chance decides of which brokers.
     if keeps_serving or (paused and not repair.reason):
-        verdicts.append(check_recovery(stage, workload.history, budget.of(CLEAN_PARTITION, "recovery"), diagnosis))
+        verdicts.append(check_recovery(stage, workload.history, stage.limit("recovery"), diagnosis))
     judge(*verdicts)
 
     if keeps_serving:
-        checkers = build_checkers(budget, CLEAN_PARTITION, diagnose, symptoms=STALL_SYMPTOMS[ISOLATED_BROKER])
+        stage.verify_service(workload.history, symptoms=STALL_SYMPTOMS[ISOLATED_BROKER])
     else:
-        checkers = build_safety_checkers(diagnose, is_partition=True)
-    verify(workload.history, *checkers)
+        stage.verify_safety(workload.history, is_partition=True)
 
 
 def observe_pauses(cluster: Cluster, *, expects_pause: bool) -> frozenset[str]:
@@ -388,16 +385,20 @@ def observe_pauses(cluster: Cluster, *, expects_pause: bool) -> frozenset[str]:
     return watch_paused(cluster, WATCH_WITHOUT_PAUSE)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "P7",
     title="clients are served again after a partial partition, without message loss",
     situation="link between two brokers cut",
     expects="partial_partition",
     traits=["dead_broker", "cuts_network"],
+    on_servers=True,
+    several_members=True,
+    seconds=15,
+    faults=[pair_cut],
+    symptoms=[Symptom.PARTITION],
+    under_load=True,
 )
-@pytest.mark.rmq_on_servers(several_members=True)
-@experiment(seconds=15, faults=[pair_cut], symptoms=[Symptom.PARTITION], under_load=True)
-def test_cluster_recovers_from_partial_partition(rmq_stage, rmq_budget, rmq_diagnose):
+def test_cluster_recovers_from_partial_partition(rmq_stage):
     """The link between two followers is closed. Under ``pause_minority`` both must pause; on Khepri, neither may.
     Only a quorum queue is loaded: on RabbitMQ 3.x this cut can lose mirrored messages under any configuration."""
     # The same race can stop an idle, empty mirrored queue.
@@ -407,28 +408,30 @@ def test_cluster_recovers_from_partial_partition(rmq_stage, rmq_budget, rmq_diag
         workload: Workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=leader))
         return workload
 
-    run_partial_partition(rmq_stage, build_workload, rmq_budget, rmq_diagnose)
+    run_partial_partition(rmq_stage, build_workload)
 
 
-@pytest.mark.rmq_scenario("P7")
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("mirroring_policy")
-@experiment(seconds=15, faults=[pair_cut], symptoms=[Symptom.PARTITION])
-def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(rmq_stage, rmq_budget, rmq_diagnose):
+@scenario(
+    "P7", profile="nightly", requires=["mirroring_policy"], seconds=15, faults=[pair_cut], symptoms=[Symptom.PARTITION]
+)
+def test_a_mirrored_queue_loses_no_confirmed_message_in_a_partial_partition(rmq_stage):
     """The connections between two mirrors' nodes (``ha-mode: all``) are closed; both still reach the leader's node.
     Those two, and no other, must pause, and clients must be served in time once the link is restored."""
-    run_partial_partition(rmq_stage, rmq_stage.workload_led_by, rmq_budget, rmq_diagnose)
+    run_partial_partition(rmq_stage, rmq_stage.workload_led_by)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "P14",
     title="the cluster tolerates 200 ms of latency and recovers from a one-way partition",
     situation="broker links slow or one-way",
     traits=["cuts_network"],
+    profile="nightly",
+    seconds=23,
+    faults=[slowed],
+    symptoms=[Symptom.PARTITION],
+    ticks=1.5,
 )
-@pytest.mark.rmq_profile("nightly")
-@experiment(seconds=23, faults=[slowed], symptoms=[Symptom.PARTITION], ticks=1.5)
-def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(rmq_stage, rmq_budget, rmq_diagnose):
+def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(rmq_stage):
     """The latency outlasts the tick time. No broker may report a missing peer, and the queues keep their leaders."""
     cluster = rmq_stage.cluster
     home = cluster.nodes[0]
@@ -450,7 +453,7 @@ def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(r
 
     history = workload.history
     held_for = slow_until - slow_from
-    diagnosis = rmq_diagnose(Symptom.PARTITION)
+    diagnosis = rmq_stage.diagnose(Symptom.PARTITION)
     require(held_for > duration, f"the latency lasted only {held_for:.1f} s")
     require_slower_confirms(history, fast_until=fast_until, slow_from=slow_from, slow_until=slow_until)
     judge(
@@ -458,7 +461,7 @@ def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(r
         check_leader_stays(first_leader, last_leader, diagnosis),
         check_few_elections(elections, held_for, diagnosis),
     )
-    verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, symptoms=[Symptom.WRONGLY_DOWN]))
+    rmq_stage.verify_service(history, situation=BROKER_KILL, symptoms=[Symptom.WRONGLY_DOWN])
 
 
 @dataclasses.dataclass
@@ -578,10 +581,8 @@ def measure_median_confirm(history: History, start: float, end: float) -> float:
     return 0.0
 
 
-@pytest.mark.rmq_scenario("P14")
-@pytest.mark.rmq_profile("nightly")
-@experiment(seconds=25, faults=[one_way_cut], symptoms=[Symptom.PARTITION], ticks=1.25)
-def test_cluster_recovers_from_one_way_partition(rmq_stage, rmq_budget, rmq_diagnose):
+@scenario("P14", profile="nightly", seconds=25, faults=[one_way_cut], symptoms=[Symptom.PARTITION], ticks=1.25)
+def test_cluster_recovers_from_one_way_partition(rmq_stage):
     """The traffic from one broker to another is dropped. These two may pause, but no other broker."""
     cluster = rmq_stage.cluster
     sender, receiver, third, *_ = cluster.nodes
@@ -599,18 +600,18 @@ def test_cluster_recovers_from_one_way_partition(rmq_stage, rmq_budget, rmq_diag
 
     require_one_way_cut(toxics)
 
-    diagnosis = rmq_diagnose(Symptom.PARTITION)
+    diagnosis = rmq_stage.diagnose(Symptom.PARTITION)
     reason = f"paused brokers: {format_names(paused)}; {third} was not cut off and must not pause"
     if rmq_stage.series.has_partition_strategies:
-        limit = rmq_budget.of(SILENT_PARTITION, "noticed")
+        limit = rmq_stage.budget.of(SILENT_PARTITION, "noticed")
         judge(
             check_time("a_one_way_cut_is_noticed", noticed_after, limit, "brokers", "detect a cut", diagnosis=diagnosis)
         )
     judge(
         check("third_broker_does_not_pause", paused <= {str(sender), str(receiver)}, reason, diagnosis, timed=True),
-        check_recovery(rmq_stage, workload.history, rmq_budget.of(SILENT_PARTITION, "recovery"), diagnosis),
+        check_recovery(rmq_stage, workload.history, rmq_stage.budget.of(SILENT_PARTITION, "recovery"), diagnosis),
     )
-    verify(workload.history, *build_safety_checkers(rmq_diagnose, is_partition=True))
+    rmq_stage.verify_safety(workload.history, is_partition=True)
 
 
 def read_toxics(stage: Stage, sender: Node, receiver: Node) -> dict[str, tuple[str, ...]]:
@@ -669,10 +670,7 @@ def judge_isolated_broker(isolation: IsolatedBackend, budget: Budgets, diagnose:
     isolation.user_traffic.verify_waits(budget.of(ISOLATED_BROKER, "publishing"), diagnose, ISOLATED_BROKER)
 
 
-@pytest.mark.rmq_requires("khepri")
-@pytest.mark.rmq_scenario("P3")
-@pytest.mark.rmq_on_servers
-@observes(isolate_metadata_leader_silently)
+@scenario("P3", requires=["khepri"], on_servers=True, observes=[isolate_metadata_leader_silently])
 def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_diagnose, rmq_note):
     """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset, and then restored.
     A publisher stays on that node and sends to a quorum queue that it led. No confirmed message may be lost."""
@@ -682,15 +680,15 @@ def test_messages_confirmed_by_isolated_khepri_node_survive(rmq_observe, rmq_dia
     judge(check_minority_confirms(isolation, rmq_diagnose))
 
 
-@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
-@pytest.mark.rmq_scenario(
+@scenario(
     "P16",
     title="clients are served while a broker behind the balancer is isolated",
     situation="broker isolated behind the balancer",
     traits=["dead_broker", "cuts_network"],
+    requires=["khepri", "haproxy", "proxy_amqp"],
+    on_servers=True,
+    observes=[isolate_metadata_leader_silently],
 )
-@pytest.mark.rmq_on_servers
-@observes(isolate_metadata_leader_silently)
 def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(rmq_observe, rmq_budget, rmq_diagnose):
     """All traffic between the Khepri leader's node and its peers is dropped with no TCP reset. It keeps listening,
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
@@ -699,42 +697,49 @@ def test_clients_are_served_while_the_metadata_leader_is_silently_cut_off(rmq_ob
     judge_isolated_broker(isolation, rmq_budget, rmq_diagnose)
 
 
-@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
-@pytest.mark.rmq_scenario("P16")
-@pytest.mark.rmq_on_servers
-@experiment(seconds=13, faults=[isolated], under_load=True)
-def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(rmq_stage, rmq_budget, rmq_diagnose):
+@scenario(
+    "P16", requires=["khepri", "haproxy", "proxy_amqp"], on_servers=True, seconds=13, faults=[isolated], under_load=True
+)
+def test_clients_are_served_while_a_metadata_follower_is_cleanly_cut_off(rmq_stage):
     """A Khepri follower's node has its connections to all peers closed, and new ones refused. It keeps listening,
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     isolation = isolate_backend(rmq_stage, "follower", silently=False)
 
-    judge_isolated_broker(isolation, rmq_budget, rmq_diagnose)
+    judge_isolated_broker(isolation, rmq_stage.budget, rmq_stage.diagnose)
 
 
-@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("P16")
-@pytest.mark.rmq_on_servers
-@experiment(seconds=13, faults=[isolated], under_load=True)
-def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(rmq_stage, rmq_budget, rmq_diagnose):
+@scenario(
+    "P16",
+    profile="nightly",
+    requires=["khepri", "haproxy", "proxy_amqp"],
+    on_servers=True,
+    seconds=13,
+    faults=[isolated],
+    under_load=True,
+)
+def test_clients_are_served_while_the_metadata_leader_is_cleanly_cut_off(rmq_stage):
     """The Khepri leader's node has its connections to all peers closed, and new ones refused. It keeps listening,
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     isolation = isolate_backend(rmq_stage, "leader", silently=False)
 
-    judge_isolated_broker(isolation, rmq_budget, rmq_diagnose)
+    judge_isolated_broker(isolation, rmq_stage.budget, rmq_stage.diagnose)
 
 
-@pytest.mark.rmq_requires("khepri", "haproxy", "proxy_amqp")
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario("P16")
-@pytest.mark.rmq_on_servers
-@experiment(seconds=13, faults=[isolated], under_load=True)
-def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(rmq_stage, rmq_budget, rmq_diagnose):
+@scenario(
+    "P16",
+    profile="nightly",
+    requires=["khepri", "haproxy", "proxy_amqp"],
+    on_servers=True,
+    seconds=13,
+    faults=[isolated],
+    under_load=True,
+)
+def test_clients_are_served_while_a_metadata_follower_is_silently_cut_off(rmq_stage):
     """All traffic between a Khepri follower's node and its peers is dropped with no TCP reset. It keeps listening,
     so HAProxy must mark it DOWN, and no other node, for 12 new publishers to a quorum queue to get their confirms."""
     isolation = isolate_backend(rmq_stage, "follower", silently=True)
 
-    judge_isolated_broker(isolation, rmq_budget, rmq_diagnose)
+    judge_isolated_broker(isolation, rmq_stage.budget, rmq_stage.diagnose)
 
 
 def drop_peer_connections(stage: Stage, victim: Node) -> Fault:
@@ -762,16 +767,17 @@ def drop_peer_connections(stage: Stage, victim: Node) -> Fault:
     )
 
 
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_requires("quorum")
-@pytest.mark.rmq_scenario(
+@scenario(
     "P17",
     title="the cluster recovers by itself after a broker's inter-node connections are closed",
     situation="inter-node connections closed",
     traits=["cuts_network"],
+    profile="weekly",
+    requires=["quorum"],
+    seconds=45,
+    faults=[drop_peer_connections, isolated],
 )
-@experiment(seconds=45, faults=[drop_peer_connections, isolated])
-def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rmq_budget, rmq_diagnose):
+def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage):
     """The connections between a replicated queue's leader and its peers are closed; new ones are allowed at once."""
     keeper, victim, *_ = rmq_stage.cluster.nodes
     workload = rmq_stage.workload_led_by(victim, quorum_home=keeper)
@@ -781,19 +787,18 @@ def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rm
             pass  # the fault is over as soon as it has been injected
         workload.await_progress(within=seconds(30))
 
-    served = build_connection_checker(rmq_budget, CLEAN_PARTITION, rmq_diagnose)
-    verify(workload.history, *build_checkers(rmq_budget, CLEAN_PARTITION, rmq_diagnose), served)
+    rmq_stage.verify_service(workload.history, every_connection=True)
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("khepri")
-@pytest.mark.rmq_scenario(
+@scenario(
     "P18",
     title="the consumer of an exclusive queue is served or notified after its broker was isolated",
     situation="broker of an exclusive queue isolated",
     traits=["cuts_network"],
+    profile="nightly",
+    requires=["khepri"],
+    observes=[isolate_exclusive_queue],
 )
-@observes(isolate_exclusive_queue)
 def test_consumer_of_exclusive_queue_is_served_or_told_after_isolation(rmq_observe, rmq_series, rmq_note):
     """Toxiproxy closes the links of the broker that has an exclusive queue and its consumer, and restores them.
     If the queue is gone and the consumer does not know, that is a known risk before 4.2, and a failure from then on."""

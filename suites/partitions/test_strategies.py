@@ -15,7 +15,6 @@ from pytest_rmqha.testing import (
     ToolFailed,
     await_match,
     check,
-    experiment,
     find_stream,
     format_groups,
     format_names,
@@ -25,13 +24,13 @@ from pytest_rmqha.testing import (
     loss_is_seen,
     poll_until,
     require,
+    scenario,
     seconds,
 )
 
 from ..shared.waits import await_counter
 
 pytestmark = [
-    pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("three_nodes", "mirrors", "links"),
     pytest.mark.rmq_profile("weekly"),
 ]
@@ -100,16 +99,17 @@ def await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
     )
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "P1",
     kind="demonstration",
     title="with ignore, the cluster stays split until one side restarts and loses its data",
     situation="one broker isolated (ignore)",
     expects="ignore",
     traits=["cuts_network"],
+    variant="ignore",
+    seconds=90,
+    faults=[isolated],
 )
-@pytest.mark.rmq_variant("ignore")
-@experiment(seconds=90, faults=[isolated])
 def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(rmq_stage):
     """A mirrored queue's leader has its peer connections closed, and keeps confirming while a mirror is promoted.
     The split must outlast the cut, and ``stop_app`` and ``start_app`` on that node must lose confirmed messages."""
@@ -132,16 +132,17 @@ def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(rmq_stage)
     judge(check("cluster_stays_partitioned", is_still_split, reason), loss_is_seen(pinned, at_least=1))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "P4",
     kind="demonstration",
     title="autoheal discards messages that the losing side confirmed",
     situation="one broker isolated (autoheal)",
     expects="autoheal",
     traits=["cuts_network"],
+    variant="autoheal",
+    seconds=90,
+    faults=[isolated],
 )
-@pytest.mark.rmq_variant("autoheal")
-@experiment(seconds=90, faults=[isolated])
 def test_autoheal_drops_what_the_losing_side_had_confirmed(rmq_stage):
     """A mirrored queue's leader has its peer connections closed, and keeps confirming while a mirror is promoted.
     The other two nodes have more clients, so ``autoheal`` restarts the isolated one when the links are restored."""
@@ -153,16 +154,17 @@ def test_autoheal_drops_what_the_losing_side_had_confirmed(rmq_stage):
     judge(loss_is_seen(pinned, at_least=1))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "P5",
     kind="demonstration",
     title="autoheal lets a single broker win if it has the most clients",
     situation="busiest broker isolated (autoheal)",
     expects="autoheal",
     traits=["cuts_network"],
+    variant="autoheal",
+    seconds=90,
+    faults=[isolated],
 )
-@pytest.mark.rmq_variant("autoheal")
-@experiment(seconds=90, faults=[isolated])
 def test_autoheal_lets_a_single_broker_win_that_has_most_clients(rmq_stage):
     """The node with most clients has its peer connections closed, and promotes its mirror of a queue led elsewhere.
     When the links are restored, ``autoheal`` restarts the other two, which must lose messages that they confirmed."""
@@ -174,15 +176,16 @@ def test_autoheal_lets_a_single_broker_win_that_has_most_clients(rmq_stage):
     judge(loss_is_seen(pinned, at_least=1))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "P6",
     kind="demonstration",
     title="pause_if_all_down pauses healthy brokers when the only listed node is killed",
     situation="only pause_if_all_down node killed",
     traits=["kills_broker"],
+    variant="pause-if-all-down",
+    seconds=80,
+    faults=[killed],
 )
-@pytest.mark.rmq_variant("pause-if-all-down")
-@experiment(seconds=80, faults=[killed])
 def test_two_healthy_brokers_pause_when_the_only_listed_one_dies(rmq_stage):
     """``pause_if_all_down`` lists only the last broker, which gets SIGKILL."""
     cluster = rmq_stage.cluster

@@ -31,9 +31,9 @@ from pytest_rmqha.testing import (
     loss_is_seen,
     nothing_comes_from_nowhere,
     nothing_confirmed_is_lost,
-    observes,
     poll_until,
     require,
+    scenario,
     seconds,
     stopped,
     verify,
@@ -48,7 +48,7 @@ from ..shared.waits import await_connected, count_delivered
 from .published_bugs import advise_upgrade
 from .stalled_leader import explaining_stalled_leader
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority")]
+pytestmark = pytest.mark.rmq_requires("majority")
 
 FILLED = 500  # messages that are published before the first restart
 DRAINED_QUEUES = 8  # the bug of S15 spares about every second queue
@@ -119,16 +119,16 @@ def _count_after_failover(stage: Stage, queue: str, down: Node) -> int:
     return stage.cluster.settled_messages(queue, stage.cluster.any_answering(excluded=(down,)))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "S1",
     kind="demonstration",
     title="restarts without synchronisation lose messages if unsynchronised mirrors may be promoted",
     situation="rolling restart, mirrors unsynchronised",
     expects="unsynced_restart",
+    profile="nightly",
+    requires=["mirroring_policy"],
+    observes=[two_restarts_with_and_without_a_sync_between],
 )
-@pytest.mark.rmq_requires("mirroring_policy")
-@observes(two_restarts_with_and_without_a_sync_between)
 def test_two_restarts_without_sync_lose_all_messages(rmq_observe):
     """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
     Each node in turn, the leader's first, gets SIGTERM and restarts. All 500 confirmed messages must be lost."""
@@ -145,15 +145,15 @@ def test_two_restarts_without_sync_lose_all_messages(rmq_observe):
     judge(loss_is_seen(restarts.unsynced, at_least=FILLED))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "S2",
     title="restarts keep all messages if the queue is synchronised manually in between",
     situation="rolling restart, manual synchronisation",
     expects="synced_restart",
+    profile="nightly",
+    requires=["mirroring_policy"],
+    observes=[two_restarts_with_and_without_a_sync_between],
 )
-@pytest.mark.rmq_requires("mirroring_policy")
-@observes(two_restarts_with_and_without_a_sync_between)
 def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
     """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
     Each node in turn gets SIGTERM and restarts, with an explicit sync between. All 500 messages must remain."""
@@ -167,14 +167,14 @@ def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
     verify(restarts.history_of_synced, nothing_confirmed_is_lost, nothing_comes_from_nowhere)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S10",
     title="a queue with ha-mode: exactly 2 gets a new, unsynchronised mirror when its mirror is killed",
     situation="only mirror of a queue killed",
     traits=["dead_broker", "kills_broker"],
+    requires=["mirroring_policy", "quorum"],
+    observes=[kill_leader_node],
 )
-@pytest.mark.rmq_requires("mirroring_policy", "quorum")
-@observes(kill_leader_node)
 def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_diagnose):
     """A non-empty queue has ``ha-mode: exactly``, ``ha-params: 2`` and manual sync. Its mirror's node gets SIGKILL."""
     kill = rmq_observe(kill_leader_node)
@@ -201,15 +201,16 @@ def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_diagno
     require(not kill.may_be_replaced_late, "the new mirror was too close to its limit for a shared kill; run S10 alone")
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S3",
     title="restarts keep all messages with ha-sync-mode: automatic",
     situation="rolling restart, automatic synchronisation",
+    profile="nightly",
+    requires=["mirroring_policy", "quorum"],
+    seconds=38,
+    faults=[stopped],
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("mirroring_policy", "quorum")
-@experiment(seconds=38, faults=[stopped])
-def test_two_restarts_with_automatic_sync_keep_all_messages(rmq_stage, rmq_budget, rmq_diagnose):
+def test_two_restarts_with_automatic_sync_keep_all_messages(rmq_stage):
     """A queue on two nodes has ``ha-sync-mode: automatic``, and ``always`` promotes on both shutdown and failure.
     Each node in turn gets SIGTERM and restarts. The first must catch up by itself, then deliver everything."""
     cluster = rmq_stage.cluster
@@ -241,7 +242,7 @@ def test_two_restarts_with_automatic_sync_keep_all_messages(rmq_stage, rmq_budge
         check("restarted_node_leads", leader == first.name, f"{leader} led at the second stop; expected {first.name}"),
         check("all_messages_remain", kept == confirmed, f"{kept} of {confirmed} messages remained on {first.name}"),
     )
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history)
 
 
 def consume_backlog(workload: Workload, queue: str) -> int:
@@ -261,15 +262,16 @@ NEWER_QUEUE = "mirrored.from-birth"  # declared under the first policy
 FRESH_QUEUE = "mirrored.born-under"  # the prefix of the queues that are declared after each change of the policy
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S12",
     title="replicas follow a mirroring policy that is set, changed and removed under load",
     situation="mirroring policy changed under load",
+    profile="nightly",
+    requires=["mirroring_policy"],
+    seconds=16,
+    faults=[],
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("mirroring_policy")
-@experiment(seconds=16, faults=[])
-def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(rmq_stage, rmq_budget, rmq_diagnose):
+def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(rmq_stage):
     """No fault is injected, because removing replicas, including the leader's, is the risk under test."""
     cluster = rmq_stage.cluster
     home = cluster.nodes[0]
@@ -295,7 +297,7 @@ def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(rmq
     for queue in (OLDER_QUEUE, NEWER_QUEUE, FRESH_QUEUE):
         nodes_by_policy = {title: nodes_by_queue[queue] for title, nodes_by_queue in placements.items()}
         judge(check_placements(cluster.nodes, queue, nodes_by_policy))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history, situation=BROKER_KILL)
 
 
 def check_placements(nodes: Sequence[Node], queue: str, nodes_by_policy: Mapping[str, frozenset[str]]) -> Verdict:
@@ -374,15 +376,15 @@ def await_policy(stage: Stage, title: str, queue: str, wanted: Callable[[Replica
         return await_replicas(stage.cluster, queue, is_applied, what, limit=20)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S13",
     kind="demonstration",
     title="a policy whose pattern does not match a queue leaves it unmirrored",
     situation="policy pattern not matching the queue",
+    profile="nightly",
+    requires=["mirroring_policy", "quorum"],
+    observes=[unsettled.kill_leader_with_unsettled_messages],
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("mirroring_policy", "quorum")
-@observes(unsettled.kill_leader_with_unsettled_messages)
 def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq_budget, rmq_diagnose):
     """A policy with ``ha-mode: all`` and the pattern ``^ha-`` matches ``ha-payments``, but misses ``payments.ha``.
     Their node gets SIGKILL. The missed queue must have no mirror, and be reported as down or inaccessible."""
@@ -407,15 +409,15 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S14",
     title="acknowledged and purged messages do not reappear after a failover",
     situation="leader killed after acks and a purge",
     traits=["kills_broker"],
+    profile="nightly",
+    requires=["quorum"],
+    observes=[unsettled.kill_leader_with_unsettled_messages],
 )
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_requires("quorum")
-@observes(unsettled.kill_leader_with_unsettled_messages)
 def test_acknowledged_and_purged_messages_stay_gone_after_failover(rmq_observe, rmq_budget, rmq_diagnose):
     """Half of one replicated queue is acknowledged and another is purged, and then their leader's node gets SIGKILL.
     The new leaders must deliver only the other half, and the messages that are published after the purge."""
@@ -440,14 +442,15 @@ def test_acknowledged_and_purged_messages_stay_gone_after_failover(rmq_observe, 
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "S15",
     title="queues with two mirrored copies keep their backlog when their leader is drained and restarted",
     situation="leader of queues with one mirror drained",
+    profile="nightly",
+    requires=["mirroring_policy", "majority"],
+    seconds=25,
+    faults=[drained_and_stopped],
 )
-@pytest.mark.rmq_requires("mirroring_policy", "majority")
-@experiment(seconds=25, faults=[drained_and_stopped])
 def test_queues_with_two_copies_keep_their_backlog_when_the_leader_is_drained(rmq_stage):
     """The leader of eight queues under ``ha-mode: exactly``, ``ha-params: 2`` is drained, and then gets SIGTERM.
     Before 3.8.12, a drain could hand a queue to the broker without a copy (rabbitmq-server 2749)."""
@@ -469,15 +472,16 @@ def test_queues_with_two_copies_keep_their_backlog_when_the_leader_is_drained(rm
     judge(advise_upgrade(loss, victim.version, fixed_in="3.8.12", issue=2749))
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "S16",
     title="a mirrored queue with a single active consumer keeps running when another broker restarts",
     situation="mirror restarted, single active consumer",
+    profile="nightly",
+    requires=["mirroring_policy", "majority"],
+    seconds=20,
+    faults=[app_stopped],
 )
-@pytest.mark.rmq_requires("mirroring_policy", "majority")
-@experiment(seconds=20, faults=[app_stopped])
-def test_queue_with_single_active_consumer_keeps_running_when_a_mirror_restarts(rmq_stage, rmq_diagnose):
+def test_queue_with_single_active_consumer_keeps_running_when_a_mirror_restarts(rmq_stage):
     """A mirrored queue has one active consumer and two that wait. A mirror's broker gets ``stop_app`` and returns.
     Before 3.8.17, its return crashed the queue's leader (rabbitmq-server 3072)."""
     cluster = rmq_stage.cluster
@@ -507,4 +511,4 @@ def test_queue_with_single_active_consumer_keeps_running_when_a_mirror_restarts(
     reason = f"the queue was led by {leader.name}, then by {last_leader}; cancelled: {format_names(cancelled)}"
     keeps_running = check("queue_keeps_running", last_leader == leader.name and not cancelled, reason)
     judge(advise_upgrade(keeps_running, leader.version, fixed_in="3.8.17", issue=3072))
-    verify(workload.history, *build_safety_checkers(rmq_diagnose))
+    rmq_stage.verify_safety(workload.history)

@@ -33,8 +33,8 @@ from pytest_rmqha.testing import (
     killed,
     loss_is_seen,
     narrowed,
-    observes,
     require,
+    scenario,
     seconds,
     stopped,
 )
@@ -42,7 +42,6 @@ from pytest_rmqha.testing import (
 from ..shared.unreplicated_queues import ACCEPTED, describe_failure, is_out_of_reach
 
 pytestmark = [
-    pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("two_nodes", "mirrors"),
     pytest.mark.rmq_profile("weekly"),
 ]
@@ -130,15 +129,15 @@ def check_unavailable_without_loss(queue: Unsynced, filled: int = FILLED) -> tup
     )
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S4",
     kind="demonstration",
     title="ha-promote-on-failure: always promotes an empty mirror and loses all messages",
     situation="leader killed, empty mirror promoted",
     expects="promotes_on_failure",
     traits=["kills_broker"],
+    observes=[the_master_is_killed],
 )
-@observes(the_master_is_killed)
 def test_promote_on_failure_always_loses_unsynced_messages(rmq_observe):
     """The policy has ``ha-promote-on-failure: always``. The leader gets SIGKILL while no mirror is synchronised."""
     queues = rmq_observe(the_master_is_killed)
@@ -146,15 +145,15 @@ def test_promote_on_failure_always_loses_unsynced_messages(rmq_observe):
     judge(*check_promoted_with_loss(queues[ALWAYS_ON_FAILURE]))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S5",
     kind="demonstration",
     title="ha-promote-on-failure: when-synced leaves the queue down if no mirror is synchronised",
     situation="leader killed, no mirror promotable",
     expects="waits_on_failure",
     traits=["kills_broker"],
+    observes=[the_master_is_killed],
 )
-@observes(the_master_is_killed)
 def test_promote_when_synced_leaves_queue_unavailable_after_leader_is_killed(rmq_observe):
     """The policy has ``ha-promote-on-failure: when-synced``. The leader gets SIGKILL while no mirror is synchronised.
     No mirror may be promoted, and all 100 messages must return with the leader."""
@@ -163,14 +162,14 @@ def test_promote_when_synced_leaves_queue_unavailable_after_leader_is_killed(rmq
     judge(*check_unavailable_without_loss(queues[WHEN_SYNCED]))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S6",
     kind="demonstration",
     title="by default, stopping the leader leaves the queue down if no mirror is synchronised",
     situation="leader stopped, no mirror synchronised",
     expects="waits_on_shutdown",
+    observes=[the_master_is_stopped],
 )
-@observes(the_master_is_stopped)
 def test_default_policy_leaves_unsynced_queue_unavailable_after_leader_stops(rmq_observe):
     """``ha-promote-on-shutdown`` is left at ``when-synced``. The leader gets SIGTERM while no mirror is synchronised.
     No mirror may be promoted, and all 100 messages must return with the leader."""
@@ -179,14 +178,14 @@ def test_default_policy_leaves_unsynced_queue_unavailable_after_leader_stops(rmq
     judge(*check_unavailable_without_loss(queues[DEFAULTS]))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S7",
     kind="demonstration",
     title="ha-promote-on-shutdown: always promotes an empty mirror when the leader stops",
     situation="leader stopped, empty mirror promoted",
     expects="promotes_on_shutdown",
+    observes=[the_master_is_stopped],
 )
-@observes(the_master_is_stopped)
 def test_promote_on_shutdown_always_loses_unsynced_messages(rmq_observe):
     """The policy has ``ha-promote-on-shutdown: always``. The leader gets SIGTERM while no mirror is synchronised.
     A mirror must be promoted, and all 100 confirmed messages must be lost."""
@@ -195,14 +194,14 @@ def test_promote_on_shutdown_always_loses_unsynced_messages(rmq_observe):
     judge(*check_promoted_with_loss(queues[ALWAYS_ON_SHUTDOWN]))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S8",
     kind="demonstration",
     title="ha-promote-on-failure: when-synced overrides ha-promote-on-shutdown: always",
     situation="leader stopped, no mirror promotable",
     expects="failure_overrides_shutdown",
+    observes=[the_master_is_stopped],
 )
-@observes(the_master_is_stopped)
 def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(rmq_observe):
     """The policy has ``ha-promote-on-shutdown: always`` and ``ha-promote-on-failure: when-synced``.
     The leader gets SIGTERM while no mirror is synchronised. None may be promoted, and no message may be lost."""
@@ -211,15 +210,16 @@ def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(rmq_observ
     judge(*check_unavailable_without_loss(queues[CONFLICTING]))
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S9",
     kind="demonstration",
     title="killing the leader during synchronisation leaves an empty mirror",
     situation="leader killed during synchronisation",
     traits=["kills_broker"],
+    requires=["links"],
+    seconds=75,
+    faults=[killed, narrowed],
 )
-@pytest.mark.rmq_requires("links")
-@experiment(seconds=75, faults=[killed, narrowed])
 def test_leader_killed_during_sync_leaves_an_empty_mirror(rmq_stage):
     """The leader gets SIGKILL during a sync that links of 100 kB/s prolong. With ``ha-promote-on-failure: always``,
     every message must be lost. With ``when-synced``, the queue must be unavailable, then return with all of them."""

@@ -15,26 +15,23 @@ from pytest_rmqha.testing import (
     ServiceState,
     Stage,
     await_match,
-    build_safety_checkers,
     check,
     check_time,
     clock,
     disk_filled,
     disk_stalled,
-    experiment,
     find_clients,
     judge,
     killed,
     measure_stall_after,
     poll_until,
     require,
+    scenario,
     seconds,
-    verify,
     watch_for,
 )
 
 pytestmark = [
-    pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("disks", "majority", "quorum", "all_disc"),
     pytest.mark.rmq_profile("nightly"),
 ]
@@ -49,13 +46,14 @@ STALLED_FOR = 30  # seconds
 SELF_RECOVERY = seconds(25)  # a broker that has not recovered by then is restarted
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "L12",
     title="when a backlog fills a disk, the alarm blocks publishers before it is full",
     situation="disk filling up",
+    seconds=35,
+    faults=[disk_filled],
 )
-@experiment(seconds=35, faults=[disk_filled])
-def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_diagnose):
+def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage):
     """A leader's disk has 40 MiB more than its ``disk_free_limit``, and a backlog of up to 250 MiB uses them up."""
     leader = rmq_stage.cluster.nodes[0]
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.backlog", home=leader))
@@ -87,22 +85,23 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_dia
     outcome = "blocked" if is_blocked else "not blocked"
     reason = f"the publisher was {outcome} {state}; it must be before the disk is full"
     judge(check("alarm_precedes_a_full_disk", is_blocked and free > 0, reason))
-    verify(history, *build_safety_checkers(rmq_diagnose))
+    rmq_stage.verify_safety(history)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "L13",
     title="a full disk loses no confirmed message, and its broker rejoins once it is freed and restarted",
     situation="disk full for 15 s",
+    seconds=65,
+    faults=[disk_filled, killed],
 )
-@experiment(seconds=65, faults=[disk_filled, killed])
-def test_broker_recovers_when_its_full_disk_is_freed(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
+def test_broker_recovers_when_its_full_disk_is_freed(rmq_stage, rmq_note):
     """Another program fills a leader's disk for 15 s under load, so that writes fail with ENOSPC. Then it is freed.
     RabbitMQ gives up on a log that it cannot write, whatever its settings: the broker may then need one restart."""
     leader = rmq_stage.cluster.nodes[0]
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=leader))
     rmq_stage.cluster.await_written(workload.queue)
-    limit = rmq_budget.of(REJOIN, "recovery")
+    limit = rmq_stage.budget.of(REJOIN, "recovery")
 
     with workload.running(progress_within=limit):
         with rmq_stage.chaos.inject(disk_filled(leader)):
@@ -125,16 +124,17 @@ def test_broker_recovers_when_its_full_disk_is_freed(rmq_stage, rmq_budget, rmq_
     history = workload.history
     took = measure_stall_after(history, freed_at)
     judge(check_time("clients_resume", took, limit, "clients", "resume once the disk was freed", history=history))
-    verify(history, *build_safety_checkers(rmq_diagnose))
+    rmq_stage.verify_safety(history)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "L14",
     title="a leader's stalled disk loses no confirmed message, and clients resume afterwards",
     situation="disk stalled for 30 s",
+    seconds=40,
+    faults=[disk_stalled],
 )
-@experiment(seconds=40, faults=[disk_stalled])
-def test_stalled_disk_of_a_leader_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose):
+def test_stalled_disk_of_a_leader_loses_no_confirmed_message(rmq_stage):
     """No write to the leader's disk returns for 30 s. Clients may wait meanwhile, but must resume soon afterwards."""
     leader = rmq_stage.cluster.nodes[0]
     workload = rmq_stage.workload_led_by(leader)
@@ -150,10 +150,10 @@ def test_stalled_disk_of_a_leader_loses_no_confirmed_message(rmq_stage, rmq_budg
     require(has_lasted, f"the stall ended before {STALLED_FOR} s had passed")
 
     history = workload.history
-    limit = rmq_budget.of(BROKER_KILL, "recovery")
+    limit = rmq_stage.budget.of(BROKER_KILL, "recovery")
     took = measure_stall_after(history, resumed_at)
     judge(check_time("clients_resume", took, limit, "clients", "resume after the stall", history=history))
-    verify(history, *build_safety_checkers(rmq_diagnose))
+    rmq_stage.verify_safety(history)
 
 
 def has_exited(node: Node) -> bool:

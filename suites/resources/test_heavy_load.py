@@ -18,13 +18,12 @@ from pytest_rmqha.testing import (
     build_safety_checkers,
     check_time,
     clock,
-    experiment,
     judge,
     killed,
     require,
+    scenario,
     seconds,
     stopped_at_once,
-    verify,
     with_grace,
 )
 from pytest_rmqha.testing.run import Run
@@ -33,7 +32,7 @@ from ..balancers.failover import takeover_time
 from ..shared.waits import count_confirmed, time_match
 from . import storm
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum")]
+pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
 QUEUE = "quorum.backlog"
 MESSAGES = 100_000
@@ -43,16 +42,17 @@ LIVE = "live"  # a publisher that runs throughout
 LOG_INDEX = re.compile(r'Log Index">>,\s*(\d+)')  # {<<"Last Log Index">>,102003}
 
 
-@pytest.mark.rmq_profile("weekly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "L10",
     title="a backlog of 100,000 messages survives a leader kill and a cluster restart",
     situation="leader kill and restart with a large backlog",
     traits=["kills_broker"],
+    profile="weekly",
+    requires=["all_disc"],
+    seconds=85,
+    faults=[killed, stopped_at_once],
 )
-@pytest.mark.rmq_requires("all_disc")
-@experiment(seconds=85, faults=[killed, stopped_at_once])
-def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(rmq_stage):
     """The leader of 100,000 messages gets SIGKILL and must catch up on its return; then all nodes get SIGTERM at once.
     A quorum queue is used on every release series, because filling a mirrored one takes twice as long."""
     rmq_stage.tolerate_stopped_mirrors()
@@ -70,10 +70,10 @@ def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(rmq_stage,
     workload.consume(QUEUE, prefetch=WINDOW, timed=False)
     history = workload.collect(settle=seconds(120))
 
-    sync_limit = rmq_budget.of(REJOIN, "recovery")
-    boot_limit = rmq_budget.of(COLD_START, "boot")
+    sync_limit = rmq_stage.budget.of(REJOIN, "recovery")
+    boot_limit = rmq_stage.budget.of(COLD_START, "boot")
     held = f"the queue held {depth} messages"
-    safety = [checker(history) for checker in build_safety_checkers(rmq_diagnose)]
+    safety = [checker(history) for checker in build_safety_checkers(rmq_stage.diagnose)]
     judge(
         *safety,
         check_time("the_replica_catches_up", synced_after, sync_limit, "the killed broker", "catch up", detail=held),
@@ -146,16 +146,17 @@ def await_confirm(stage: Stage, workload: Workload, before: int) -> float:
     return time_match(stage, lambda: count_confirmed(workload, LIVE), lambda count: count > before, what, within=within)
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "L6",
     title="1,000 clients reconnect in time after the VIP moves",
     situation="VIP holder killed under 1,000 clients",
     traits=["drops_vip"],
+    profile="nightly",
+    requires=["vip", "vip_amqp", "two_balancers"],
+    seconds=30,
+    faults=[balancer_host_killed],
 )
-@pytest.mark.rmq_requires("vip", "vip_amqp", "two_balancers")
-@experiment(seconds=30, faults=[balancer_host_killed])
-def test_a_thousand_clients_reconnect_after_the_vip_moves(pytestconfig, rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_thousand_clients_reconnect_after_the_vip_moves(pytestconfig, rmq_stage):
     """Kill the VIP holder's host, so that all its clients reconnect at once."""
     holder = rmq_stage.vip.holder()
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load"), quiet_clients=False).shorten_heartbeats()
@@ -181,6 +182,6 @@ def test_a_thousand_clients_reconnect_after_the_vip_moves(pytestconfig, rmq_stag
             )
             workload.stop(role=storm.ROLE)
 
-    verify(workload.history, *build_safety_checkers(rmq_diagnose))
-    limit = rmq_budget.of(BALANCER_FAILOVER, "recovery")
+    rmq_stage.verify_safety(workload.history)
+    limit = rmq_stage.budget.of(BALANCER_FAILOVER, "recovery")
     judge(*storm.check_reconnection(successor, took, limit, listed=listed, baseline=baseline, error=error))

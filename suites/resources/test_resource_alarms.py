@@ -23,7 +23,6 @@ from pytest_rmqha.testing import (
     check_time,
     clock,
     disk_alarm,
-    experiment,
     find_clients,
     find_event,
     format_count,
@@ -36,6 +35,7 @@ from pytest_rmqha.testing import (
     new_connections_are_served_within,
     poll_until,
     require,
+    scenario,
     seconds,
     verify,
 )
@@ -44,7 +44,6 @@ from ..shared.waits import await_counter, await_stable, count_confirms, note_hel
 from .alarm_checks import await_reaction, list_alarm_checks
 
 pytestmark = [
-    pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("majority", "quorum"),
     pytest.mark.rmq_profile("nightly"),
 ]
@@ -54,14 +53,15 @@ BACKLOG = 500
 QUIET_PERIOD = 1.5  # seconds without a confirm after which no message is in flight
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "L1",
     title="a memory alarm on one broker blocks all publishers but no consumers",
     situation="memory alarm on one broker",
     traits=["alarm_checks"],
+    seconds=11,
+    faults=[memory_alarm],
 )
-@experiment(seconds=11, faults=[memory_alarm])
-def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budget, rmq_diagnose):
+def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage):
     """An alarm on one broker blocks the publishers of every broker, while a backlog can still be consumed.
     It is part of the gate if a proxy's health check may see alarms, and lasts until that check would have reacted."""
     health_checks = list_alarm_checks(rmq_stage)
@@ -101,22 +101,25 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budge
     )
 
     took = unblocked_at - cleared_at
-    limit = rmq_budget.of(MEMORY_ALARM, "recovery")
+    limit = rmq_stage.budget.of(MEMORY_ALARM, "recovery")
     judge(check_time("publishers_are_let_on", took, limit, "publishers", "resume after the alarm"))
 
-    served = new_connections_are_served_within(rmq_budget.of(MEMORY_ALARM, "connecting"))
-    verify(workload.history, *build_safety_checkers(rmq_diagnose), lambda history: blame(served(history), suspects))
+    served = new_connections_are_served_within(rmq_stage.budget.of(MEMORY_ALARM, "connecting"))
+    verify(
+        workload.history, *build_safety_checkers(rmq_stage.diagnose), lambda history: blame(served(history), suspects)
+    )
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "L2",
     title="a disk alarm blocks publishers on every broker, including one that restarts meanwhile",
     situation="queue leader killed during a disk alarm",
     traits=["kills_broker"],
+    requires=["all_disc"],
+    seconds=28,
+    faults=[disk_alarm, killed],
 )
-@pytest.mark.rmq_requires("all_disc")
-@experiment(seconds=28, faults=[disk_alarm, killed])
-def test_disk_alarm_blocks_all_publishers_across_a_leader_kill(rmq_stage, rmq_budget, rmq_diagnose):
+def test_disk_alarm_blocks_all_publishers_across_a_leader_kill(rmq_stage):
     """One node's ``disk_free_limit`` is raised to a petabyte. The leader, on another node, gets SIGKILL and restarts.
     Only a quorum queue is loaded, because a mirror does not synchronise during an alarm."""
     cluster = rmq_stage.cluster
@@ -136,7 +139,7 @@ def test_disk_alarm_blocks_all_publishers_across_a_leader_kill(rmq_stage, rmq_bu
         workload.await_progress(within=seconds(30), streams=list(workload.progress()))
 
     history = workload.history
-    limit = rmq_budget.of(BROKER_KILL, "recovery")
+    limit = rmq_stage.budget.of(BROKER_KILL, "recovery")
     took = measure_stall_after(history, cleared_at)
     rule = f"every broker must block new publishers during a disk alarm on {alarmed}"
     reason_before = f"{rule}; not blocking: {format_names(unblocked_before)}"
@@ -146,7 +149,7 @@ def test_disk_alarm_blocks_all_publishers_across_a_leader_kill(rmq_stage, rmq_bu
         check("the_alarm_outlasts_a_restart", not unblocked_after, reason_after, timed=True),
         check_time("publishers_are_let_on", took, limit, "clients", "resume after the alarm", history=history),
     )
-    verify(history, *build_safety_checkers(rmq_diagnose))
+    rmq_stage.verify_safety(history)
 
 
 @contextlib.contextmanager

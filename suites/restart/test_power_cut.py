@@ -10,8 +10,6 @@ from pytest_rmqha.testing import (
     INTEGRITY_CHECKERS,
     NOT_TESTED,
     TESTED,
-    Budgets,
-    Diagnoser,
     Note,
     NoVerdict,
     Outcome,
@@ -20,13 +18,13 @@ from pytest_rmqha.testing import (
     blame,
     check,
     count_lost,
-    experiment,
     format_list,
     judge,
     mark_time_limit,
     power_cut,
     power_cut_everywhere,
     require,
+    scenario,
     verify,
 )
 from pytest_rmqha.testing.queues import to_target, user_queues
@@ -39,22 +37,22 @@ from .power_cut_loss import check_loss, describe_loss
 from .power_cut_targets import choose_kinds, declare_synced_queue
 from .whole_cluster import CLUSTER_KILL, check_healthy
 
-pytestmark = [
-    pytest.mark.rmq_safety_checks,
-    pytest.mark.rmq_requires("disks", "two_nodes", "all_disc"),
-]
+pytestmark = pytest.mark.rmq_requires("disks", "two_nodes", "all_disc")
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G19",
     title="confirmed messages survive a power cut on the host of their queue's leader",
     situation="power cut on a queue leader's host",
     chapter=0,
     runs_with="partitions",
     traits=["dead_broker", "power_cut", "kills_broker"],
+    seconds=20,
+    faults=[power_cut],
+    symptoms=[Symptom.CLUSTER_FORMATION],
+    under_load=True,
 )
-@experiment(seconds=20, faults=[power_cut], symptoms=[Symptom.CLUSTER_FORMATION], under_load=True)
-def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
+def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_note):
     """The host that leads the user's queues loses power under load. It must boot and rejoin by itself."""
     with user_queues(rmq_stage) as declared:
         kinds = choose_kinds(rmq_stage, declared, rmq_note)
@@ -69,31 +67,31 @@ def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_b
             on_victim.append(declare_test_queue(rmq_stage, victim))
 
         fault = power_cut(rmq_stage.cluster, victim)
-        outage = cut_power_under_load(rmq_stage, fault, [*on_victim, *led_elsewhere], rmq_budget.of(COLD_START, "boot"))
+        outage = cut_power_under_load(
+            rmq_stage, fault, [*on_victim, *led_elsewhere], rmq_stage.budget.of(COLD_START, "boot")
+        )
 
     for target in led_by_victim:
         rmq_note(Note(TESTED, "its leader's host lost power", (str(target.queue),)))
     for target in led_elsewhere:
         rmq_note(Note(NOT_TESTED, "a power cut on its leader's host alone", (str(target.queue),)))
-    judge_power_cut(rmq_stage, outage, rmq_budget, rmq_diagnose, has_survivors=True)
+    judge_power_cut(rmq_stage, outage, has_survivors=True)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "G20",
     title="after a power cut on all hosts, the stack boots with its definitions and confirmed messages",
     situation="power cut on all hosts",
     chapter=0,
     runs_with="whole_cluster",
     traits=["restarts_cluster", "power_cut", "kills_broker"],
-)
-@experiment(
     seconds=25,
     faults=[power_cut_everywhere],
     symptoms=[Symptom.CLUSTER_FORMATION],
     under_load=True,
     companion=CLUSTER_KILL,
 )
-def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
+def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_note):
     """Every host loses power at once under load, the proxies' too. The stack must boot by itself,
     with its definitions."""
     with user_queues(rmq_stage) as declared:
@@ -103,22 +101,23 @@ def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_budget
             targets.append(declare_synced_queue(rmq_stage))
 
         fault = power_cut_everywhere(rmq_stage.cluster, rmq_stage.entry_proxies)
-        outage = cut_power_under_load(rmq_stage, fault, targets, rmq_budget.of(COLD_START, "boot"))
+        outage = cut_power_under_load(rmq_stage, fault, targets, rmq_stage.budget.of(COLD_START, "boot"))
 
     for target in user_targets:
         rmq_note(Note(TESTED, "all hosts lost power", (str(target.queue),)))
-    judge_power_cut(rmq_stage, outage, rmq_budget, rmq_diagnose)
+    judge_power_cut(rmq_stage, outage)
 
 
-@pytest.mark.rmq_profile("nightly")
-@pytest.mark.rmq_scenario(
+@scenario(
     "B14",
     kind="demonstration",
     title="a classic queue loses confirmed persistent messages in a power cut",
     situation="power cut on all hosts",
+    profile="nightly",
+    requires=["unsynced_classic_queues"],
+    seconds=20,
+    faults=[power_cut_everywhere],
 )
-@pytest.mark.rmq_requires("unsynced_classic_queues")
-@experiment(seconds=20, faults=[power_cut_everywhere])
 def test_classic_queue_loses_confirmed_messages_in_a_power_cut(rmq_stage):
     """A durable classic queue confirms persistent messages before they reach the disk, so a power cut loses them."""
     home = rmq_stage.cluster.nodes[0]
@@ -134,17 +133,15 @@ def test_classic_queue_loses_confirmed_messages_in_a_power_cut(rmq_stage):
     judge(check("classic_queue_loses_messages", lost > 0, reason))
 
 
-def judge_power_cut(
-    stage: Stage, outage: PowerCut, budget: Budgets, diagnose: Diagnoser, *, has_survivors: bool = False
-) -> None:
+def judge_power_cut(stage: Stage, outage: PowerCut, *, has_survivors: bool = False) -> None:
     """Check that the stack booted by itself, serves publishers again, and has kept its messages and definitions."""
     if outage.problems:
         reason = f"the stack did not become healthy after its boot: {format_list(outage.problems, separator='; ')}"
         healthy = check("whole_again", False, reason, timed=True)
     else:
-        healthy = check_healthy(outage.healthy_after, budget, diagnose)
+        healthy = check_healthy(outage.healthy_after, stage.budget, stage.diagnose)
     if healthy.outcome is Outcome.BROKEN:
-        healthy = blame(healthy, diagnose_recovery(stage.stack, outage, diagnose))
+        healthy = blame(healthy, diagnose_recovery(stage.stack, outage, stage.diagnose))
 
     if outage.problems and not outage.lacks_only_replicas:
         stage.abandon_stack()
@@ -153,13 +150,13 @@ def judge_power_cut(
 
     outcome = "served" if outage.is_served else "not served"
     served = f"publishers were {outcome} within {SERVED_WITHIN} of the stack's recovery"
-    stall = None if outage.is_served else diagnose_stall(outage, diagnose)
+    stall = None if outage.is_served else diagnose_stall(outage, stage.diagnose)
     judge(
         *check_loss(stage, outage, has_survivors=has_survivors),
         healthy,
         mark_time_limit(check("publishers_are_served_again", outage.is_served, served, stall), SERVED_WITHIN),
     )
     require(not outage.has_spent_load, "a publisher had sent its last message, so its recovery was not observed")
-    judge_resources(inspect_resources(stage.stack, stage.lossy_queues), diagnose)
+    judge_resources(inspect_resources(stage.stack, stage.lossy_queues), stage.diagnose)
     if any(stream.delivered.count() for stream in outage.history.streams):
         verify(outage.history, *INTEGRITY_CHECKERS)

@@ -17,20 +17,18 @@ from pytest_rmqha.testing import (
     Symptom,
     ToolFailed,
     await_match,
-    build_checkers,
     build_safety_checkers,
     check,
     check_time,
     clock,
-    experiment,
     format_groups,
     format_names,
     format_remaining,
     judge,
     killed,
-    observes,
     require,
     require_confirmed,
+    scenario,
     seconds,
     start_in_order,
     stopped,
@@ -62,7 +60,6 @@ from .whole_cluster import (
 )
 
 pytestmark = [
-    pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("majority", "quorum", "all_disc"),
     pytest.mark.rmq_profile("weekly"),
 ]
@@ -79,19 +76,20 @@ MAX_ATTEMPTS = 3
 """A boot is repeated if polling missed the stage. The last stage lasts only 0.7 s."""
 
 
-@pytest.mark.rmq_allows_log(
-    r"the broker ended with 1 by itself|Crash dump is being written",
-    reason="the scenario waits for a boot that fails; the unit starts the broker again",
-)
-@pytest.mark.rmq_scenario(
+@scenario(
     "B2",
     kind="demonstration",
     title="the first broker stopped cannot boot alone, and logs the reason",
     situation="first-stopped broker started alone",
+    variant="short-wait",
+    requires=["three_nodes", "mnesia"],
+    seconds=120,
+    faults=[stopped_whole],
 )
-@pytest.mark.rmq_requires("three_nodes", "mnesia")
-@pytest.mark.rmq_variant("short-wait")
-@experiment(seconds=120, faults=[stopped_whole])
+@pytest.mark.rmq_allows_log(
+    r"the broker ended with 1 by itself|Crash dump is being written",
+    reason="the scenario waits for a boot that fails; the unit starts the broker again",
+)
 def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage):
     """All nodes get SIGTERM in turn. Only the last has the latest state, so the first, started alone, waits for it.
     Its boot must fail after 2 tries of 5 s (by default, ten of 30 s). No persistent message may be lost."""
@@ -111,15 +109,17 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
     verify(load.restart.history, *build_safety_checkers())
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "B4",
     title="brokers started in stop order serve no clients until the last one is up",
     situation="cluster restarted in stop order",
     traits=["restarts_in_wrong_order"],
+    requires=["three_nodes", "mnesia"],
+    seconds=145,
+    faults=[stopped_whole],
+    symptoms=[Symptom.CLUSTER_FORMATION],
 )
-@pytest.mark.rmq_requires("three_nodes", "mnesia")
-@experiment(seconds=145, faults=[stopped_whole], symptoms=[Symptom.CLUSTER_FORMATION])
-def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budget, rmq_diagnose):
+def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage):
     """Only the last broker to stop has the latest state, so the first two must serve no client before it starts."""
     first, second, third = rmq_stage.cluster.nodes
     load = RestartLoad(rmq_stage)
@@ -136,24 +136,25 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budg
     reason = f"two brokers must wait for the third: the first {first_wait}; the second {second_wait}"
     waited = first_wait.waited and second_wait.waited and not ports_of_first
     has_stopped_waiting = bool(ports_of_first) or first_wait.has_stopped_waiting or second_wait.has_stopped_waiting
-    diagnosis = rmq_diagnose(Symptom.CLUSTER_FORMATION)
+    diagnosis = rmq_stage.diagnose(Symptom.CLUSTER_FORMATION)
     # A slow machine can explain a wait that was not observed, but not a broker that served clients or gave up.
     judge(check("each_waits_for_the_last_one", waited, reason, diagnosis, timed=not has_stopped_waiting))
-    judge(check_healthy(load.restart.healthy_after, rmq_budget, rmq_diagnose))
-    judge(check_messages_kept(load.restart, rmq_diagnose))
+    judge(check_healthy(load.restart.healthy_after, rmq_stage.budget, rmq_stage.diagnose))
+    judge(check_messages_kept(load.restart, rmq_stage.diagnose))
 
-    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), first_wait, second_wait)
-    verify(load.restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
+    stall = extend_by_watch_time(rmq_stage.budget.of(COLD_START, "publishing"), first_wait, second_wait)
+    rmq_stage.verify_service(load.restart.history, stall=stall)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "B8",
     kind="demonstration",
     title="force_boot discards everything that happened after that broker stopped",
     situation="first-stopped broker forced to boot",
+    requires=["three_nodes", "mnesia", "disposable"],
+    seconds=75,
+    faults=[stopped, stopped_whole],
 )
-@pytest.mark.rmq_requires("three_nodes", "mnesia", "disposable")
-@experiment(seconds=75, faults=[stopped, stopped_whole])
 def test_force_boot_loses_changes_made_after_the_node_stopped(rmq_stage):
     """``force_boot`` starts the broker that stopped first, and loses what was declared and confirmed after its stop."""
     cluster = rmq_stage.cluster
@@ -221,14 +222,15 @@ def interrupt_boot(
     return replace(killed(cluster, node), title=title, inject=inject)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "B10",
     title="a broker killed while booting joins the cluster on its next start",
     situation="broker killed while booting",
     traits=["kills_broker"],
+    seconds=55,
+    faults=[interrupt_boot, killed],
 )
-@experiment(seconds=55, faults=[interrupt_boot, killed])
-def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage, rmq_budget, rmq_diagnose):
+def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage):
     """A broker is killed, and twice more while it boots, as a service manager with a short start timeout would do."""
     keeper, victim, *_ = rmq_stage.cluster.nodes
     workload = rmq_stage.workload_led_by(keeper)
@@ -245,9 +247,9 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage
     open_ports = set().union(*ports_at_kills)
     require(not open_ports, f"{victim} already listened on {format_names(open_ports)}")
 
-    recovery = rmq_budget.of(REJOIN, "recovery")
+    recovery = rmq_stage.budget.of(REJOIN, "recovery")
     judge(check_time("joined_again", healthy_after, recovery, str(victim), "rejoin the cluster"))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    rmq_stage.verify_service(workload.history, situation=BROKER_KILL)
 
 
 def _start_and_kill(node: Node, has_reached: BootStage) -> Ports:
@@ -297,13 +299,13 @@ def is_reachable(_node: Node, _since: float) -> bool:
     return True
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "B9",
     title="the cluster boots after forgetting a lost broker, and a blank node replaces it",
     situation="last running broker lost permanently",
+    requires=["three_nodes", "mirrors", "reference", "disposable"],
+    observes=[lose_disk_of_last_stopped_node],
 )
-@pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
-@observes(lose_disk_of_last_stopped_node)
 def test_cluster_boots_after_a_lost_node_is_forgotten_offline(rmq_observe):
     """All nodes get SIGKILL in turn, and the last loses its disk. After ``forget_cluster_node --offline``, the second
     must boot alone. Both survivors must forget the lost node, and its unreplicated queue must be gone."""
@@ -328,14 +330,14 @@ def test_cluster_boots_after_a_lost_node_is_forgotten_offline(rmq_observe):
     )
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "S11",
     title="a stopped mirror takes over with all messages after forget_cluster_node --offline",
     situation="leader lost while its mirrors are stopped",
     chapter=2,
+    requires=["three_nodes", "mirrors", "reference", "disposable"],
+    observes=[lose_disk_of_last_stopped_node],
 )
-@pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
-@observes(lose_disk_of_last_stopped_node)
 def test_offline_forget_promotes_a_stopped_mirror_with_all_messages(rmq_observe):
     """All nodes get SIGKILL in turn, and the last, which leads a queue with ``ha-mode: all``, loses its disk.
     ``rabbitmqctl forget_cluster_node --offline`` on a survivor must promote a mirror with all 100 messages."""

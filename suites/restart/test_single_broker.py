@@ -6,74 +6,60 @@ import pytest
 
 from pytest_rmqha.testing import (
     COLD_START,
-    Budgets,
     Cluster,
-    Diagnoser,
     Fault,
     Node,
     Stage,
     Verdict,
     app_stopped,
-    build_checkers,
     check,
-    experiment,
     format_names,
     judge,
     killed,
     require,
     restarted,
+    scenario,
     stopped,
-    verify,
 )
 
 from ..shared.events import require_graceful_stops
 from .durability import KEPT, Durability, Objects, kept_by, restart_with_both_kinds
 from .whole_cluster import PERSISTENT, TRANSIENT
 
-pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("single", "quorum")]
+pytestmark = pytest.mark.rmq_requires("single", "quorum")
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "B13",
     title="a single broker keeps only durable objects and persistent messages across a restart",
     situation="single broker restarted",
     traits=["single_broker"],
+    faults=[stopped],
 )
-@experiment(faults=[stopped])
-def test_single_broker_keeps_only_durable_data_after_stop(rmq_stage, rmq_budget, rmq_diagnose):
+def test_single_broker_keeps_only_durable_data_after_stop(rmq_stage):
     """The node gets SIGTERM under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    run_restart(rmq_stage, stopped, rmq_budget, rmq_diagnose)
+    run_restart(rmq_stage, stopped)
 
 
-@pytest.mark.rmq_scenario("B13")
-@experiment(faults=[killed])
-def test_single_broker_keeps_only_durable_data_after_kill(rmq_stage, rmq_budget, rmq_diagnose):
+@scenario("B13", faults=[killed])
+def test_single_broker_keeps_only_durable_data_after_kill(rmq_stage):
     """The node gets SIGKILL under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    run_restart(rmq_stage, killed, rmq_budget, rmq_diagnose, sudden=True)
+    run_restart(rmq_stage, killed, sudden=True)
 
 
-@pytest.mark.rmq_scenario("B13")
-@experiment(faults=[app_stopped])
-def test_single_broker_keeps_only_durable_data_after_app_stop(rmq_stage, rmq_budget, rmq_diagnose):
+@scenario("B13", faults=[app_stopped])
+def test_single_broker_keeps_only_durable_data_after_app_stop(rmq_stage):
     """``start_app`` follows, under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    run_restart(rmq_stage, app_stopped, rmq_budget, rmq_diagnose)
+    run_restart(rmq_stage, app_stopped)
 
 
-@pytest.mark.rmq_scenario("B13")
-@experiment(faults=[restarted])
-def test_single_broker_keeps_only_durable_data_after_restart(rmq_stage, rmq_budget, rmq_diagnose):
+@scenario("B13", faults=[restarted])
+def test_single_broker_keeps_only_durable_data_after_restart(rmq_stage):
     """A start follows SIGTERM at once. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    run_restart(rmq_stage, restarted, rmq_budget, rmq_diagnose)
+    run_restart(rmq_stage, restarted)
 
 
-def run_restart(
-    stage: Stage,
-    make_fault: Callable[[Cluster, Node], Fault],
-    budget: Budgets,
-    diagnose: Diagnoser,
-    *,
-    sudden: bool = False,
-) -> None:
+def run_restart(stage: Stage, make_fault: Callable[[Cluster, Node], Fault], *, sudden: bool = False) -> None:
     """Inject and heal the fault under load, while each kind of queue holds persistent and transient messages."""
     broker = stage.cluster.nodes[0]
     # 4.3.0 denies transient_nonexcl_queues by default (release notes).
@@ -89,7 +75,7 @@ def run_restart(
     )
 
     judge(*check_durability(restart, kept_by(stage.series)))
-    verify(restart.history, *build_checkers(budget, COLD_START, diagnose))
+    stage.verify_service(restart.history, situation=COLD_START)
     require_graceful_stops(stage.events)
 
 

@@ -30,7 +30,6 @@ from pytest_rmqha.testing import (
     Symptom,
     ToolFailed,
     Verdict,
-    Workload,
     check,
     check_time,
     clock,
@@ -42,6 +41,7 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.testing.checks import find_last_event, list_events
 from pytest_rmqha.testing.files import VariableGap
+from pytest_rmqha.testing.queues import LeaderBacklog
 from pytest_rmqha.testing.stack import Companion, read_partition_strategy, releases
 
 from ..shared.logins import is_kept_out, probe_login
@@ -78,7 +78,8 @@ class RestartLoad:
     stage: Stage
     transient: int = 0  # further messages in each parked queue, which only a quorum queue keeps
     sudden: bool = False  # whether the fault leaves the brokers no time to write
-    workload: Workload = field(init=False, repr=False)  # set once the load runs
+    has_backlog: bool = False  # whether the first broker also leads queues with a backlog
+    backlog: LeaderBacklog = field(init=False, repr=False)  # set once the load runs, if it has one
     restart: ClusterRestart = field(init=False, repr=False)  # set once the load has ended
 
     @property
@@ -99,7 +100,8 @@ class RestartLoad:
         workload = stage.workload_led_by(first)
         workload.prepare()
         workload.require_messages_at_risk()
-        self.workload = workload
+        if self.has_backlog:
+            self.backlog = stage.add_backlog(workload, first, keeper=stage.cluster.nodes[-1])
         if self.transient:
             stage.expect_loss("transient.*", reason="they are not written to disk")
         for queue in parked:

@@ -1,51 +1,60 @@
-"""The load of a restart in the wrong order, which has messages that the broker stopped first has never seen."""
+"""The load and the steps of a restart in the wrong order, which leaves the first broker with stale data."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from pytest_rmqha.testing import Stage, seconds
+from pytest_rmqha.testing import Cluster, Diagnoser, EventKind, Node, Stage, Symptom, Verdict, check, seconds
 
-from ..shared.backlog import LeaderBacklog, declare_backlog_queues
-from ..shared.user_backlog import UserBacklog, UserTraffic
-from .whole_cluster import ClusterRestart, RestartLoad
+from ..shared.user_backlog import UserBacklog
+from ..shared.waits import note_held
+from .start_alone import PeerWait, start_timed, watch_waiting
+from .whole_cluster import RestartLoad
 
 LATE_MESSAGES = 25  # in each of the test's queues
 CONFIRMED_WITHIN = seconds(30)
 
 
-class WrongOrderLoad:
+class WrongOrderLoad(RestartLoad):
     """A ``RestartLoad``, and backlogs in the test's and the user's replicated queues, which the first broker leads."""
 
     def __init__(self, stage: Stage) -> None:
-        self._stage = stage
-        self._restart_load = RestartLoad(stage)
-        self._user_backlog = UserBacklog(stage, stage.cluster.nodes[0], "a restart in the wrong order")
+        super().__init__(stage, has_backlog=True)
+        self.user_backlog = UserBacklog(stage, stage.cluster.nodes[0], "a restart in the wrong order")
         self.has_late_messages = False
         """Whether each of the test's queues confirmed messages after the first broker had stopped."""
 
-    @property
-    def restart(self) -> ClusterRestart:
-        return self._restart_load.restart
-
-    @property
-    def user_traffic(self) -> UserTraffic:
-        return self._user_backlog.traffic
-
     @contextmanager
     def running(self) -> Iterator[None]:
-        first, *_, last = self._stage.cluster.nodes
-        self._stage.aim_ordinary_clients(first)
-        with self._user_backlog.at_risk():
-            queues = declare_backlog_queues(self._stage, first)
-            with self._restart_load.running():
-                self._backlog = LeaderBacklog(self._restart_load.workload, queues, victim=first, keeper=last)
-                with self._backlog.at_risk():
-                    yield
+        self.stage.aim_ordinary_clients(self.stage.cluster.nodes[0])
+        with self.user_backlog.at_risk(), super().running():
+            yield
 
     def confirm_late_messages(self) -> None:
         """Wait until the brokers that still run have confirmed new messages in each queue with a backlog."""
-        self.has_late_messages = self._backlog.await_further_messages(LATE_MESSAGES, CONFIRMED_WITHIN)
+        self.has_late_messages = self.backlog.await_further_messages(LATE_MESSAGES, CONFIRMED_WITHIN)
         if self.has_late_messages:
-            self._user_backlog.await_further_messages(CONFIRMED_WITHIN)
+            self.user_backlog.await_further_messages(CONFIRMED_WITHIN)
+
+
+def describe_wrong_order(cluster: Cluster) -> str:
+    stop_order = ", ".join(str(number) for number in range(1, len(cluster.nodes) + 1))
+    last_to_third = ", ".join(str(number) for number in range(len(cluster.nodes), 2, -1))
+    return f"wrong order: cluster stopped in the order {stop_order}; node 1 started alone, then {last_to_third} and 2"
+
+
+def start_without_peers(stage: Stage, node: Node) -> PeerWait:
+    """Start a broker while its peers are down, and watch whether it waits for them."""
+    wait = watch_waiting(node, start_timed(node), stage.series)
+    if wait.waited:
+        note_held(stage, wait.lasted)
+    if wait.has_stopped_waiting:  # its check is not reached if the cluster then fails to recover
+        stage.timeline.add(EventKind.NOTE, node.service, "did not wait for its peers", stopped_waiting=True)
+    return wait
+
+
+def check_waited(wait: PeerWait, diagnose: Diagnoser) -> Verdict:
+    reason = f"the broker that was stopped first must wait for its peers; it was {wait}"
+    diagnosis = diagnose(Symptom.CLUSTER_FORMATION)
+    return check("the_first_stopped_waits", wait.waited, reason, diagnosis, timed=not wait.has_stopped_waiting)

@@ -33,28 +33,24 @@ from pytest_rmqha.testing import (
     Stage,
     Verdict,
     Workload,
-    build_checkers,
-    build_safety_checkers,
     check,
     check_time,
     clock,
     crashed,
     dialling,
-    experiment,
     keepalived_stopped,
     matches_in_time,
     one_holder_outside_transitions,
     poll_until,
     rebooted,
+    scenario,
     seconds,
-    verify,
     watch_for,
 )
 
 from .server_recovery import allow_for_reconnection, judge_recovery
 
 pytestmark = [
-    pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("servers"),
     pytest.mark.rmq_on_servers,
     ALLOW_FAILED_BOOT,
@@ -71,16 +67,19 @@ VRRP_WATCH = seconds(8)
 """A balancer that hears no advertisements claims the VIP after three of their intervals plus its check's rise time."""
 
 
-@pytest.mark.rmq_scenario(
-    "H2", title="each host serves again by itself after a reboot", situation="each host rebooted in turn"
+@scenario(
+    "H2",
+    title="each host serves again by itself after a reboot",
+    situation="each host rebooted in turn",
+    requires=["two_nodes", "reboots"],
+    seconds=170,
+    faults=[rebooted],
 )
-@pytest.mark.rmq_requires("two_nodes", "reboots")
-@experiment(seconds=170, faults=[rebooted])
-def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagnose):
+def test_each_host_serves_again_after_a_reboot(rmq_stage):
     """Each host is rebooted in turn, under load. Its units must start, and its firewall must let its peers through."""
     manager = rmq_stage.manager
-    limit = rmq_budget.of(SERVICE_RESTART, "recovery")
-    boot_limit = rmq_budget.of(HOST_REBOOT, "boot")
+    limit = rmq_stage.budget.of(SERVICE_RESTART, "recovery")
+    boot_limit = rmq_stage.budget.of(HOST_REBOOT, "boot")
     boot_noticed_within = allow_for_reconnection(boot_limit)
     members = (*rmq_stage.balancers, *rmq_stage.cluster.nodes)
     # A host is identified by its services, so that one with several members is rebooted only once.
@@ -103,24 +102,25 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagno
                 *check_entry_point(rmq_stage, services),
             ]
             judge_recovery(rmq_stage, verdicts)
-        verify(workload.history, *build_safety_checkers(rmq_diagnose))
+        rmq_stage.verify_safety(workload.history)
 
     permits.require_all()
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "H1",
     title="the service manager restarts a killed broker, HAProxy and keepalived",
     situation="each program killed in turn",
     traits=["kills_broker", "drops_vip"],
+    requires=["two_nodes"],
+    seconds=100,
+    faults=[crashed],
 )
-@pytest.mark.rmq_requires("two_nodes")
-@experiment(seconds=100, faults=[crashed])
-def test_service_manager_restarts_each_killed_program(rmq_stage, rmq_budget, rmq_diagnose):
+def test_service_manager_restarts_each_killed_program(rmq_stage):
     """Each broker, HAProxy and keepalived gets SIGKILL in turn, under load. Its unit must start it again.
     It follows H2, so that systemd has loaded the units that are on the disk."""
     manager = rmq_stage.manager
-    limit = rmq_budget.of(SERVICE_RESTART, "recovery")
+    limit = rmq_stage.budget.of(SERVICE_RESTART, "recovery")
     permits = Permits(rmq_stage)
 
     for member in (*rmq_stage.balancers, *rmq_stage.cluster.nodes):
@@ -134,7 +134,7 @@ def test_service_manager_restarts_each_killed_program(rmq_stage, rmq_budget, rmq
         with workload.running():
             for program in programs:
                 crash_and_judge(rmq_stage, member.service, program, limit)
-        verify(workload.history, *build_safety_checkers(rmq_diagnose))
+        rmq_stage.verify_safety(workload.history)
 
     permits.require_all()
 
@@ -149,21 +149,22 @@ def crash_and_judge(stage: Stage, service: str, program: str, limit: Budget) -> 
     judge_recovery(stage, [verdict])
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "H3",
     title="the VIP moves to each balancer through its firewall",
     situation="keepalived stopped on each balancer",
     runs_with="end",
     traits=["drops_vip"],
+    requires=["vip", "two_balancers"],
+    seconds=35,
+    faults=[keepalived_stopped],
 )
-@pytest.mark.rmq_requires("vip", "two_balancers")
-@experiment(seconds=35, faults=[keepalived_stopped])
-def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
+def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_note):
     """keepalived is stopped on each balancer in turn, the holder first. Another must take the VIP and serve clients.
     When keepalived starts again, that holder's advertisements must get through the firewall.
     It follows H2, which loads the firewalls of a boot, but cannot notice that the preferred holder is deaf."""
     workload = load_through_the_entry_point(rmq_stage)
-    limit = rmq_budget.of(BALANCER_HANDOVER, "failover")
+    limit = rmq_stage.budget.of(BALANCER_HANDOVER, "failover")
     first_holder = rmq_stage.vip.holder()
     holders = {first_holder}
     standbys = [balancer for balancer in rmq_stage.balancers if balancer != first_holder]
@@ -185,7 +186,7 @@ def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_budget, 
     never_holders = tuple(str(balancer) for balancer in rmq_stage.balancers if balancer not in holders)
     if never_holders:
         rmq_note(Note(NOT_TESTED, "never held the VIP", never_holders))
-    verify(workload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
+    rmq_stage.verify_service(workload.history, situation=BALANCER_FAILOVER)
 
 
 def restart_and_await_advertisement(stage: Stage, balancer: Balancer, stop: Fault) -> bool:

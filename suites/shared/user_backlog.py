@@ -42,6 +42,7 @@ from pytest_rmqha.testing.queues import (
     QueueLoad,
     Route,
     Target,
+    await_further_confirms,
     divide_within,
     list_represented,
     load_access,
@@ -56,7 +57,6 @@ from ..general.queues.queue_leader_killed import (
     declare_test_queue,
     restart_expiry_timers,
 )
-from .backlog import await_further_confirms
 
 MIN_CAPACITY = 100
 """A queue with a lower length limit has no room for the load."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.testing import HarnessError, Stage, experiment, observes
+from pytest_rmqha.testing import HarnessError, Stage, experiment, scenario
 from pytest_rmqha.testing.run import Run, observe_rehearsal, record_upgrade_step
 from pytest_rmqha.testing.stack import changed_for_good
 from pytest_rmqha.upgrade.rehearsal.checks import check_messages, check_step, judge_unless_aborted, keep_worst
@@ -16,7 +16,6 @@ from pytest_rmqha.upgrade.rehearsal.engine import rehearse
 from pytest_rmqha.upgrade.rehearsal.record import Rehearsal
 
 pytestmark = [
-    pytest.mark.rmq_safety_checks,
     pytest.mark.rmq_requires("upgrade", "majority", "quorum", "all_disc"),
     pytest.mark.rmq_fresh_cluster,
 ]
@@ -34,13 +33,13 @@ def rehearse_upgrade(stage: Stage) -> Rehearsal:
     return rehearse(stage)
 
 
-@pytest.mark.rmq_scenario(
+@scenario(
     "R9",
     title="a rolling upgrade under load upgrades every broker without message loss",
     situation="brokers upgraded one by one",
     traits=["rehearsal"],
+    observes=[rehearse_upgrade],
 )
-@observes(rehearse_upgrade)
 def test_upgrade_step_breaks_nothing(step_index, rmq_observe, rmq_budget, rmq_note, request):
     """One step is taken under load: the preparation, a rolling upgrade with a killed leader, or the move to Khepri.
     Clients must be served in time, and the brokers must accept the user's files, declarations and application."""
@@ -55,8 +54,7 @@ def test_upgrade_step_breaks_nothing(step_index, rmq_observe, rmq_budget, rmq_no
     judge_unless_aborted(check_step(rehearsal, record, rmq_budget), harness_error)
 
 
-@pytest.mark.rmq_scenario("R9")
-@observes(rehearse_upgrade)
+@scenario("R9", observes=[rehearse_upgrade])
 def test_rolling_upgrade_reaches_the_new_version_without_loss(rmq_observe, rmq_budget, rmq_note, request):
     """Every step of the upgrade must pass. One queue of each kind keeps a backlog from the first to the last."""
     rehearsal = observe_rehearsal(request.node, rmq_observe, rehearse_upgrade)

@@ -12,7 +12,7 @@ SUITES = Path(__file__).resolve().parents[2] / "suites"
 
 @cache
 def index_tests(suites: Path = SUITES) -> Mapping[str, tuple[str, ...]]:
-    """Return, for each scenario id, the names of the test functions whose ``rmq_scenario`` marker has it."""
+    """Return, for each scenario id, the names of the test functions that are declared with it."""
     tests: dict[str, tuple[str, ...]] = {}
     for file in sorted(suites.glob("*/test_*.py")):
         for function in ast.parse(file.read_text(encoding="utf-8")).body:
@@ -24,9 +24,9 @@ def index_tests(suites: Path = SUITES) -> Mapping[str, tuple[str, ...]]:
 
 
 def _read_ids(function: ast.FunctionDef) -> Iterable[str]:
-    """Yield the scenario ids in the markers of a function."""
+    """Yield the scenario ids in the declaration of a function."""
     for marker in function.decorator_list:
-        if isinstance(marker, ast.Call) and ast.unparse(marker.func).endswith("rmq_scenario"):
+        if isinstance(marker, ast.Call) and ast.unparse(marker.func) == "scenario":
             for argument in marker.args:
                 if isinstance(argument, ast.Constant) and isinstance(argument.value, str):
                     yield argument.value

@@ -10,7 +10,7 @@ from pytest_rmqha.checkers.audit.logs import BrokerBugs, blame_version
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.execution.experiments.divergence import find_divergence
 from pytest_rmqha.model.findings.problems import Symptom
-from pytest_rmqha.scenarios.checks import add_diagnosis
+from pytest_rmqha.scenarios.diagnosis import add_diagnosis
 from pytest_rmqha.scenarios.leased_stack import LeasedStack
 from pytest_rmqha.scenarios.stage import Stage
 

@@ -18,7 +18,7 @@ from pytest_rmqha.errors import (
 from pytest_rmqha.execution.overload import CpuMonitor, raise_if_out_of_memory
 from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.rules.engine.stack_check import check_stack
-from pytest_rmqha.scenarios.checks import add_diagnosis
+from pytest_rmqha.scenarios.diagnosis import add_diagnosis
 from pytest_rmqha.settings.settings import Settings
 
 MAX_LINT_FINDINGS = 2

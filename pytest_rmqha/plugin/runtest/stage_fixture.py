@@ -368,6 +368,7 @@ def _open_stage_of(item: pytest.Item, stack: ManagedStack, name: str, *, is_load
         item.stash[LATEST_STAGE] = stage
         stage.report_early = partial(report_early, item, stage)
         _apply_agreement(config, stage)
+        stage.stated_limits = marks.budgets
         stage.lossy_queues += find_unjudged_queues(stack.configuration, stack.series)
         stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
         if marks.vhost_like is not None:

@@ -22,7 +22,7 @@ from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.queues.plan import MAX_BACKLOG, MESSAGE_BYTES, REDELIVERIES, Inventory, Target, make_plan
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.scenarios.checks import makes_progress
-from pytest_rmqha.scenarios.oracle import choose_loss_symptom
+from pytest_rmqha.scenarios.diagnosis import choose_loss_symptom
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.scenarios.user_queues.declared_queues import plan_load
 from pytest_rmqha.scenarios.user_queues.queue_loss import QueueLoss

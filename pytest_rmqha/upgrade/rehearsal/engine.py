@@ -26,7 +26,7 @@ from pytest_rmqha.rollout.traffic import (
     read_queues,
     run_traffic,
 )
-from pytest_rmqha.scenarios.checks import add_diagnosis
+from pytest_rmqha.scenarios.diagnosis import add_diagnosis
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.scenarios.user_queues.declared_queues import is_judged
 from pytest_rmqha.scenarios.user_queues.queue_load import to_target

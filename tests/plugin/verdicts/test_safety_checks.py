@@ -152,11 +152,14 @@ def test_every_shipped_scenario_has_the_marker(request, monkeypatch):
 
 
 @pytest.mark.parametrize("file", sorted(suites_folder().glob("*/test_*.py")), ids=lambda file: file.stem)
-def test_shipped_file_sets_the_marker_itself_so_that_a_copy_keeps_it(file):
-    declared = importlib.import_module(f"suites.{file.parent.name}.{file.stem}").pytestmark
+def test_shipped_test_has_the_marker_itself_so_that_a_copy_keeps_it(file):
+    module = importlib.import_module(f"suites.{file.parent.name}.{file.stem}")
+    module_marks = getattr(module, "pytestmark", [])
+    module_marks = module_marks if isinstance(module_marks, list) else [module_marks]
 
-    marks = declared if isinstance(declared, list) else [declared]
-    assert "rmq_safety_checks" in [mark.name for mark in marks]
+    for name, test in vars(module).items():
+        if name.startswith("test_"):
+            assert "rmq_safety_checks" in [mark.name for mark in (*module_marks, *test.pytestmark)], name
 
 
 @pytest.mark.slow

@@ -24,7 +24,8 @@ from pytest_rmqha.rules.engine.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.rules.engine.stack_findings import list_findings
 from pytest_rmqha.rules.engine.suspects import find_suspects
 from pytest_rmqha.scenarios.checks import diagnose_all
-from pytest_rmqha.scenarios.oracle import STALL_SYMPTOMS, choose_loss_symptom
+from pytest_rmqha.scenarios.diagnosis import choose_loss_symptom
+from pytest_rmqha.scenarios.oracle import STALL_SYMPTOMS
 from tests.mutation.scenarios import SUITES
 from tests.support.stages import make_stage
 

@@ -98,7 +98,7 @@ def test_declared_experiments_are_those_in_the_code(shipped_tests):
     for test in shipped_tests:
         if "rmq_observe" in test.fixturenames:
             in_code = tuple(search_experiments(test.function))
-            assert get_observed(test.function) == in_code, f"correct @observes on {test.nodeid}"
+            assert get_observed(test.function) == in_code, f"correct observes= on {test.nodeid}"
             assert list_experiments(test), f"{test.nodeid} requests rmq_observe, but names no experiment"
 
 
@@ -149,7 +149,7 @@ def test_declared_faults_are_those_in_the_code(shipped_tests):
     for source in list_sources(shipped_tests):
         in_code = search_faults(source)
         names = ", ".join(fault.__name__ for fault in in_code)
-        remedy = f"write @experiment(faults=[{names}]) on {source.__module__}.{source.__name__}"
+        remedy = f"declare faults=[{names}] on {source.__module__}.{source.__name__}"
         assert get_declaration(source).faults is not None, remedy
         assert set(find_faults(source)) == set(in_code), remedy
 

@@ -57,19 +57,11 @@ def restart_cluster(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[...
 
         monkeypatch.setattr(suite("suites.restart.whole_cluster"), "watch_solo_start", watch)
         if is_test:
-            monkeypatch.setattr(experiments, "watch_waiting", watch)
-            for checking in (
-                "judge",
-                "verify",
-                "check",
-                "check_healthy",
-                "check_messages_kept",
-                "check_solo_start",
-                "extend_by_watch_time",
-                "build_checkers",
-            ):
+            monkeypatch.setattr(suite("suites.restart.wrong_order"), "watch_waiting", watch)
+            stub(stage, "verify_service")
+            for checking in ("judge", "check_waited", "check_healthy", "check_messages_kept", "extend_by_watch_time"):
                 monkeypatch.setattr(experiments, checking, MagicMock())
-            getattr(experiments, name)(stage, MagicMock(), MagicMock(), MagicMock())
+            getattr(experiments, name)(stage, MagicMock())
         else:
             monkeypatch.setattr(experiments, "configured_name", lambda _node: "")
             getattr(experiments, name)(stage)

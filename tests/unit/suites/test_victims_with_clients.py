@@ -32,10 +32,10 @@ def stage():
 def test_stopped_leader_is_the_broker_with_clients(stage, monkeypatch):
     chapter = importlib.import_module("suites.node_failure.test_one_broker_lost")
     monkeypatch.setattr(type(stage.cluster), "replicas", MagicMock())
-    monkeypatch.setattr(chapter, "LeaderBacklog", MagicMock())
+    stub(stage, "add_backlog")
 
     with pytest.raises(FaultReached, match="rmq1 stopped"):
-        chapter.test_stopping_the_leader_hands_its_queues_over_without_loss(stage, None, None)
+        chapter.test_stopping_the_leader_hands_its_queues_over_without_loss(stage)
 
 
 def test_power_cut_prefers_the_broker_with_clients(stage, monkeypatch):
@@ -46,4 +46,4 @@ def test_power_cut_prefers_the_broker_with_clients(stage, monkeypatch):
     monkeypatch.setattr(chapter, "power_cut", lambda _cluster, node: stop_at(MagicMock(title=str(node))))
 
     with pytest.raises(FaultReached, match="rmq1"):
-        chapter.test_power_cut_on_a_leaders_host_loses_no_confirmed_message(stage, None, None, None)
+        chapter.test_power_cut_on_a_leaders_host_loses_no_confirmed_message(stage, None)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 from typing import Any
 
@@ -53,6 +54,20 @@ def test_workload_starts_progresses_and_stops_in_order(client: FakeClient, fake_
     assert client.arguments("consume")[-1] == {"role": "held", "queue": "q", "hold": True, "prefetch": 5}
     assert client.arguments("stop") == [{"stream": "*"}, {"role": "*"}]
     assert [stream.name for stream in workload.history.streams] == ["p.q", "p.r"]
+
+
+def test_further_load_runs_only_while_the_clients_do(client, fake_clock):
+    @contextlib.contextmanager
+    def addition():
+        client.asked.append(("begin", {}))
+        yield
+        client.asked.append(("end", {}))
+
+    with load(client, additions=[addition]).running():
+        client.asked.append(("body", {}))
+
+    first = client.verbs.index("publish")
+    assert client.verbs[first : first + 5] == ["publish", "begin", "body", "end", "release"]
 
 
 @pytest.mark.parametrize(("failing_polls", "polls"), [(0, 1), (3, 4)])

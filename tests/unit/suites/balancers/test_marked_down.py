@@ -8,6 +8,7 @@ import math
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -142,7 +143,8 @@ def test_late_takeover_keeps_haproxy_from_being_blamed_for_the_wait(experiment: 
     monkeypatch.setattr(balancers, "build_connection_checker", lambda *_, symptoms: blamed.extend(symptoms))
     monkeypatch.setattr(balancers, "build_checkers", lambda *_, symptoms: ())
     monkeypatch.setattr(balancers, "verify", lambda *_: None)
+    stage = Mock(balancers=(), **{"chaos.confirmed": [Mock(rules_out=(), kinds=())]})
 
-    balancers.judge_clients(None, None, None, is_late=is_late)
+    balancers.judge_clients(stage, None, is_late=is_late)
 
     assert ("connections served" in blamed) != is_late

@@ -113,10 +113,11 @@ def test_outage_that_did_not_affect_clients_is_undecided(suite, monkeypatch):
     workload.shorten_heartbeats().count_confirms_within.return_value = 3
     stub(stage, "workload", return_value=workload)
     stub(stage, "quorum")
+    stub(stage, "verify_safety")
     stub(stage.chaos, "inject")
     monkeypatch.setattr(suite, "start_and_time_confirm", lambda *_: 1)
-    for name in ("together", "await_healthy", "verify"):
+    for name in ("together", "await_healthy"):
         monkeypatch.setattr(suite, name, Mock())
 
     with pytest.raises(NoVerdict, match="bypass the proxies"):
-        suite.test_clients_return_when_one_proxy_does_after_all_were_down(stage, Mock(of=lambda *_: 10), Mock(), Mock())
+        suite.test_clients_return_when_one_proxy_does_after_all_were_down(stage, Mock())

@@ -7,7 +7,7 @@ import importlib
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import DEFAULT, MagicMock, patch
+from unittest.mock import MagicMock, patch
 
 import pytest
 
@@ -62,11 +62,11 @@ def run_migration(module: Callable[[str], Any], **changed: Any) -> Any:
     steps.shovel_plugin_enabled().__enter__.return_value = observed.switched_on
     steps.await_empty.return_value, steps.delete_old_queue.return_value = observed.left, observed.remains
     with (
-        patch.multiple(suite, verify=DEFAULT, build_checkers=DEFAULT, **{name: getattr(steps, name) for name in STEPS}),
+        patch.multiple(suite, **{name: getattr(steps, name) for name in STEPS}),
         recording() as verdicts,
         contextlib.suppress(InvariantNotUpheld),
     ):
-        suite.test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(stage, None, None)
+        suite.test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(stage)
     return verdicts
 
 

@@ -19,7 +19,6 @@ def leader_killed(monkeypatch):
     module = importlib.import_module("suites.node_failure.leader_killed")
     steps = (
         "_declare_queues",
-        "LeaderBacklog",
         "default_publisher",
         "unreplicated_queues",
         "declare_everything",

@@ -2,7 +2,7 @@
 
 import importlib
 from types import SimpleNamespace
-from unittest.mock import MagicMock, Mock
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -13,9 +13,9 @@ CONFIRMED_AT = 10.4
 
 
 def run_scenario(monkeypatch, connected_at):
-    """Run N19 on a stage whose consumer last connected at that time. Return the double of ``verify``."""
+    """Run N19 on a stage whose consumer last connected at that time. Return the double of ``verify_service``."""
     module = importlib.import_module("suites.node_failure.test_streams")
-    for name in ("killed", "declare_streams", "consume_on", "build_checkers", "verify"):
+    for name in ("killed", "declare_streams", "consume_on"):
         monkeypatch.setattr(module, name, MagicMock())
     stage = MagicMock()
     stage.events = [
@@ -25,8 +25,8 @@ def run_scenario(monkeypatch, connected_at):
     connect = SimpleNamespace(ok=True, role=module.READER, at=connected_at)
     stage.workload().collect().connects = [connect]
 
-    module.test_a_stream_survives_its_leader_and_consumers_resume_at_their_offset(stage, Mock(), Mock())
-    return module.verify
+    module.test_a_stream_survives_its_leader_and_consumers_resume_at_their_offset(stage)
+    return stage.verify_service
 
 
 @pytest.mark.parametrize("connected_at", [CONFIRMED_AT - 0.1, CONFIRMED_AT + 0.1])

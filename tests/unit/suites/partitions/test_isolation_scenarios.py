@@ -9,7 +9,6 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha.base.timeline import EventKind
-from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.releases.series import Series
@@ -17,8 +16,6 @@ from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Workload
 from tests.support.doubles.fakes import Answer, FakeClock, World
 from tests.support.stages import make_stage, stub
-
-BUDGET = SimpleNamespace(of=lambda *_: seconds(10), following=lambda *_: seconds(10))
 
 
 @pytest.fixture(params=[3, 5])
@@ -33,16 +30,9 @@ def suite():
 
 @pytest.fixture(autouse=True)
 def _without_backlogs(suite, monkeypatch):
-    """Leave out the clients of the backlogs, which have tests of their own."""
-
-    def make_backlog(_workload, queues, *_brokers):
-        return SimpleNamespace(queues=queues, at_risk=contextlib.nullcontext)
-
-    experiments = [suite(f"suites.partitions.{name}") for name in ("cuts", "isolated_backend")]
-    for module in (*experiments, suite("suites.partitions.test_isolated_broker")):
-        monkeypatch.setattr(module, "LeaderBacklog", make_backlog)
-    for module in experiments:
-        monkeypatch.setattr(module, "UserBacklog", MagicMock())
+    """Leave out the clients of the user's backlog, which have tests of their own."""
+    for name in ("cuts", "isolated_backend"):
+        monkeypatch.setattr(suite(f"suites.partitions.{name}"), "UserBacklog", MagicMock())
 
 
 @pytest.fixture
@@ -53,13 +43,9 @@ def chapter(suite, monkeypatch):
     return module
 
 
-def no_diagnosis(_symptom):
-    return None
-
-
 @pytest.fixture
 def workload():
-    workload = MagicMock(spec=Workload, history=History(streams=()), queues=())
+    workload = MagicMock(spec=Workload, history=History(streams=()), queues=(), additions=[])
     workload.running.return_value = contextlib.nullcontext()
     workload.count_messages.return_value = (0, 0)
     return workload
@@ -78,6 +64,7 @@ def stage(world, workload, injected, monkeypatch):
     @contextlib.contextmanager
     def inject(fault):
         injected.append(fault.title)
+        stage.chaos._confirmed.append(fault)
         yield
 
     FakeClock().install(monkeypatch)
@@ -88,6 +75,8 @@ def stage(world, workload, injected, monkeypatch):
     stage = make_stage(world, balancers=())
     stub(stage, "workload", return_value=workload)
     stub(stage, "workload_led_by", return_value=workload)
+    stub(stage, "verify_service")
+    stub(stage, "verify_safety")
     stub(stage, "quorum")
     stub(stage, "mirrored")
     stub(stage, "place_publishers", return_value=("placed.1",))
@@ -104,12 +93,12 @@ def test_whole_majority_must_answer_in_a_clean_isolation(chapter, world, stage, 
     monkeypatch.setattr(chapter, "await_pause", lambda *_: 3.0)
     scenario = chapter.test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere
 
-    scenario(stage, BUDGET, no_diagnosis)
+    scenario(stage)
 
     assert injected == [f"rmq{len(world.nodes)} cleanly cut off from its peers"]
     world.apis[-2].mute = True
     with pytest.raises(InvariantNotUpheld, match="not every broker in the majority"):
-        scenario(stage, BUDGET, no_diagnosis)
+        scenario(stage)
 
 
 def test_whole_majority_must_answer_in_a_silent_isolation(suite, world, stage, injected, monkeypatch):
@@ -127,7 +116,7 @@ def test_clean_isolation_cuts_off_the_only_broker_with_clients(chapter, world, s
     stage.find_serving_brokers.return_value = (world.nodes[0],)
     world.apis[0].mute = True
 
-    chapter.test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(stage, BUDGET, no_diagnosis)
+    chapter.test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere(stage)
 
     assert injected == ["rmq1 cleanly cut off from its peers"]
 
@@ -151,8 +140,7 @@ def isolate(request, suite, chapter, monkeypatch):
         monkeypatch.setattr(module, "await_pause", lambda *_: 3.0)
     if request.param == "silent":
         return cuts.isolate_broker_silently
-    scenario = chapter.test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere
-    return lambda stage: scenario(stage, BUDGET, no_diagnosis)
+    return chapter.test_a_cleanly_isolated_broker_pauses_and_its_clients_go_on_elsewhere
 
 
 def test_isolation_is_undecided_without_a_client_on_the_broker(isolate, stage, injected):
@@ -197,7 +185,7 @@ def test_partial_partition_affects_the_only_broker_with_clients(chapter, world, 
     stage.find_serving_brokers.return_value = (world.nodes[0],)
     monkeypatch.setattr(chapter, "await_pair_paused", lambda _cluster: frozenset({"rmq1", "rmq3"}))
 
-    chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
+    chapter.test_cluster_recovers_from_partial_partition(stage)
 
     assert injected == ["link rmq3–rmq1 cleanly cut"]
     homes = {call.args[0]: call.kwargs["home"] for call in stage.quorum.call_args_list}
@@ -209,12 +197,12 @@ def test_partial_partition_must_pause_exactly_its_two_brokers(chapter, world, st
     paused = {"rmq2", "rmq3"}
     monkeypatch.setattr(chapter, "await_pair_paused", lambda _cluster: frozenset(paused))
 
-    chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
+    chapter.test_cluster_recovers_from_partial_partition(stage)
 
     assert injected == ["link rmq2–rmq3 cleanly cut"]
     paused.add("rmq1")
     with pytest.raises(InvariantNotUpheld, match="between rmq2 and rmq3 was cut"):
-        chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
+        chapter.test_cluster_recovers_from_partial_partition(stage)
 
 
 @pytest.mark.parametrize(("role", "silently", "victim"), [("leader", True, "rmq2"), ("follower", False, "rmq3")])

@@ -2,12 +2,9 @@
 
 import importlib
 import json
-from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.base.text.location import Diagnosis
-from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.verdict import recording
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.findings.problems import Problem, Symptom
@@ -35,18 +32,15 @@ def list_blamed_rules(tmp_path):
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\n")
     targets = {target.queue.name: target for target in make_plan(inventory(*ENTRIES)).targets}
 
-    def diagnose(symptom, host=None):
-        return Diagnosis(tuple(locate_suspects(tmp_path, [symptom])))
-
     def judge(name, **observed):
         fields = {"healthy_after": 1, "is_served": True, **observed}
         cut = suite.PowerCut(
             history=History(()), targets={name: targets[name]}, progress=[], published_at_cut={}, **fields
         )
-        stage = make_stage()
+        stage = make_stage(stated_limits={"boot": 60})
         stub(stage.stack, "suspects", side_effect=lambda symptoms: locate_suspects(tmp_path, symptoms))
         with recording() as verdicts, pytest.raises(InvariantNotUpheld):
-            suite.judge_power_cut(stage, cut, Mock(of=lambda *_: seconds(60)), diagnose)
+            suite.judge_power_cut(stage, cut)
         (failure,) = [verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN]
         return [location.rule for location in failure.locations]
 

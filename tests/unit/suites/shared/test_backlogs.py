@@ -14,16 +14,12 @@ from pytest_rmqha.model.backlog import divide_within
 from pytest_rmqha.model.findings.notes import NOT_TESTED
 from pytest_rmqha.model.load import Load
 from pytest_rmqha.model.queues.plan import make_plan
+from pytest_rmqha.scenarios import backlog as backlog_module
 from tests.support.inputs.definitions import inventory, queue
 from tests.support.stages import make_stage
 
 VICTIM = Mock(address="198.18.0.1")
 KEEPER = Mock(address="198.18.0.2")
-
-
-@pytest.fixture
-def backlog_module():
-    return importlib.import_module("suites.shared.backlog")
 
 
 @pytest.mark.parametrize(
@@ -48,7 +44,7 @@ def make_workload(*, held):
     return workload
 
 
-def test_both_sides_have_clients_and_none_opens_a_channel_on_the_victim_again(backlog_module):
+def test_both_sides_have_clients_and_none_opens_a_channel_on_the_victim_again():
     workload = make_workload(held=100)
 
     with backlog_module.LeaderBacklog(workload, ["q"], VICTIM, KEEPER).at_risk():
@@ -61,7 +57,7 @@ def test_both_sides_have_clients_and_none_opens_a_channel_on_the_victim_again(ba
     workload.require_messages_at_risk.assert_called_once()
 
 
-def test_fault_is_withheld_unless_the_victims_consumer_holds_its_messages(backlog_module, monkeypatch):
+def test_fault_is_withheld_unless_the_victims_consumer_holds_its_messages(monkeypatch):
     monkeypatch.setattr(backlog_module, "READY_WITHIN", seconds(0))
     backlog = backlog_module.LeaderBacklog(make_workload(held=0), ["q"], VICTIM, KEEPER)
 
@@ -70,7 +66,7 @@ def test_fault_is_withheld_unless_the_victims_consumer_holds_its_messages(backlo
 
 
 @pytest.mark.parametrize(("confirmed", "is_late"), [(150, False), (151, True)])
-def test_confirms_of_messages_that_were_already_sent_are_not_late(backlog_module, confirmed, is_late):
+def test_confirms_of_messages_that_were_already_sent_are_not_late(confirmed, is_late):
     before = {"streams": {"s": {"confirmed": 100, "waiting": 50}}}
     after = {"streams": {"s": {"confirmed": confirmed, "waiting": 0}}}
     workload = Mock(status=Mock(side_effect=[before, after, after]))

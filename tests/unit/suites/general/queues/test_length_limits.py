@@ -279,7 +279,7 @@ def run_promise(monkeypatch, *entries, log="[info] started"):
     monkeypatch.setattr(promises, "fill_bounded_queues", lambda *_: full)
     monkeypatch.setattr(promises, "deselect", lambda _item, reason, _notes: pytest.skip(reason))
     stage = Mock(**{"cluster.nodes": [Mock(**{"read_whole_log.return_value": log})]})
-    promises.test_full_queue_behaves_as_defined(Mock(), stage, Mock(), checks, Mock())
+    promises.test_full_queue_behaves_as_defined(Mock(), stage, checks, Mock())
 
 
 @pytest.mark.parametrize("settings", [{}, {"max_length": 500_000, "overflow": "reject-publish"}])

@@ -13,20 +13,16 @@ import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.testing import Budget, Node, NoVerdict, Stage, Workload, await_match, matches_in_time, seconds
-from pytest_rmqha.testing.queues import MOST_PER_PUBLISHER, TEST_BACKLOG
+from pytest_rmqha.base.waiting import Budget, await_match, matches_in_time, seconds
+from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.model.backlog import MOST_PER_PUBLISHER, TEST_BACKLOG
+from pytest_rmqha.stack.cluster import Node
+from pytest_rmqha.workload.workload import Workload
 
 RATE = 25  # messages per second from each publisher
 WINDOW = 200  # the most unconfirmed messages of each
 HELD = 100  # the unacknowledged deliveries of each consumer
 READY_WITHIN = seconds(20)
-
-
-def declare_backlog_queues(stage: Stage, leader: Node) -> tuple[str, ...]:
-    """Declare a mirrored queue if the stack mirrors any, and a quorum queue. Return their names in that order."""
-    if stage.series.has_mirrors:
-        return stage.mirrored("ha.backlog", home=leader), stage.quorum("quorum.backlog", home=leader)
-    return (stage.quorum("quorum.backlog", home=leader),)
 
 
 @dataclass(frozen=True)
@@ -39,7 +35,7 @@ class LeaderBacklog:
     keeper: Node
 
     @contextlib.contextmanager
-    def at_risk(self) -> Iterator[LeaderBacklog]:
+    def at_risk(self) -> Iterator[None]:
         """Hold the backlog during a block that injects and heals a fault. The workload must be running.
 
         Afterwards the queues get consumers, so that the workload accounts for every message.
@@ -48,7 +44,7 @@ class LeaderBacklog:
         try:
             self._fill()
             self._start_clients()
-            yield self
+            yield
         except Exception:  # any error is raised again, once the queues have consumers
             with contextlib.suppress(Exception):  # what is missing can then still be told from what is queued
                 self._start_readers()

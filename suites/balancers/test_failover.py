@@ -530,6 +530,7 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_note
     judge(*verdicts)
     symptoms = STALL_SYMPTOMS[BROKER_FREEZE]
     rmq_stage.verify_service(workload.history, situation=BROKER_KILL, symptoms=symptoms, every_connection=True)
+    require(survivors.has_settled, "the health checks of the other brokers had no result when the freeze had to end")
 
 
 def check_frozen_broker_is_down(

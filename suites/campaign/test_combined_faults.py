@@ -25,13 +25,12 @@ def episodes(request, rmq_stack):
     return create_episodes(request.node, rmq_stack)
 
 
-# the schedules name them
 @scenario(
     "L8",
     title="random combinations of faults lose no confirmed message, and the stack recovers from each",
     situation="random combinations of faults",
     requires=["campaign"],
-    faults=[],
+    faults=[],  # the schedules name them
 )
 def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settings, rmq_random, pytestconfig):
     """Random schedules of overlapping faults run under load until the time is up. After each, the stack must recover
@@ -40,13 +39,12 @@ def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settin
     run_campaign(episodes, stream, rmq_settings.campaign, rmq_random, stops_at_failure=stops_at_failure)
 
 
-# the schedules name them
 @scenario(
     "L11",
     title="a schedule of faults loses no confirmed message, and the stack recovers",
     situation="replay of a schedule",
     requires=["replay"],
-    faults=[],
+    faults=[],  # the schedules name them
 )
 def test_the_replay_of_a_schedule_loses_nothing(episodes, rmq_settings):
     """The faults in a schedule file run under load. The stack must recover in time with no confirmed message lost.

@@ -511,8 +511,7 @@ def check_deliveries_after_outage(unreplicated: UnreplicatedQueues) -> Verdict:
     return check("only_persistent_messages_survive", unreplicated.delivered == expected, reason)
 
 
-# its experiment is a parameter
-@scenario("N15", profile="nightly", requires=["quorum"], observes=[])
+@scenario("N15", profile="nightly", requires=["quorum"], observes=[])  # its experiment is a parameter
 @pytest.mark.parametrize(
     "failure",
     [kill_leader_with_unsettled_messages, the_leaders_app_is_stopped],

@@ -1,4 +1,4 @@
-"""Provides the ``rmqha`` command. Each subcommand is a module in ``commands``."""
+"""Provides the ``rmqha`` command. Each subcommand is a module in ``commands``, or of a feature."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from pytest_rmqha.base.masking.known import clean, learn_environment
 from pytest_rmqha.cli.command_line import SHORT, map_spellings, parse_command_line, refuse_empty_values
 from pytest_rmqha.cli.examples import add_examples
-from pytest_rmqha.cli.index import SUMMARIES, add_command, get_module_name
+from pytest_rmqha.cli.index import SUMMARIES, add_command
 from pytest_rmqha.cli.output.spelling import print_remark
 from pytest_rmqha.cli.parser import (
     HELP_OPTIONS,
@@ -27,8 +27,6 @@ from pytest_rmqha.cli.parser import (
 )
 from pytest_rmqha.errors import HarnessError, UserInputError
 
-COMMANDS = tuple(dict.fromkeys(get_module_name(command) for command in SUMMARIES))
-"""The modules that provide the subcommands. ``up`` also provides ``down``."""
 DESCRIPTION = "Test a highly available RabbitMQ stack under real faults."
 EPILOGUE = "'rmqha COMMAND --help' shows the options of a command."
 EXIT_ERROR = 2

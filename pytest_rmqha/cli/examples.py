@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
+from pytest_rmqha import features
 from pytest_rmqha.base.text.text_layout import format_table
 
-EXAMPLES: dict[str, dict[str, str]] = {
+EXAMPLES: dict[str, Mapping[str, str]] = {
     "": {
         "rmqha verify my-stack --plan": "show what would be tested",
         "rmqha verify my-stack": "test a copy of the deployment, and write the report",
@@ -15,12 +18,6 @@ EXAMPLES: dict[str, dict[str, str]] = {
         "rmqha verify my-stack": "test a copy of the deployment",
         "rmqha verify my-stack --scenario G4,V1": "run only these scenarios",
         "rmqha verify --version 4.3": "test the reference stack on 4.3",
-    },
-    "fix": {
-        "rmqha fix my-stack": "write fix.patch, and a report on it",
-        "rmqha fix my-stack --write": "also apply the patch",
-        "rmqha fix my-stack --from RUN": "start from the failures of an earlier run",
-        "rmqha fix my-stack --plan": "show the edits that the files alone justify",
     },
     "upgrade": {
         "rmqha upgrade my-stack --to 4.3 --plan": "show the steps",
@@ -58,6 +55,7 @@ EXAMPLES: dict[str, dict[str, str]] = {
         "rmqha clean --all": "also remove running and kept stacks",
     },
     "completion": {"rmqha completion bash": "print the script for Bash"},
+    **{command.name: command.examples for command in features.list_commands()},
 }
 
 

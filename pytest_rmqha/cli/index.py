@@ -6,12 +6,13 @@ import argparse
 from importlib import import_module
 from types import ModuleType
 
+from pytest_rmqha import features
 from pytest_rmqha.cli.examples import add_examples
 from pytest_rmqha.cli.parser import CommandParser
 
 SUMMARIES = {
     "verify": "test a deployment, or the reference stack",
-    "fix": "correct a copy of a deployment, test it, and write the patch",
+    **{command.name: command.summary for command in features.list_commands()},
     "upgrade": "rehearse an upgrade on a copy, and say what will break",
     "collect": "read servers over SSH into a deployment folder, or check one for drift",
     "accept": "test the delivered servers themselves",
@@ -30,7 +31,12 @@ SUMMARIES = {
 
 
 def get_module_name(command: str) -> str:
-    return "up" if command == "down" else command
+    """Return the module that provides a command. ``up`` also provides ``down``."""
+    for added in features.list_commands():
+        if added.name == command:
+            return added.module
+    name = "up" if command == "down" else command
+    return f"pytest_rmqha.cli.commands.{name}"
 
 
 def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser], command: str) -> None:
@@ -53,4 +59,4 @@ def build_help_parser(command: str) -> argparse.ArgumentParser:
 
 
 def _import(command: str) -> ModuleType:
-    return import_module(f"pytest_rmqha.cli.commands.{get_module_name(command)}")
+    return import_module(get_module_name(command))

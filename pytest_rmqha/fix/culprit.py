@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_rmqha.fix.patch.repairs import Repair
-from pytest_rmqha.fix.patch.workspace import Workspace
+from pytest_rmqha.edits.repairs import Repair
+from pytest_rmqha.edits.workspace import Workspace
 from pytest_rmqha.fix.trials import Failure, FailureStatus, RunScenarios
 
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.edits.repairs import Repair
+from pytest_rmqha.edits.workspace import Workspace
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.fix.patch.repairs import Repair
-from pytest_rmqha.fix.patch.workspace import Workspace
 from pytest_rmqha.fix.trials import Failure, RunScenarios, Trial, is_worse, select_scenarios
 from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.rules.engine.rule import Rule

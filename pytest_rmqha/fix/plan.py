@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.agreement.harms import DECISIONS
+from pytest_rmqha.edits.repairs import Basis, Repair
 from pytest_rmqha.fix.patch.draft import Hindrance, PatchDraft
-from pytest_rmqha.fix.patch.repairs import Basis, Repair
 from pytest_rmqha.fix.proof import JudgedRepair, judge_repair
 from pytest_rmqha.model.findings.finding import Finding, FindingKind
 from pytest_rmqha.rules.catalogue import ALL_RULES

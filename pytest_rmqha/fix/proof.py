@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from pytest_rmqha.fix.patch.repairs import Basis, Repair
+from pytest_rmqha.edits.repairs import Basis, Repair
 from pytest_rmqha.fix.run_log import RunLog
 from pytest_rmqha.fix.trials import Failure, FailureStatus, find_latest_status
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from pytest_rmqha.fix.patch.check_power import BalancerCheck
-from pytest_rmqha.fix.patch.workspace import Revision
+from pytest_rmqha.edits.check_power import BalancerCheck
+from pytest_rmqha.edits.workspace import Revision
 from pytest_rmqha.fix.trials import Failure, FailureStatus, Trial, is_untested, never_starts
 
 

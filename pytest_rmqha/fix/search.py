@@ -19,12 +19,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from pytest_rmqha.edits.check_power import read_powers
+from pytest_rmqha.edits.repairs import Basis, Repair
+from pytest_rmqha.edits.workspace import Revision, Workspace
 from pytest_rmqha.fix.culprit import find_culprit
 from pytest_rmqha.fix.decisions import DecisionEffect, may_repair, try_decisions
-from pytest_rmqha.fix.patch.check_power import read_powers
 from pytest_rmqha.fix.patch.draft import Hindrance, PatchDraft
-from pytest_rmqha.fix.patch.repairs import Basis, Repair
-from pytest_rmqha.fix.patch.workspace import Revision, Workspace
 from pytest_rmqha.fix.plan import FixPlan, list_defects_without_edit, make_plan, repair_stated_defects
 from pytest_rmqha.fix.proof import JudgedRepair, Proof, judge_repair
 from pytest_rmqha.fix.run_log import LoggedRun, RunLog

@@ -13,7 +13,7 @@ from pytest_rmqha.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.agreement.stream_loss import list_unaccepted_streams, omit_accepted_streams
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
-from pytest_rmqha.fix.patch.replacements import draft_replacements
+from pytest_rmqha.edits.replacements import draft_replacements
 from pytest_rmqha.model.findings.finding import START, Finding, FindingKind, select_errors
 from pytest_rmqha.model.findings.known_failures import Baseline
 from pytest_rmqha.model.findings.loss import select_failing, select_unconfirmed

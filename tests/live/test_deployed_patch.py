@@ -10,8 +10,8 @@ from imitation import imitate, management
 
 from pytest_rmqha.backends.containers.images.store import is_present, require_present
 from pytest_rmqha.base.waiting import await_match, seconds
+from pytest_rmqha.edits.workspace import FileState
 from pytest_rmqha.fix.patch.patch import PatchStep, format_patch
-from pytest_rmqha.fix.patch.workspace import FileState
 from pytest_rmqha.settings.image_spec import image_specs
 from tests.support.inputs.balanced_project import BALANCERS, plan_deployment, write_project
 from tests.support.inputs.fix_folders import run_git

@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.base.timeline import Event, EventKind
-from pytest_rmqha.cli.commands.fix import request as fix_request
+from pytest_rmqha.fix.command import request as fix_request
 from pytest_rmqha.model.findings.leads import Lead
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
 from pytest_rmqha.results.links.finding import add_broken_links

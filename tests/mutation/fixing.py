@@ -10,9 +10,9 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.cli.commands.fix import request as fix_request
-from pytest_rmqha.cli.commands.fix.runs import NoResult, Runner
 from pytest_rmqha.deployment.shipped import reference_agreement
+from pytest_rmqha.fix.command import request as fix_request
+from pytest_rmqha.fix.command.runs import NoResult, Runner
 from pytest_rmqha.fix.decisions import WITH_DECISIONS
 from pytest_rmqha.fix.proof import Proof
 from pytest_rmqha.fix.search import Search

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from pytest_rmqha.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.cli.commands.fix import request as fix_request
+from pytest_rmqha.fix.command import request as fix_request
 from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.rules.engine.rule import Match
 from pytest_rmqha.rules.engine.suspects import locate_match

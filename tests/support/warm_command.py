@@ -20,10 +20,10 @@ from pathlib import Path
 from typing import IO
 
 from pytest_rmqha import cli
+from pytest_rmqha.cli import index
 from pytest_rmqha.deployment import shipped
 
 PRELOADED = (
-    *(f"cli.commands.{name}" for name in cli.COMMANDS),
     *(f"cli.{name}" for name in ("launcher", "verification", "output.console")),
     *(f"plugin.{name}" for name in ("hooks", "collection.collecting", "lifecycle.stack_fixture")),
     "plugin.runtest.stage_fixture",
@@ -71,6 +71,8 @@ def _send(message: dict[str, object], stream: IO[str]) -> None:
 def _serve() -> None:
     for name in PRELOADED:
         import_module(f"pytest_rmqha.{name}")
+    for command in index.SUMMARIES:
+        import_module(index.get_module_name(command))
     import_shipped_suites()
     gc.freeze()
 

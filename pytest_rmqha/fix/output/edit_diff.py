@@ -11,8 +11,8 @@ from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.base.text.text_layout import wrap
 from pytest_rmqha.base.waiting import truncate
-from pytest_rmqha.fix.output.masked_lines import MaskedLine, read_masked_lines
-from pytest_rmqha.fix.patch.workspace import Revision
+from pytest_rmqha.edits.masked_lines import MaskedLine, read_masked_lines
+from pytest_rmqha.edits.workspace import Revision
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.results.compare.files import NOT_SHOWN, SILENT
 

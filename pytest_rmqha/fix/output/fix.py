@@ -8,10 +8,10 @@ from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.escaping import escape
 from pytest_rmqha.base.text.short_paths import join_copies
 from pytest_rmqha.base.text.text_layout import wrap, wrap_all
+from pytest_rmqha.edits.repairs import Repair
+from pytest_rmqha.edits.workspace import Revision
 from pytest_rmqha.fix.decisions import DecisionEffect, select_naming
 from pytest_rmqha.fix.output.edit_diff import format_diff
-from pytest_rmqha.fix.patch.repairs import Repair
-from pytest_rmqha.fix.patch.workspace import Revision
 from pytest_rmqha.fix.plan import DeferredEdit, FixPlan
 from pytest_rmqha.fix.proof import JudgedRepair, Proof
 from pytest_rmqha.fix.search import SearchResult

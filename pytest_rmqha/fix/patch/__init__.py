@@ -1,1 +1,1 @@
-"""Applies the rules' edits to a private copy of the files, and writes the difference as a patch."""
+"""Collects the edits that the search keeps, and writes them as a patch."""

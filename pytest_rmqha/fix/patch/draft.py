@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from pytest_rmqha.fix.patch.check_power import BalancerCheck, is_written_by_edit, read_powers
-from pytest_rmqha.fix.patch.repairs import Basis, Repair, repair
-from pytest_rmqha.fix.patch.workspace import Workspace
+from pytest_rmqha.edits.check_power import BalancerCheck, is_written_by_edit, read_powers
+from pytest_rmqha.edits.repairs import Basis, Repair, repair
+from pytest_rmqha.edits.workspace import Workspace
 from pytest_rmqha.fix.proof import JudgedRepair, Proof
 from pytest_rmqha.fix.run_log import CheckEvidence, RunLog
 from pytest_rmqha.formats.editing.changes import NeedsChoice, NotEditable

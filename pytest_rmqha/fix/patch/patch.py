@@ -10,7 +10,7 @@ from difflib import SequenceMatcher
 from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.base.outputs import PRIVATE, OutputKind
-from pytest_rmqha.fix.patch.workspace import FileState, Revision
+from pytest_rmqha.edits.workspace import FileState, Revision
 
 CONTEXT_LINES = 3
 FIRST_LINE = b"# Written by rmqha fix. It may contain secrets.\n"

@@ -15,7 +15,7 @@ from pytest_rmqha.base.text.escaping import escape, join_lines
 from pytest_rmqha.base.text.location import format_locations
 from pytest_rmqha.base.text.text_layout import get_width, wrap, wrap_all
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.fix.patch.outside_files import advise_enclosing_folder
+from pytest_rmqha.edits.outside_files import advise_enclosing_folder
 from pytest_rmqha.model.findings.difference import group_differences
 from pytest_rmqha.model.findings.finding import Finding, FindingKind
 from pytest_rmqha.model.findings.loss import select_unconfirmed

@@ -23,7 +23,7 @@ from types import ModuleType
 
 from _pytest.config import default_plugins
 
-from pytest_rmqha.cli import COMMANDS
+from pytest_rmqha.cli.index import SUMMARIES, get_module_name
 from pytest_rmqha.deployment import shipped
 from tests.plugin.bad_input.forked_workers import prepare_workers
 
@@ -48,7 +48,7 @@ PRELOADED = (
             "parallel.worker",
         )
     ),
-    *(f"pytest_rmqha.cli.commands.{name}" for name in COMMANDS),
+    *map(get_module_name, SUMMARIES),
     *(f"pytest_rmqha.cli.{name}" for name in ("launcher", "verification", "output.console")),
     *(f"pytest_rmqha.backends.containers.{name}" for name in ("stack", "docker.doctor", "docker.machine")),
     *("xdist.plugin", "xdist.looponfail", "allure_pytest.plugin", "pytest_rerunfailures", "pytest_timeout"),

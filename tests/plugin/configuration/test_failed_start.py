@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.cli.commands.fix.runs import read_trial
+from pytest_rmqha.fix.command.runs import read_trial
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import UNSAFE

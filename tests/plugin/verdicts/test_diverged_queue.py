@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.cli.commands.fix.runs import read_trial
 from pytest_rmqha.execution.experiments.divergence import FIX
+from pytest_rmqha.fix.command.runs import read_trial
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict.assessment import assess

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from pytest_rmqha.fix.patch.check_power import read_powers
+from pytest_rmqha.edits.check_power import read_powers
 from pytest_rmqha.fix.trials import Failure, OpenTest, Trial
 from pytest_rmqha.model.findings.finding import START
 

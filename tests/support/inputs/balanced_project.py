@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.edits.workspace import copy_folder
 from pytest_rmqha.fix.output.deploy_commands import format_deployment
-from pytest_rmqha.fix.patch.workspace import copy_folder
 from pytest_rmqha.importers.loader import load_deployment
 
 COMPOSE = """\

@@ -1,7 +1,7 @@
 """A folder of server files with two balancers, which a test changes to see what the plan says about them."""
 
-from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.rules.engine.stack_findings import list_findings
+from tests.support.inputs.read_folders import read_stack
 
 HAPROXY = "haproxy.cfg"
 EAST = "east/etc/keepalived/keepalived.conf"
@@ -98,8 +98,8 @@ def write_pair(folder, changes, files=FILES):
 
 
 def list_all_findings(folder):
-    request = fix_request.read_request(fix_request.build_parser().parse_args([str(folder)]))
-    return list_findings(request.files, request.settings.series)
+    stack = read_stack(folder)
+    return list_findings(stack.files, stack.settings.series)
 
 
 def list_balancer_findings(folder):

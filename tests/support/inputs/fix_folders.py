@@ -1,4 +1,4 @@
-"""Folders and workspaces for the tests of ``rmqha fix``."""
+"""Folders and workspaces for the tests of the rules' edits."""
 
 import shutil
 import subprocess
@@ -6,11 +6,12 @@ from pathlib import Path
 
 from pytest_rmqha.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.agreement.terms import AgreementTerms
-from pytest_rmqha.cli.commands.fix import request as fix_request
-from pytest_rmqha.fix.patch.repairs import repair
-from pytest_rmqha.fix.search import Search
+from pytest_rmqha.edits.repairs import repair
+from pytest_rmqha.edits.workspace import Workspace, copy_folder
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.catalogue import ALL_RULES
+from pytest_rmqha.settings.inputs import forget_deployments, replace_own_files
+from tests.support.inputs.read_folders import read_stack, read_valid_files
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 PRINTED = EXAMPLES / "howto-2016/printed"
@@ -30,19 +31,22 @@ def replace_text(path, old, new):
 
 
 def open_workspace(scratch, *words):
-    """Return the private copy that ``rmqha fix`` makes for these arguments."""
-    request = fix_request.read_request(fix_request.build_parser().parse_args([str(word) for word in words]))
+    """Return a private copy of the files that these words of ``rmqha verify`` name."""
+    settings, files = read_stack(*words)
+    folder = files.deployment.folder.resolve()
     scratch.mkdir(exist_ok=True)
-    workspace, _ = fix_request.make_copy(request, scratch)
-    return workspace
+    copy = scratch.resolve() / folder.name
+    copy_folder(folder, copy, skipped=[settings.reports, scratch])
+
+    def read_copy():
+        forget_deployments()
+        return read_valid_files(replace_own_files(settings, copy))
+
+    return Workspace(copy, read_copy)
 
 
 def apply_rules(workspace, *rule_ids, series="3.10"):
     return [repair(workspace, RULES_BY_ID[rule_id], Series(series)) for rule_id in rule_ids]
-
-
-def plan_fix(workspace, series):
-    return Search(workspace, Series(series), run_scenarios=None, predicting_rules=PREDICTING_RULES).plan()
 
 
 def read_folder(folder):

@@ -12,13 +12,13 @@ from pytest_rmqha.agreement.stream_loss import (
     omit_accepted_streams,
 )
 from pytest_rmqha.agreement.terms import AgreementTerms
-from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.queues.queue import RecoveryPoint
 from pytest_rmqha.rules.definitions.streams import UNSYNCED_STREAM
 from pytest_rmqha.rules.engine.stack_findings import list_findings
 from tests.mutation.mutant import Harmless
 from tests.mutation.run_mutants import CASES
+from tests.support.inputs.read_folders import read_stack
 
 NAMES = ("audit.log", "it's #1, [b]")
 
@@ -34,8 +34,8 @@ def stack(tmp_path_factory):
     streams = [{"vhost": "/", "name": name, "durable": True, "arguments": arguments} for name in NAMES]
     definitions["queues"] = [*definitions.get("queues", []), *streams]
     file.write_text(json.dumps(definitions, indent=1))
-    request = fix_request.read_request(fix_request.build_parser().parse_args([f"--config={folder}", "--version=4.3"]))
-    return request.files, request.settings.series
+    stack = read_stack(f"--config={folder}", "--version=4.3")
+    return stack.files, stack.settings.series
 
 
 def list_stated(stack, terms):

@@ -28,7 +28,7 @@ IN_OWN_PLACES = {
         "backends/common/evidence.py",
         "base/masking/known.py",
         "base/timeline.py",
-        "cli/commands/fix/delivery.py",
+        "fix/command/delivery.py",
         "execution/experiments/presentation.py",
         "report/wording/known_draft.py",
         "results/runs/mirror.py",
@@ -40,7 +40,7 @@ IN_OWN_PLACES = {
     "the load client's own host": ("client/helpers/disk.py", "client/amqp/patience.py"),
     "our folder of state": ("backends/servers/cleaning.py", "backends/servers/stack.py"),
     "the files that it has recognised": ("base/outputs.py", "report/allure/files.py"),
-    "a copy, and for 'fix --write' the files that were tested": ("fix/patch/workspace.py",),
+    "a copy, and for 'fix --write' the files that were tested": ("edits/workspace.py",),
 }
 """The modules that write or delete directly, by where they do so. Any other must use ``base.outputs``."""
 

@@ -135,10 +135,6 @@ def test_help_and_version_import_no_command(word):
     assert [name for name in ("docker", "pydantic", "yaml", "_pytest") if f" {name}\n" in result.stderr] == []
 
 
-def test_every_command_has_a_summary():
-    assert set(cli.SUMMARIES) == {*cli.COMMANDS, "down"}
-
-
 def test_copied_constants_are_equal():
     assert options.PROFILES == catalogue.PROFILES
     assert (options.SERIES, options.REFERENCE, options.STORES) == (releases.SERIES, releases.REFERENCE, releases.STORES)

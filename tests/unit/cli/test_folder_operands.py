@@ -10,10 +10,17 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.cli.commands import up, verify
-from pytest_rmqha.cli.commands.fix.request import list_digests, read_files
+from pytest_rmqha.deployment.files.folder import compute_digests
 from pytest_rmqha.settings.exported import MARKER
+from pytest_rmqha.settings.inputs import forget_deployments
 from tests.support.doubles.fake_preflight import engine as engine
 from tests.support.inputs.fix_folders import EXAMPLES
+from tests.support.inputs.read_folders import read_valid_files
+
+
+def read_digests(settings):
+    forget_deployments()
+    return {member: compute_digests(files) for member, files in read_valid_files(settings).members.items()}
 
 
 @pytest.fixture(autouse=True)
@@ -94,11 +101,11 @@ def test_exported_folder_beside_another_configuration_is_refused(exported_folder
 
 def test_marker_is_in_no_digest(exported_folder):
     settings = verify.parse_settings(["--rmq-config=mine", "--rmq-version=4.1"])
-    marked = list_digests(read_files(settings))
+    marked = read_digests(settings)
 
     (exported_folder / MARKER).unlink()
 
-    assert list_digests(read_files(settings)) == marked
+    assert read_digests(settings) == marked
 
 
 @pytest.mark.parametrize("content", [b"version = 4.3", b"version: 4.3", b'profile = "weekly"', b"\xff", b"store = []"])

@@ -3,26 +3,39 @@
 import pytest
 
 from pytest_rmqha.agreement.harms import DECISIONS
-from pytest_rmqha.fix.output.fix import format_plan
+from pytest_rmqha.fix.output.fix import describe_proof, format_plan
 from pytest_rmqha.fix.plan import FixPlan
 from pytest_rmqha.formats.editing.changes import NeedsChoice
 from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.plan.empty_disk import list_empty_disk_risks
+from pytest_rmqha.rules.engine.rule import Rule
 from pytest_rmqha.rules.engine.stack_findings import list_findings
-from tests.mutation.mutant import Mutant
+from tests.mutation.mutant import Harmless, Mutant
 from tests.mutation.run_mutants import CASES
+from tests.support.fix_plans import plan_fix
 from tests.support.inputs.fix_folders import (
     RULES_BY_ID,
     TYPICAL_PAIR,
     apply_rules,
     copy_example,
     open_workspace,
-    plan_fix,
     replace_text,
 )
 
 VIP_RULE = "keepalived.vip-without-backup"
+NEED_OWN_EDIT = {
+    "haproxy.short-idle-timeout",
+    "haproxy.connect-only-check",
+    "haproxy.no-shutdown-sessions",
+    "haproxy.no-redispatch",
+    "haproxy.read-only-check",
+    "haproxy.slow-check",
+    "keepalived.holder-without-brokers",
+    "keepalived.no-garp-refresh",
+    "keepalived.preemption",
+}
+"""The defects of the typical pair, except the command of its check, which the check of the brokers replaces."""
 
 
 def list_edited(plan):
@@ -136,3 +149,36 @@ def test_address_that_only_the_copy_has_is_not_drafted(tmp_path):
 )
 def test_address_identity_or_privilege_is_always_a_decision(rule_id):
     assert RULES_BY_ID[rule_id].has_question
+
+
+@pytest.mark.slow
+def test_fix_begins_with_the_confirmed_edits_and_drafts_the_decision(tmp_path):
+    plan = plan_fix(open_workspace(tmp_path, TYPICAL_PAIR), "4.3")
+
+    edited = {judged.repair.rule.id for judged in plan.repairs}
+    assert NEED_OWN_EDIT - edited == {"haproxy.read-only-check"}
+    assert [decision.rule.id for decision in plan.decisions] == ["haproxy.read-only-check"]
+    [for_risk] = [judged for judged in plan.repairs if judged.repair.rule.id == "haproxy.short-idle-timeout"]
+    assert "defect" not in describe_proof(for_risk)
+
+
+@pytest.mark.slow
+def test_fix_makes_no_edit_for_a_prediction_that_no_run_has_confirmed(tmp_path, monkeypatch):
+    monkeypatch.setattr(Rule, "is_confirmed_for", lambda rule, _series: rule.id != "haproxy.no-redispatch")
+
+    plan = plan_fix(open_workspace(tmp_path, TYPICAL_PAIR), "4.3")
+
+    edited = {judged.repair.rule.id for judged in plan.repairs}
+    assert NEED_OWN_EDIT - edited == {"haproxy.read-only-check", "haproxy.no-redispatch"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "case", [case for case in CASES.values() if isinstance(case, Harmless)], ids=lambda case: case.id
+)
+def test_files_of_a_sound_stack_justify_no_edit(case, tmp_path):
+    workspace = open_workspace(tmp_path / "copy", "--config", case.write(tmp_path / "stack"), "--version", case.series)
+
+    plan = plan_fix(workspace, case.series)
+
+    assert (plan.repairs, plan.decisions) == ((), ())

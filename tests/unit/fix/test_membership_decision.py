@@ -15,9 +15,10 @@ from pytest_rmqha.formats.editing.changes import NotEditable
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.plan.empty_disk import list_empty_disk_risks
 from pytest_rmqha.rules.engine.stack_findings import list_findings
+from tests.support.fix_plans import plan_fix
 from tests.support.inputs.balancer_copies import SHIPPED_IMAGE
 from tests.support.inputs.balancer_pair import HAPROXY, write_pair
-from tests.support.inputs.fix_folders import EXAMPLES, apply_rules, copy_example, open_workspace, plan_fix, replace_text
+from tests.support.inputs.fix_folders import EXAMPLES, apply_rules, copy_example, open_workspace, replace_text
 
 RULE = "haproxy.no-membership-check"
 GATE = ("G3", "P16")

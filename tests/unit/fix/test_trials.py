@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.cli.commands.fix.runs import read_trial
+from pytest_rmqha.fix.command.runs import read_trial
 from pytest_rmqha.fix.trials import PatchEffect, compare
 from pytest_rmqha.results.model import Check, Manifest, ScenarioRecord
 

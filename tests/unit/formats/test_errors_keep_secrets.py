@@ -9,7 +9,6 @@ from pytest_rmqha.agreement.reader import read_agreement
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.masking.quotable import mask_unquotable
-from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.formats.compose.syntax import load_file
 from pytest_rmqha.formats.yaml_reader import YamlReader
@@ -18,6 +17,7 @@ from pytest_rmqha.results.runs import saved_config
 from pytest_rmqha.rules.engine.stack_findings import list_findings
 from pytest_rmqha.scenarios.catalogue import CATALOGUE
 from tests.support.inputs.fix_folders import TYPICAL_PAIR, copy_example, replace_text
+from tests.support.inputs.read_folders import read_stack
 
 COMPOSE = Path(__file__).parents[2] / "mutation/ordinary_stacks/one-proxy"
 SECRETS = ["Zanzibar77q", "marmalade"]
@@ -87,10 +87,10 @@ def test_error_of_another_parser_keeps_its_place(secret):
 def describe(folder):
     """Return what a plan says about the files, and what a run saves of them."""
     try:
-        request = fix_request.read_request(fix_request.build_parser().parse_args([str(folder)]))
+        stack = read_stack(folder)
     except UserInputError as error:
         return str(error)
-    files, settings = request.files, request.settings
+    files, settings = stack.files, stack.settings
     texts = [str(finding) for finding in list_findings(files, settings.series)]
     differences = [*get_backend(settings).list_assumptions(files, settings), *files.deployment.differences]
     texts += [clean(difference.text) for difference in differences]

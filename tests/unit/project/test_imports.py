@@ -26,12 +26,12 @@ MODULES = {path.relative_to(PACKAGE).with_suffix("").as_posix(): path for path i
 NETWORK_LIBRARIES = {"docker", "testcontainers", "pika", "toxiproxy", "requests", "urllib", "urllib3", "http", "allure"}
 MAY_USE_NETWORK = ("report/allure", "backends/clients/", "backends/common/", "backends/containers/", "client/")
 PYTEST = {"pytest", "_pytest", "pluggy"}
-MAY_USE_PYTEST = ("testing/", "plugin/", "cli/")
+MAY_USE_PYTEST = ("testing/", "plugin/", "cli/", "fix/command/")
 INDEPENDENT_FOLDERS = {"faults", "workload", "checkers"}
 MOST_MODULES = 20
 
 BACK_ENDS = ("backends/containers", "backends/servers")
-MAY_USE_BACK_ENDS = ("backends/choice", "cli/commands/")
+MAY_USE_BACK_ENDS = ("backends/choice", "cli/commands/", "fix/command/")
 
 
 @cache

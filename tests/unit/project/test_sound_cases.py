@@ -3,19 +3,19 @@
 import pytest
 
 from pytest_rmqha.agreement.harms import DECISIONS
-from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.rules.engine.stack_findings import list_findings
 from tests.mutation.mutant import Harmless
 from tests.mutation.run_mutants import CASES
 from tests.mutation.shapes import SHAPES
+from tests.support.inputs.read_folders import read_stack
 
 SOUND_CASES = [case for case in CASES.values() if isinstance(case, Harmless)]
 
 
 def list_rules(kind, *words):
-    request = fix_request.read_request(fix_request.build_parser().parse_args(words))
-    findings = list_findings(request.files, request.settings.series)
+    stack = read_stack(*words)
+    findings = list_findings(stack.files, stack.settings.series)
     return [finding.rule for finding in findings if finding.kind is kind]
 
 

@@ -20,7 +20,6 @@ from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.catalogue import ALL_RULES
 from pytest_rmqha.rules.engine.stack_check import check_stack, match_configuration
-from tests.mutation.mutant import Harmless
 from tests.mutation.run_mutants import CASES
 from tests.support.inputs.fix_folders import (
     EXAMPLES,
@@ -30,7 +29,6 @@ from tests.support.inputs.fix_folders import (
     apply_rules,
     copy_example,
     open_workspace,
-    plan_fix,
     read_folder,
     replace_text,
 )
@@ -127,18 +125,6 @@ def test_edit_removes_the_defect_of_a_mutant_and_adds_no_warning(case_id, rule_i
     assert list_warnings(workspace.files, case.series) <= list_warnings(applied.files_before, case.series)
     if case_id in RESTORED:
         assert read_folder(workspace.folder) == read_folder(case.without_mistake(tmp_path / "sound"))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "case", [case for case in CASES.values() if isinstance(case, Harmless)], ids=lambda case: case.id
-)
-def test_files_of_a_sound_stack_justify_no_edit(case, tmp_path):
-    workspace = open_workspace(tmp_path / "copy", "--config", case.write(tmp_path / "stack"), "--version", case.series)
-
-    plan = plan_fix(workspace, case.series)
-
-    assert (plan.repairs, plan.decisions) == ((), ())
 
 
 def test_nopreempt_edit_sets_the_state_and_removes_the_weight_on_both(tmp_path):

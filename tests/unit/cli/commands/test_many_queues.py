@@ -1,6 +1,5 @@
-"""Plans of large exports. Their work is counted in calls, which do not depend on the machine's load."""
+"""Plans of large exports."""
 
-import cProfile
 import re
 import subprocess
 import sys
@@ -12,41 +11,11 @@ from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.backends.containers.docker import machine
 from pytest_rmqha.base.user_patterns import select_names
 from pytest_rmqha.cli import main
-from pytest_rmqha.cli.commands.fix import runs
 from pytest_rmqha.cli.commands.verify import parse_settings
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution import lifecycle
 from pytest_rmqha.model.queues import limit
-from pytest_rmqha.results.verdict.exit_code import WRONG_USE
-from tests.support.upgrades import define_policy, define_queue, write_cluster
-
-
-def write_export(parent, count):
-    """Write a cluster in which every other queue has one copy."""
-    folder = parent / f"queues-{count}"
-    folder.mkdir()
-    arguments = [{}, {"x-queue-type": "quorum"}]
-    queues = [define_queue(f"q{number}", arguments=arguments[number % 2]) for number in range(count)]
-    write_cluster(folder, queues=queues, policies=[define_policy({"max-length": 100_000})])
-    return str(folder)
-
-
-def count_calls(*words):
-    with cProfile.Profile() as profile:
-        assert main(list(words)) == 0
-    return sum(entry.callcount for entry in profile.getstats())
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("series", "edit"), [("3.10", '"ha-mode": "all"'), ("4.3", '"x-queue-type": "quorum"')])
-def test_further_queues_add_equal_work_to_a_fix_plan(tmp_path, capsys, series, edit):
-    options = ("--plan", f"--version={series}")
-    main(["fix", write_export(tmp_path, 2), *options])  # the first call imports modules
-    assert edit in capsys.readouterr().out
-
-    small, medium, large = (count_calls("fix", write_export(tmp_path, count), *options) for count in (40, 140, 240))
-
-    assert large - medium < 1.05 * (medium - small)
+from tests.support.inputs.large_exports import write_export
 
 
 @pytest.mark.slow
@@ -61,18 +30,6 @@ def test_plan_briefly_lists_the_findings_of_more_queues_than_a_run_accepts(tmp_p
     assert "A run needs fewer than these 2001 queues: at most 2000" in plan.stdout
     assert "run the same command without" not in plan.stdout
     assert len(plan.stdout.splitlines()) < 120
-
-
-def test_fix_plans_more_queues_than_it_runs(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr(limit, "MAX_QUEUES", 2)
-    monkeypatch.delattr(runs.Runner, "__call__")
-    monkeypatch.chdir(tmp_path)
-    folder = write_export(tmp_path, 3)
-
-    assert main(["fix", folder, "--plan"]) == 0
-    assert "A run needs fewer than these 3 queues" in capsys.readouterr().out
-    assert main(["fix", folder]) == WRONG_USE
-    assert "queues in the definitions: got 3" in capsys.readouterr().err
 
 
 def test_up_refuses_too_many_queues_even_if_the_environment_asks_for_plans(tmp_path, monkeypatch, capsys):

@@ -6,8 +6,8 @@ import json
 import pytest
 
 from pytest_rmqha.base.masking.known import learn
+from pytest_rmqha.edits.workspace import FileState
 from pytest_rmqha.fix.output.edit_diff import CHANGED_SILENTLY, MAX_LINES, format_diff
-from pytest_rmqha.fix.patch.workspace import FileState
 from pytest_rmqha.results.compare.files import NOT_SHOWN
 
 HAPROXY = """\

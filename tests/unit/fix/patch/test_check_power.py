@@ -12,14 +12,8 @@ from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.stack.readiness import parse_script_results
 from tests.mutation.run_mutants import CASES
 from tests.support.doubles.scripted_stack import ScriptedStack
-from tests.support.inputs.fix_folders import (
-    PREDICTING_RULES,
-    TYPICAL_PAIR,
-    apply_rules,
-    open_workspace,
-    plan_fix,
-    replace_text,
-)
+from tests.support.fix_plans import plan_fix
+from tests.support.inputs.fix_folders import PREDICTING_RULES, TYPICAL_PAIR, apply_rules, open_workspace, replace_text
 
 WEIGHT = "keepalived.weight-with-nopreempt"
 WEIGHTED = "K10"

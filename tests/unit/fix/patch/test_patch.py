@@ -7,9 +7,9 @@ import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
+from pytest_rmqha.edits.workspace import FileState
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.fix.patch.patch import PatchStep, format_patch, save_patch
-from pytest_rmqha.fix.patch.workspace import FileState
 from tests.support.inputs.fix_folders import run_git
 
 LINES = st.sampled_from([b"a\n", b"b\r\n", b"\n", b"--- c\n", b"\xe9\n", b"d\0\n", b"e\r", b"f", b"\xef\xbb\xbfg \n"])

@@ -5,9 +5,9 @@ import json
 import pytest
 
 from pytest_rmqha.backends.containers.differences.substitutions import describe_as_run
-from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.formats.definitions.leftovers import NO_LEFTOVERS, PERMITS_MASTER_LOCATOR
 from tests.support.inputs.balancer_pair import list_all_findings, write_pair
+from tests.support.inputs.read_folders import read_stack
 
 
 def build_policy(name, definition):
@@ -41,19 +41,19 @@ EXPORT = {
 }
 
 
-def read_request(folder, version, *settings):
+def read_export(folder, version, *settings):
     changes = [("rmqha.yaml", "3.13", version), ("export.json", "", json.dumps(EXPORT))]
     changes += [("rabbitmq.conf", "", f"{setting}\n") for setting in settings]
-    return fix_request.read_request(fix_request.build_parser().parse_args([str(write_pair(folder, changes))]))
+    return read_stack(write_pair(folder, changes))
 
 
-def import_export(request):
-    files = request.files
-    return files.find_leftovers(files.definitions[0], request.settings.version).omit_from(EXPORT)
+def import_export(stack):
+    files = stack.files
+    return files.find_leftovers(files.definitions[0], stack.settings.version).omit_from(EXPORT)
 
 
 def test_refused_keys_are_left_out_and_each_policy_still_applies_to_the_same_queues(tmp_path):
-    imported = import_export(read_request(tmp_path, "4.3"))
+    imported = import_export(read_export(tmp_path, "4.3"))
 
     assert [policy["definition"] for policy in imported["policies"]] == [
         {"queue-mode": "default"},
@@ -65,7 +65,7 @@ def test_refused_keys_are_left_out_and_each_policy_still_applies_to_the_same_que
 
 
 def test_binding_of_an_exclusive_queue_is_left_out(tmp_path):
-    files = read_request(tmp_path, "4.0").files
+    files = read_export(tmp_path, "4.0").files
     bindings = [{"vhost": "/", "destination": name, "destination_type": "queue"} for name in ("new", "amq.gen-x")]
 
     imported = files.find_leftovers(files.definitions[0], "4.0").omit_from({"bindings": bindings})
@@ -74,16 +74,16 @@ def test_binding_of_an_exclusive_queue_is_left_out(tmp_path):
 
 
 def test_keys_that_the_brokers_accept_stay(tmp_path):
-    assert import_export(read_request(tmp_path / "a", "3.13")) == EXPORT
-    assert import_export(read_request(tmp_path / "b", "4.0"))["queues"] == EXPORT["queues"]
-    permitted = import_export(read_request(tmp_path / "c", "4.3", f"{PERMITS_MASTER_LOCATOR} = true"))
+    assert import_export(read_export(tmp_path / "a", "3.13")) == EXPORT
+    assert import_export(read_export(tmp_path / "b", "4.0"))["queues"] == EXPORT["queues"]
+    permitted = import_export(read_export(tmp_path / "c", "4.3", f"{PERMITS_MASTER_LOCATOR} = true"))
     assert permitted["policies"][2] == EXPORT["policies"][2]
 
 
 def test_what_the_copy_lacks_is_a_substitution(tmp_path):
-    request = read_request(tmp_path, "4.3")
+    stack = read_export(tmp_path, "4.3")
 
-    substitutions = describe_as_run(request.files.deployment, request.settings).substitutions
+    substitutions = describe_as_run(stack.files.deployment, stack.settings).substitutions
 
     assert any("ha-mode and ha-sync-mode of policy ha in vhost /" in text for text in substitutions)
 
@@ -91,7 +91,7 @@ def test_what_the_copy_lacks_is_a_substitution(tmp_path):
 @pytest.mark.parametrize("is_loaded", [False, True])
 def test_only_a_file_that_is_loaded_at_boot_stops_the_brokers(is_loaded, tmp_path):
     settings = ["load_definitions = /etc/rabbitmq/export.json"] if is_loaded else []
-    files = read_request(tmp_path, "4.3", *settings).files
+    files = read_export(tmp_path, "4.3", *settings).files
 
     texts = [finding.text for finding in list_all_findings(tmp_path) if finding.rule.endswith("mirroring-removed")]
 

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.known_draft import format_draft
 from pytest_rmqha.report.wording.queue_changes import MAX_CHANGES, describe_queue_changes
@@ -14,6 +13,7 @@ from pytest_rmqha.rules.changes.cut_routes import find_cut_routes
 from pytest_rmqha.rules.changes.effective_queues import EffectiveQueues
 from pytest_rmqha.rules.changes.queues import compare_queues
 from tests.support.inputs.balancer_pair import write_pair
+from tests.support.inputs.read_folders import read_stack
 from tests.support.known_failures import append_draft, read_baseline
 
 LOST = "definitions.lost-dead-letter-route"
@@ -57,9 +57,8 @@ def write_stack(folder, sections):
 
 
 def read_queues(folder, sections):
-    arguments = fix_request.build_parser().parse_args([str(write_stack(folder, sections))])
-    request = fix_request.read_request(arguments)
-    return EffectiveQueues(request.files, request.settings.series)
+    stack = read_stack(write_stack(folder, sections))
+    return EffectiveQueues(stack.files, stack.settings.series)
 
 
 @pytest.fixture

@@ -1,12 +1,10 @@
 """A cause without a remedy shows its leads in every report, and failures with one first lead are one cause."""
 
 from dataclasses import replace
-from unittest.mock import Mock
 
 import pytest
 
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.fix.output import fix
 from pytest_rmqha.model.findings.leads import Lead
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode, Link
 from pytest_rmqha.report.html import page
@@ -48,14 +46,6 @@ def test_one_experiment_stays_one_cause_whatever_its_leads():
     (cause,) = assess(build_manifest(fail("P3", STICK, play="cut"), fail("P16", PERSIST, play="cut"))).causes
 
     assert set(cause.leads) == {PERSIST, STICK}
-
-
-def test_summary_of_a_fix_quotes_the_leads_that_it_advises_to_try():
-    outcome = Mock(findings=(), decisions=(), dropped=(), settled_by_decisions=(), not_editable={}, without_edit=())
-
-    (suggestion,) = fix._list_suggestions(outcome, assess(build_manifest(fail("V12", PERSIST))))
-
-    assert "Leads: haproxy.cfg:23: option persist" in suggestion
 
 
 def test_failures_without_leads_stay_apart():

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.fix.patch.repairs import repair
+from pytest_rmqha.edits.repairs import repair
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.capacity.judging import HAPROXY_RULE, check_limits, describe_limits, explain_excess

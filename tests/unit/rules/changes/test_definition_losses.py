@@ -11,10 +11,10 @@ import pytest
 
 from pytest_rmqha.agreement.losses import confirm_losses, list_unused_confirmations
 from pytest_rmqha.agreement.terms import AgreementTerms
-from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.rules.changes.losses import list_losses
 from pytest_rmqha.rules.changes.revision import Revision
 from tests.support.inputs.balancer_pair import write_pair
+from tests.support.inputs.read_folders import read_stack
 
 SECRET = "correct-horse-7"
 HASH = base64.b64encode(b"salt" + hashlib.sha256(b"salt" + SECRET.encode()).digest()).decode()
@@ -127,8 +127,8 @@ def read(folder, definitions=None, conf=""):
     changes = [("rmqha.yaml", "3.13", "4.0"), ("rabbitmq.conf", "", conf)]
     if definitions is not None:
         changes.append(("export.json", "", json.dumps(definitions, indent=1)))
-    request = fix_request.read_request(fix_request.build_parser().parse_args([str(write_pair(folder, changes))]))
-    return Revision(request.files, request.settings.series)
+    stack = read_stack(write_pair(folder, changes))
+    return Revision(stack.files, stack.settings.series)
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.agreement.harms import DECISIONS
-from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.formats.definitions.declared_queues import resolve_queues, resolve_routers
 from pytest_rmqha.formats.definitions.definitions import Definitions
 from pytest_rmqha.model.queues.plan import Target
@@ -14,6 +13,7 @@ from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.model.queues.routing import Route
 from pytest_rmqha.rules.engine.stack_findings import list_findings
 from pytest_rmqha.scenarios.user_queues.queue_loss import QueueLoss
+from tests.support.inputs.read_folders import read_stack
 
 BROKERS = ("mq1", "mq2", "mq3")
 SOUND_SETTINGS = [
@@ -50,7 +50,7 @@ def policy(definition, name="ha", priority=0, pattern=".*", apply_to="all"):
     }
 
 
-def read_stack(folder, series="3.13", settings=(), script="", **sections):
+def read_pair(folder, series="3.13", settings=(), script="", **sections):
     mounts = [f"./{name}:/etc/rabbitmq/{name}" for name in ("rabbitmq.conf", "definitions.json")]
     broker = {
         "image": f"rabbitmq:{series}-management",
@@ -65,12 +65,12 @@ def read_stack(folder, series="3.13", settings=(), script="", **sections):
     (folder / "compose.yaml").write_text(json.dumps({"services": services}, indent=2))
     (folder / "rabbitmq.conf").write_text("\n".join([*SOUND_SETTINGS, *settings, ""]))
     (folder / "definitions.json").write_text(json.dumps({"vhosts": [{"name": "/"}], **sections}, indent=2))
-    request = fix_request.read_request(fix_request.build_parser().parse_args([str(folder)]))
-    return request.files, request.settings.series
+    stack = read_stack(folder)
+    return stack.files, stack.settings.series
 
 
 def list_stated(folder, lossy=(), **stack):
-    findings = list_findings(*read_stack(folder, **stack), lossy=lossy)
+    findings = list_findings(*read_pair(folder, **stack), lossy=lossy)
     stated = [finding for finding in findings if finding.kind and finding.rule not in DECISIONS]
     return [finding for finding in stated if finding.rule.startswith(("rabbitmq.", "definitions."))]
 
@@ -162,7 +162,7 @@ def test_arguments_of_queues(queues, expected, tmp_path):
 
 def test_run_advises_breaking_a_cycle_instead_of_dead_lettering(tmp_path):
     entries = [forwarding("a", "b", message_ttl=5000), forwarding("b", "a", message_ttl=5000)]
-    files, _ = read_stack(tmp_path, queues=entries)
+    files, _ = read_pair(tmp_path, queues=entries)
     definitions = Definitions(tuple(files.definitions), default_queue_type=None)
     queues = [declared.queue for declared in resolve_queues(definitions)]
     target = Target(queues[0], Route("", "a"), resolve_routers(definitions)["/"])

@@ -9,18 +9,14 @@ import pytest
 
 from pytest_rmqha.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.agreement.terms import AgreementTerms, Deviation
-from pytest_rmqha.cli.commands.fix import request as fix_request
-from pytest_rmqha.fix.output.fix import describe_proof
-from pytest_rmqha.rules.engine.rule import Rule
 from tests.support.inputs.fix_folders import (
     EXAMPLES,
     PREDICTING_RULES,
     TYPICAL_PAIR,
     copy_example,
-    open_workspace,
-    plan_fix,
     replace_text,
 )
+from tests.support.inputs.read_folders import read_stack
 from tests.support.static_checks import predict
 
 GW1 = "gw1/keepalived.conf"
@@ -41,12 +37,11 @@ TYPICAL_DEFECTS = {
     "keepalived.no-garp-refresh": (GW1, 9, None),
     "keepalived.preemption": (GW1, 9, "G8"),
 }
-NEED_OWN_EDIT = TYPICAL_DEFECTS.keys() - {"keepalived.process-only-command"}  # the check of the brokers replaces it
 
 
 def list_predicted_rules(*words):
-    request = fix_request.read_request(fix_request.build_parser().parse_args([str(word) for word in words]))
-    return {match.rule.id for match in predict(PREDICTING_RULES, request.files, request.settings.series)}
+    stack = read_stack(*words)
+    return {match.rule.id for match in predict(PREDICTING_RULES, stack.files, stack.settings.series)}
 
 
 @pytest.mark.slow
@@ -71,27 +66,6 @@ def test_plan_names_every_defect_of_a_typical_pair_and_succeeds(tmp_path):
         has_lines_to_paste = f" - {defect['title']} (" in text
         assert has_lines_to_paste or f"Fix: {defect['fix']}" in text
     assert "Paste the lines." in text
-
-
-@pytest.mark.slow
-def test_fix_begins_with_the_confirmed_edits_and_drafts_the_decision(tmp_path):
-    plan = plan_fix(open_workspace(tmp_path, TYPICAL_PAIR), "4.3")
-
-    edited = {judged.repair.rule.id for judged in plan.repairs}
-    assert NEED_OWN_EDIT - edited == {"haproxy.read-only-check"}
-    assert [decision.rule.id for decision in plan.decisions] == ["haproxy.read-only-check"]
-    [for_risk] = [judged for judged in plan.repairs if judged.repair.rule.id == "haproxy.short-idle-timeout"]
-    assert "defect" not in describe_proof(for_risk)
-
-
-@pytest.mark.slow
-def test_fix_makes_no_edit_for_a_prediction_that_no_run_has_confirmed(tmp_path, monkeypatch):
-    monkeypatch.setattr(Rule, "is_confirmed_for", lambda rule, _series: rule.id != "haproxy.no-redispatch")
-
-    plan = plan_fix(open_workspace(tmp_path, TYPICAL_PAIR), "4.3")
-
-    edited = {judged.repair.rule.id for judged in plan.repairs}
-    assert NEED_OWN_EDIT - edited == {"haproxy.read-only-check", "haproxy.no-redispatch"}
 
 
 @pytest.mark.slow

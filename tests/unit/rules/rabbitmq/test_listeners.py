@@ -2,13 +2,13 @@
 
 import pytest
 
-from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.formats.editing.changes import NotEditable
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.rules.engine.stack_check import match_configuration
 from pytest_rmqha.rules.engine.suspects import find_suspects
 from tests.support.inputs.balancer_pair import HAPROXY, list_balancer_findings, write_pair
+from tests.support.inputs.read_folders import read_stack
 
 SERVERS = "".join(f"server mq{number} mq{number}:5672 check\n" for number in (1, 2, 3))
 SHUTDOWN = "default-server on-marked-down shutdown-sessions\n"
@@ -27,7 +27,7 @@ def describe(folder, rule=RULE):
 
 
 def read(folder):
-    return fix_request.read_request(fix_request.build_parser().parse_args([str(folder)]))
+    return read_stack(folder)
 
 
 def list_suspect_lines(folder, symptom=Symptom.KEPT_SESSIONS):
@@ -36,10 +36,10 @@ def list_suspect_lines(folder, symptom=Symptom.KEPT_SESSIONS):
 
 
 def make_changes(folder, rule_id):
-    request = read(folder)
+    stack = read(folder)
     rule = RULES_BY_ID[rule_id]
-    match = match_configuration([rule], request.files, request.settings.series)[0]
-    return list(rule.edit.make(match, request.files))
+    match = match_configuration([rule], stack.files, stack.settings.series)[0]
+    return list(rule.edit.make(match, stack.files))
 
 
 @pytest.mark.parametrize("bind", [":5673", "127.0.0.1:5673", "198.18.5.21:5672"])

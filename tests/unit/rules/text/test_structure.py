@@ -3,7 +3,6 @@
 import pytest
 import yaml
 
-from pytest_rmqha.cli.commands.fix import request as fix_request
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.haproxy.parser import expand_words
 from pytest_rmqha.model.releases.series import Series
@@ -11,6 +10,7 @@ from pytest_rmqha.rules.catalogue import ALL_RULES
 from pytest_rmqha.rules.engine.stack_check import make_warning, match_configuration
 from pytest_rmqha.rules.text import structure
 from tests.support.inputs.balancer_pair import EAST, HAPROXY, HAPROXY_TEXT, write_pair
+from tests.support.inputs.read_folders import read_stack
 from tests.support.inputs.server_folders import DISCOVERY, make_haproxy, write_and_load
 
 RULES = [rule for rule in ALL_RULES if rule.finder and rule.finder.__module__ == structure.__name__]
@@ -19,8 +19,8 @@ FRONTEND = "frontend more\nbind :5680\n"
 
 
 def find(folder):
-    request = fix_request.read_request(fix_request.build_parser().parse_args([str(folder)]))
-    return match_configuration(RULES, request.files, request.settings.series)
+    stack = read_stack(folder)
+    return match_configuration(RULES, stack.files, stack.settings.series)
 
 
 @pytest.mark.parametrize(

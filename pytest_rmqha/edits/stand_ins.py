@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import StandIn
-from pytest_rmqha.fix.patch.check_power import BalancerCheck
-from pytest_rmqha.fix.patch.reach import read_balancer_contexts
+from pytest_rmqha.edits.check_power import BalancerCheck
+from pytest_rmqha.edits.reach import read_balancer_contexts
 from pytest_rmqha.formats.config_file import ConfigFile, find_file
 from pytest_rmqha.formats.definitions.definitions import read_definitions
 from pytest_rmqha.formats.editing.changes import NotEditable

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.fix.output.masked_lines import read_masked_lines
+from pytest_rmqha.edits.masked_lines import read_masked_lines
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.editing.changes import NotEditable
 from pytest_rmqha.formats.haproxy.parser import read_sections

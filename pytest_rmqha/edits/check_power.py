@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.fix.patch.reach import read_balancer_contexts
+from pytest_rmqha.edits.reach import read_balancer_contexts
 from pytest_rmqha.formats.editing.changes import NotEditable
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.keepalived.instance_inventory import ScriptState, Words, take_inventory

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from pytest_rmqha.fix.patch.reach import EditReach, measure_reach
+from pytest_rmqha.edits.reach import EditReach, measure_reach
 from pytest_rmqha.formats.editing.changes import NotEditable
 from pytest_rmqha.formats.editing.lines import replace_words
 from pytest_rmqha.model.releases.series import Series

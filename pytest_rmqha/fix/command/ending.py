@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pytest_rmqha.base.masking.known import masked_data
-from pytest_rmqha.cli.commands.fix.request import Request
+from pytest_rmqha.edits.repairs import Repair
+from pytest_rmqha.fix.command.request import Request
 from pytest_rmqha.fix.output.fix import describe_deferral, describe_question
-from pytest_rmqha.fix.patch.repairs import Repair
 from pytest_rmqha.fix.plan import DeferredEdit, FixPlan
 from pytest_rmqha.fix.proof import JudgedRepair
 from pytest_rmqha.fix.search import SearchResult

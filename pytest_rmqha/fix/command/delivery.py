@@ -7,23 +7,23 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from pytest_rmqha.base.text.text_layout import get_width, wrap
-from pytest_rmqha.cli.commands.fix.agreement_drafts import draft_agreement
-from pytest_rmqha.cli.commands.fix.ending import Ending, describe_outcome
-from pytest_rmqha.cli.commands.fix.request import (
+from pytest_rmqha.cli.output.spelling import quote_operand
+from pytest_rmqha.edits.repairs import Repair
+from pytest_rmqha.edits.workspace import Workspace, write_back
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.fix.command.agreement_drafts import draft_agreement
+from pytest_rmqha.fix.command.ending import Ending, describe_outcome
+from pytest_rmqha.fix.command.request import (
     STACK_OPTIONS,
     Request,
     list_digests,
     list_options,
     read_files,
 )
-from pytest_rmqha.cli.commands.fix.runs import Runner
-from pytest_rmqha.cli.output.spelling import quote_operand
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.fix.command.runs import Runner
 from pytest_rmqha.fix.output import fix as summary
 from pytest_rmqha.fix.output.deploy_commands import format_deployment
 from pytest_rmqha.fix.patch import patch
-from pytest_rmqha.fix.patch.repairs import Repair
-from pytest_rmqha.fix.patch.workspace import Workspace, write_back
 from pytest_rmqha.fix.search import SearchResult
 from pytest_rmqha.model.findings.notes import format_count
 from pytest_rmqha.report.terminal.final_line import name_result

@@ -8,11 +8,11 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.edits.check_power import BalancerCheck, list_empowered, refuse_dead_checks
+from pytest_rmqha.edits.reach import EditReach, measure_reach
+from pytest_rmqha.edits.stand_ins import list_doubts, refuse_reliance_on_stand_ins
+from pytest_rmqha.edits.workspace import MemoryWorkspace, Revision, Workspace
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.fix.patch.check_power import BalancerCheck, list_empowered, refuse_dead_checks
-from pytest_rmqha.fix.patch.reach import EditReach, measure_reach
-from pytest_rmqha.fix.patch.stand_ins import list_doubts, refuse_reliance_on_stand_ins
-from pytest_rmqha.fix.patch.workspace import MemoryWorkspace, Revision, Workspace
 from pytest_rmqha.formats.editing.changes import Change, NotEditable, Splice
 from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.releases.series import Series

@@ -17,7 +17,6 @@ from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import declared_topology, resolve_series, validate_files
 from pytest_rmqha.base.text.short_paths import find_base
 from pytest_rmqha.cli.commands import verify
-from pytest_rmqha.cli.commands.fix.runs import read_trial
 from pytest_rmqha.cli.examples import add_examples
 from pytest_rmqha.cli.operand import apply_operand
 from pytest_rmqha.cli.output.spelling import print_remark, spell_options
@@ -25,9 +24,10 @@ from pytest_rmqha.cli.parser import RunParser
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.files.folder import compute_digests
 from pytest_rmqha.deployment.files.masked_digests import compute_masked_digests
+from pytest_rmqha.edits.outside_files import advise_enclosing_folder
+from pytest_rmqha.edits.workspace import Workspace, copy_folder
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.fix.patch.outside_files import advise_enclosing_folder
-from pytest_rmqha.fix.patch.workspace import Workspace, copy_folder
+from pytest_rmqha.fix.command.runs import read_trial
 from pytest_rmqha.fix.search import DEFAULT_ROUNDS
 from pytest_rmqha.fix.trials import Trial
 from pytest_rmqha.model.topology import Topology

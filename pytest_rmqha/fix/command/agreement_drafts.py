@@ -15,9 +15,9 @@ from pytest_rmqha.agreement.stream_loss import format_stream_decision, list_unac
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.base.text.text_layout import wrap
-from pytest_rmqha.cli.commands.fix.request import Request, read_terms
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.fix.patch.repairs import Repair
+from pytest_rmqha.edits.repairs import Repair
+from pytest_rmqha.fix.command.request import Request, read_terms
 from pytest_rmqha.model.findings.difference import Difference, group_differences
 from pytest_rmqha.model.findings.loss import Loss, format_confirmation, select_unconfirmed
 from pytest_rmqha.model.queues.queue import Queue

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.fix.patch.workspace import FileState, Workspace
+from pytest_rmqha.edits.workspace import FileState, Workspace
 
 ORIGINAL = FileState(b"original", is_executable=False)
 EDITED = FileState(b"edited", is_executable=False)

@@ -10,8 +10,8 @@ import pytest
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.cli import main
-from pytest_rmqha.cli.commands.fix import request as fix_request
-from pytest_rmqha.cli.commands.fix import runs
+from pytest_rmqha.fix.command import request as fix_request
+from pytest_rmqha.fix.command import runs
 from pytest_rmqha.results.model import Check, Manifest, ScenarioRecord
 from pytest_rmqha.results.runs.manifest import write
 from pytest_rmqha.results.verdict.assessment import assess

@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.cli.commands.fix import request as fix_request
-from pytest_rmqha.fix.patch.replacements import draft_replacements
+from pytest_rmqha.edits.replacements import draft_replacements
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 from pytest_rmqha.rules.engine.stack_findings import list_findings
 from tests.support.inputs.balancer_pair import COMMAND, EAST, HAPROXY, WEST, on_both, summarise_findings, write_pair
 from tests.support.inputs.fix_folders import apply_rules, open_workspace
+from tests.support.inputs.read_folders import read_stack
 
-MANUAL = Path(__file__).parents[4] / "docs/health-checks.md"
+MANUAL = Path(__file__).parents[3] / "docs/health-checks.md"
 AMQP_CHECK = "    option tcp-check\n    tcp-check send-binary 414d515000000901\n    tcp-check expect binary 01\n"
 WEAK_BACKEND = [
     (HAPROXY, AMQP_CHECK, ""),
@@ -31,9 +31,9 @@ WEAK_INSTANCE = [
 
 
 def draft(folder, change_finding=lambda finding: finding):
-    request = fix_request.read_request(fix_request.build_parser().parse_args([str(folder)]))
-    findings = [change_finding(finding) for finding in list_findings(request.files, request.settings.series)]
-    return draft_replacements(request.files, request.settings.series, findings)
+    stack = read_stack(folder)
+    findings = [change_finding(finding) for finding in list_findings(stack.files, stack.settings.series)]
+    return draft_replacements(stack.files, stack.settings.series, findings)
 
 
 def paste(replacement, folder):

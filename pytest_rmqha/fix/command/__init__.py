@@ -16,10 +16,12 @@ from pathlib import Path
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.text_layout import get_width
 from pytest_rmqha.cli.commands import verify
-from pytest_rmqha.cli.commands.fix.agreement_drafts import draft_agreement
-from pytest_rmqha.cli.commands.fix.delivery import deliver, shorten
-from pytest_rmqha.cli.commands.fix.ending import Ending, describe_plan
-from pytest_rmqha.cli.commands.fix.request import (
+from pytest_rmqha.cli.parser import add_unparsed_command, asks_for_help, refuse_undeclared_options
+from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.fix.command.agreement_drafts import draft_agreement
+from pytest_rmqha.fix.command.delivery import deliver, shorten
+from pytest_rmqha.fix.command.ending import Ending, describe_plan
+from pytest_rmqha.fix.command.request import (
     Request,
     build_parser,
     list_predicting_rules,
@@ -30,9 +32,7 @@ from pytest_rmqha.cli.commands.fix.request import (
     read_stated_connections,
     say,
 )
-from pytest_rmqha.cli.commands.fix.runs import NoResult, Runner
-from pytest_rmqha.cli.parser import add_unparsed_command, asks_for_help, refuse_undeclared_options
-from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.fix.command.runs import NoResult, Runner
 from pytest_rmqha.fix.output import fix as summary
 from pytest_rmqha.fix.patch import patch
 from pytest_rmqha.fix.search import Search

@@ -12,9 +12,9 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.fix.output.blocks import list_blocks, list_changed_sections, list_sections_with
-from pytest_rmqha.fix.patch.repairs import repair
-from pytest_rmqha.fix.patch.workspace import MemoryWorkspace
+from pytest_rmqha.edits.blocks import list_blocks, list_changed_sections, list_sections_with
+from pytest_rmqha.edits.repairs import repair
+from pytest_rmqha.edits.workspace import MemoryWorkspace
 from pytest_rmqha.formats.editing.changes import NotEditable
 from pytest_rmqha.model.findings.finding import Finding, FindingKind, select_errors
 from pytest_rmqha.model.findings.replacement import Replacement

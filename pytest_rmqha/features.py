@@ -1,0 +1,48 @@
+"""The features, and how the core finds each when it is used. The core imports none of them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+
+class Command(NamedTuple):
+    """A subcommand of ``rmqha``. Its ``module`` has the same functions as those in ``cli/commands``."""
+
+    name: str
+    module: str
+    summary: str
+    examples: Mapping[str, str]
+
+
+class Feature(NamedTuple):
+    """What a package above the core adds to it."""
+
+    commands: tuple[Command, ...] = ()
+
+
+FEATURES = {
+    "fix": Feature(
+        commands=(
+            Command(
+                name="fix",
+                module="pytest_rmqha.fix.command",
+                summary="correct a copy of a deployment, test it, and write the patch",
+                examples={
+                    "rmqha fix my-stack": "write fix.patch, and a report on it",
+                    "rmqha fix my-stack --write": "also apply the patch",
+                    "rmqha fix my-stack --from RUN": "start from the failures of an earlier run",
+                    "rmqha fix my-stack --plan": "show the edits that the files alone justify",
+                },
+            ),
+        ),
+    ),
+}
+"""By the name of its package. ``rmqha --help`` lists the commands in this order."""
+
+
+def list_commands() -> list[Command]:
+    commands: list[Command] = []
+    for feature in FEATURES.values():
+        commands += feature.commands
+    return commands

@@ -19,6 +19,8 @@ class Feature(NamedTuple):
     """What a package above the core adds to it."""
 
     commands: tuple[Command, ...] = ()
+    options: tuple[str, ...] = ()
+    """A session that sets one of these loads the package's module ``plugin``. See ``plugin/feature_hooks``."""
 
 
 FEATURES = {
@@ -37,6 +39,17 @@ FEATURES = {
             ),
         ),
     ),
+    "campaign": Feature(
+        commands=(
+            Command(
+                name="shrink",
+                module="pytest_rmqha.campaign.command",
+                summary="reduce a failing schedule to the steps that matter",
+                examples={"rmqha shrink schedule.yaml my-stack": "reduce a schedule that fails on this deployment"},
+            ),
+        ),
+        options=("replay",),
+    ),
 }
 """By the name of its package. ``rmqha --help`` lists the commands in this order."""
 
@@ -46,3 +59,12 @@ def list_commands() -> list[Command]:
     for feature in FEATURES.values():
         commands += feature.commands
     return commands
+
+
+def list_plugins(settings: object) -> list[str]:
+    """Return the modules of the pytest plugins that a session with these settings uses."""
+    modules = []
+    for name, feature in FEATURES.items():
+        if any(getattr(settings, option) for option in feature.options):
+            modules.append(f"pytest_rmqha.{name}.plugin")
+    return modules

@@ -32,7 +32,6 @@ EXAMPLES: dict[str, Mapping[str, str]] = {
         "rmqha accept site": "show what a run would do",
         "rmqha accept site --confirm CLUSTER": "test them, which reboots each one",
     },
-    "shrink": {"rmqha shrink schedule.yaml my-stack": "reduce a schedule that fails on this deployment"},
     "init": {"rmqha init my-stack": "write my-stack/rmqha.yaml"},
     "doctor": {"rmqha doctor": "check the engine, the memory and the disk"},
     "images": {

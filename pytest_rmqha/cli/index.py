@@ -16,7 +16,6 @@ SUMMARIES = {
     "upgrade": "rehearse an upgrade on a copy, and say what will break",
     "collect": "read servers over SSH into a deployment folder, or check one for drift",
     "accept": "test the delivered servers themselves",
-    "shrink": "reduce a failing schedule to the steps that matter",
     "init": "draft the rmqha.yaml of a deployment",
     "doctor": "check that this machine meets the requirements of a run",
     "images": "list, build or verify the images",

@@ -21,6 +21,7 @@ import gc
 import os
 import sys
 from collections.abc import Generator, Iterator, Sequence
+from importlib import import_module
 from typing import Any
 
 import pytest
@@ -143,12 +144,16 @@ def _load(config: pytest.Config, *, is_late: bool) -> None:
     manager = config.pluginmanager
     manager.import_plugin(MASKING_PLUGIN)  # first, because an error in the settings may quote a secret
     with importing(config, HOOKS):
+        from pytest_rmqha import features
         from pytest_rmqha.plugin import hooks
         from pytest_rmqha.plugin.lifecycle import beginning
         from pytest_rmqha.plugin.parallel import worker
+        from pytest_rmqha.plugin.stash import SETTINGS
 
     beginning.begin(config, is_late=is_late)
     manager.register(hooks, HOOKS)
+    for name in features.list_plugins(config.stash[SETTINGS]):
+        manager.register(import_module(name), name)
     if is_late and STANDBY in getattr(config, "workerinput", {}):
         worker.join(config)
 

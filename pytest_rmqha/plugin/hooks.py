@@ -7,7 +7,7 @@ Where one hook has several jobs, each has its own function, and ``specname`` nam
 from __future__ import annotations
 
 import random
-from collections.abc import Generator
+from collections.abc import Collection, Generator
 
 import pytest
 
@@ -15,9 +15,12 @@ from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import scale_budgets
 from pytest_rmqha.model.topology import Topology
+from pytest_rmqha.plan.inputs import Inputs, read_inputs
 from pytest_rmqha.plan.plan import Plan
+from pytest_rmqha.plugin import feature_hooks
 from pytest_rmqha.plugin.collection.planning import store_plan
 from pytest_rmqha.plugin.collection.uncollected import narrowed
+from pytest_rmqha.plugin.inputs import get_day
 from pytest_rmqha.plugin.lifecycle import ending
 from pytest_rmqha.plugin.lifecycle.beginning import IS_LATE, is_worker
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
@@ -39,6 +42,7 @@ from pytest_rmqha.plugin.stash import (
     PLAN,
     RUN,
     SETTINGS,
+    TOPOLOGY,
     is_dry_run,
     list_scenario_tests,
 )
@@ -54,6 +58,10 @@ pytest_plugins = (
     "pytest_rmqha.plugin.output.plain_tracebacks",
     "pytest_rmqha.plugin.output.terminal_summary",
 )
+
+
+def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
+    pluginmanager.add_hookspecs(feature_hooks)
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
@@ -94,6 +102,13 @@ def pytest_rmqha_topology(config: pytest.Config) -> Topology:
     settings = config.stash[SETTINGS]
     backend = get_backend(settings)
     return backend.preview_topology(settings) if is_dry_run(config) else backend.read_topology(settings)
+
+
+def pytest_rmqha_read_inputs(config: pytest.Config, known_ids: Collection[str]) -> Inputs:
+    def read_topology() -> Topology:
+        return config.stash.get(TOPOLOGY, None) or config.hook.pytest_rmqha_topology(config=config)
+
+    return read_inputs(config.stash[SETTINGS], read_topology, known_ids, get_day(config))
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -5,20 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from contextlib import AbstractContextManager
 from datetime import date, datetime
-from pathlib import Path
 
 import pytest
 
 from pytest_rmqha.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.base.waiting import grant_grace
-from pytest_rmqha.campaign.reader import read_schedule
-from pytest_rmqha.campaign.schedule import CHECKS, Repertoire
 from pytest_rmqha.checkers.verdict import HOOKS, install_hook
-from pytest_rmqha.deployment import shipped
 from pytest_rmqha.model.objectives import USUAL_BROKERS, Objectives
-from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.plan.forecast import Forecast
-from pytest_rmqha.plan.inputs import Inputs, can_compare_failures, read_inputs
+from pytest_rmqha.plan.inputs import Inputs, can_compare_failures
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.stash import INPUTS, RUN, SETTINGS, TOPOLOGY, get_verbosity, is_dry_run
 
@@ -26,13 +21,7 @@ from pytest_rmqha.plugin.stash import INPUTS, RUN, SETTINGS, TOPOLOGY, get_verbo
 def load_inputs(config: pytest.Config, items: Sequence[pytest.Item], known_ids: Collection[str]) -> Inputs:
     """Read the inputs, put their agreement in force, and store them. Nothing is stored unless all of them are valid."""
     stash = config.stash
-
-    def read_topology() -> Topology:
-        return stash.get(TOPOLOGY, None) or config.hook.pytest_rmqha_topology(config=config)
-
-    inputs = read_inputs(stash[SETTINGS], read_topology, known_ids, _get_day(config))
-    if inputs.settings.replay is not None:
-        _validate_schedule(inputs.settings.replay, inputs.topology, items)
+    inputs: Inputs = config.hook.pytest_rmqha_read_inputs(config=config, items=items, known_ids=known_ids)
 
     stash[INPUTS] = inputs
     stash[SETTINGS] = inputs.settings
@@ -54,14 +43,7 @@ def load_inputs(config: pytest.Config, items: Sequence[pytest.Item], known_ids: 
     return inputs
 
 
-def _validate_schedule(file: Path, topology: Topology, items: Sequence[pytest.Item]) -> None:
-    """Raise UserInputError for a mistake in the schedule. A user's own replay may make checks of any name."""
-    replays = [item.path.resolve() for item in items if "replay" in item.stash[MARKS].requires]
-    is_shipped = replays and all(path.is_relative_to(shipped.suites_folder().resolve()) for path in replays)
-    read_schedule(file, Repertoire.of(topology, with_disks=True), CHECKS if is_shipped else None)
-
-
-def _get_day(config: pytest.Config) -> date:
+def get_day(config: pytest.Config) -> date:
     return datetime.fromtimestamp(config.stash[RUN].started).date()
 
 
@@ -79,7 +61,7 @@ def get_objectives(config: pytest.Config) -> Objectives:
 def accept_deviations(item: pytest.Item) -> AbstractContextManager[None]:
     """Accept the missed service levels that the agreement lists for this test, and the defects that it lists."""
     agreement = get_agreement(item.config)
-    day = _get_day(item.config)
+    day = get_day(item.config)
     return install_hook(HOOKS.accept, lambda verdict: apply_deviations(agreement, item.stash[MARKS].ids, verdict, day))
 
 

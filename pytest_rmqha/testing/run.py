@@ -15,7 +15,6 @@ from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.backends.common.replaced_releases import is_broker_replaced
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import DiagnosedError, HarnessError
-from pytest_rmqha.execution.experiments.episode import RAN, Episode
 from pytest_rmqha.execution.scenario import AFTER_REPAIR
 from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
@@ -29,7 +28,6 @@ from pytest_rmqha.plugin.inputs import get_agreement, get_objectives
 from pytest_rmqha.plugin.lifecycle.upgrade_script import save_script
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest import inapplicable
-from pytest_rmqha.plugin.runtest.episodes import FOLDER, Episodes
 from pytest_rmqha.plugin.runtest.notes import (
     add_losses,
     add_notes,

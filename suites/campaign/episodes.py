@@ -12,11 +12,12 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.campaign.draw import draw_schedules
+from pytest_rmqha.campaign.episodes import FOLDER, Episodes
 from pytest_rmqha.campaign.reader import read_schedule
 from pytest_rmqha.campaign.schedule import Schedule
 from pytest_rmqha.campaign.shrink import shrink
 from pytest_rmqha.testing import format_count
-from pytest_rmqha.testing.run import FOLDER, Episodes, Reduction, Run
+from pytest_rmqha.testing.run import Reduction, Run
 
 from .schedule_under_load import run_episode
 

@@ -16,6 +16,7 @@ from pytest_rmqha.campaign.analysis import (
     leaves_service,
     list_periods,
 )
+from pytest_rmqha.campaign.episode import RAN, Episode
 from pytest_rmqha.campaign.faults import StepFaults
 from pytest_rmqha.campaign.schedule import DISK_FAULTS, Repertoire, Schedule
 from pytest_rmqha.testing import (
@@ -58,7 +59,6 @@ from pytest_rmqha.testing.queues import (
     to_target,
     user_queues,
 )
-from pytest_rmqha.testing.run import RAN, Episode
 from pytest_rmqha.testing.stack import NoProgress, all_nodes_joined
 
 from ..application.aimed_faults import finish_checks

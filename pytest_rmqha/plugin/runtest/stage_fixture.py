@@ -8,7 +8,7 @@ A *lease* lends out the healthy stack as a ``Stage``. When it ends, it heals all
 2. ``_run_test`` saves the evidence of a failure, or deselects a test whose fault was withheld.
 3. ``judge_safety_afterwards`` adds the safety checks to the result.
 
-``testing.run`` may import this plugin before pytest loads it. This word prevents a warning: PYTEST_DONT_REWRITE
+A feature may import this plugin before pytest loads it. This word prevents a warning: PYTEST_DONT_REWRITE
 """
 
 from __future__ import annotations

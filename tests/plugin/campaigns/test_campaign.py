@@ -25,7 +25,7 @@ from suites.campaign.test_combined_faults import test_the_replay_of_a_schedule_l
 from pytest_rmqha.campaign.analysis import Injection
 from pytest_rmqha.errors import FaultNotInjected, InvariantNotUpheld
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.plugin.runtest import episodes as module
+from pytest_rmqha.campaign import episodes as module
 from pytest_rmqha.plugin.stash import TOPOLOGY
 from pytest_rmqha.base.timeline import Timeline
 

@@ -33,7 +33,7 @@ IN_OWN_PLACES = {
         "report/wording/known_draft.py",
         "results/runs/mirror.py",
         "results/runs/saved_config.py",
-        "plugin/runtest/episodes.py",
+        "campaign/episodes.py",
         "plugin/lifecycle/upgrade_script.py",
         "settings/exported.py",
     ),

@@ -7,9 +7,9 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
+from pytest_rmqha.campaign.episodes import Episodes
 from pytest_rmqha.campaign.schedule import DISK_FAULTS, Repertoire
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.plugin.runtest.episodes import Episodes
 from pytest_rmqha.plugin.stash import RUN, SETTINGS
 from tests.support.campaigns import BALANCERS, BROKERS, FULL_TOPOLOGY, draw
 from tests.support.run_settings import make_settings

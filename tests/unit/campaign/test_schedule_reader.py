@@ -10,14 +10,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pytest_rmqha.campaign import analysis
+from pytest_rmqha.campaign import analysis, episodes
 from pytest_rmqha.campaign.draw import draw_schedules
 from pytest_rmqha.campaign.reader import read_schedule
 from pytest_rmqha.campaign.schedule import CHECKS
+from pytest_rmqha.campaign.schedule_model import FORMER_CHECKS
 from pytest_rmqha.checkers.availability import vip
 from pytest_rmqha.checkers.messages import delivery, ordering
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.plugin.runtest import episodes
+from pytest_rmqha.results.migrations.former_names import CHECK, read_table
 from tests.support.inputs.schedules import THREE, schedule, step
 
 GOOD = "steps:\n  - {at: 0, fault: kill, target: leader, for: 5}\n"
@@ -139,3 +140,13 @@ def test_the_known_checks_are_those_that_an_episode_makes():
     }
 
     assert {*CHECKS} == checks_made
+
+
+def test_no_check_that_a_schedule_can_name_was_renamed():
+    assert not read_table(CHECK).keys() & set(CHECKS)
+
+
+def test_schedule_accepts_the_former_name_of_each_of_its_checks():
+    renamed = {former: present for former, present in read_table(CHECK).items() if present in CHECKS}
+
+    assert renamed == FORMER_CHECKS

@@ -17,6 +17,8 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.features import FEATURES
+
 ROOT = Path(__file__).resolve().parents[3]
 PACKAGE = ROOT / "pytest_rmqha"
 PACKAGE_FILES = [path for path in sorted(PACKAGE.rglob("*.py")) if not path.is_relative_to(PACKAGE / "data")]
@@ -26,7 +28,7 @@ MODULES = {path.relative_to(PACKAGE).with_suffix("").as_posix(): path for path i
 NETWORK_LIBRARIES = {"docker", "testcontainers", "pika", "toxiproxy", "requests", "urllib", "urllib3", "http", "allure"}
 MAY_USE_NETWORK = ("report/allure", "backends/clients/", "backends/common/", "backends/containers/", "client/")
 PYTEST = {"pytest", "_pytest", "pluggy"}
-MAY_USE_PYTEST = ("testing/", "plugin/", "cli/", "fix/command/")
+MAY_USE_PYTEST = ("testing/", "plugin/", "cli/", *(f"{name}/" for name in FEATURES))
 INDEPENDENT_FOLDERS = {"faults", "workload", "checkers"}
 MOST_MODULES = 20
 

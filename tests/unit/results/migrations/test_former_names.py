@@ -7,8 +7,6 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.campaign import schedule
-from pytest_rmqha.campaign.schedule_model import FORMER_CHECKS
 from pytest_rmqha.results.migrations.former_names import CHECK, EXPERIMENT, KINDS, read_table, to_present_nodeid
 from pytest_rmqha.results.model import UNIVERSAL_CHECKS
 from pytest_rmqha.results.runs.manifest import read_manifest, write
@@ -35,16 +33,6 @@ def test_every_successor_exists_and_no_former_name_is_reused(kind):
 
     assert table and not table.keys() & set(table.values())
     assert [name for name in table.values() if not re.search(rf"\b{name.partition('[')[0]}\b", SOURCE)] == []
-
-
-def test_no_check_that_a_schedule_can_name_was_renamed():
-    assert not read_table(CHECK).keys() & set(schedule.CHECKS)
-
-
-def test_schedule_accepts_the_former_name_of_each_of_its_checks():
-    renamed = {former: present for former, present in read_table(CHECK).items() if present in schedule.CHECKS}
-
-    assert renamed == FORMER_CHECKS
 
 
 def test_only_universal_checks_are_renamed_in_a_users_stored_test(tmp_path):

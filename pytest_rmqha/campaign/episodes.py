@@ -20,12 +20,12 @@ from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.waiting import format_error
 from pytest_rmqha.campaign.analysis import METRICS, SERVED, list_pairs
+from pytest_rmqha.campaign.episode import RAN, Episode, name_check
 from pytest_rmqha.campaign.schedule import Repertoire, Schedule
 from pytest_rmqha.checkers.audit.logs import BrokerBugs
 from pytest_rmqha.checkers.time_limits import is_timed
 from pytest_rmqha.checkers.verdict import is_accepted, judge
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.execution.experiments.episode import RAN, Episode, name_check
 from pytest_rmqha.execution.experiments.experiment_runner import run_experiment
 from pytest_rmqha.execution.experiments.observation import Observed
 from pytest_rmqha.execution.experiments.presentation import present

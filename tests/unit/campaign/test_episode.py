@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.campaign.episode import Episode
 from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.execution.experiments.episode import Episode
 from pytest_rmqha.execution.leasing import LOGS
 from pytest_rmqha.model.findings.verdict import RECOVERS, Outcome, Verdict
 

@@ -39,6 +39,22 @@ FEATURES = {
             ),
         ),
     ),
+    "upgrade": Feature(
+        commands=(
+            Command(
+                name="upgrade",
+                module="pytest_rmqha.upgrade.command",
+                summary="rehearse an upgrade on a copy, and say what will break",
+                examples={
+                    "rmqha upgrade my-stack --to 4.3 --plan": "show the steps",
+                    "rmqha upgrade my-stack --to 4.3": "rehearse them on a copy",
+                    "rmqha upgrade my-stack --to 4.3 --new-config new": "use corrected files",
+                },
+            ),
+        ),
+        options=("upgrade_to",),
+    ),
+    "rollout": Feature(options=("rollout",)),
     "campaign": Feature(
         commands=(
             Command(

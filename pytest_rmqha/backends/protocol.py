@@ -23,10 +23,8 @@ from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.protocols import ServiceControl
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.results.runs.records import Facts
-from pytest_rmqha.rollout.control import RolloutControl
 from pytest_rmqha.scenarios.leased_stack import Disposable, LeasedStack
 from pytest_rmqha.settings.settings import Settings
-from pytest_rmqha.upgrade.control import UpgradeControl
 
 OPTIONAL_CAPABILITIES = {
     "disposable": "a disposable stack or Toxiproxy",
@@ -56,21 +54,11 @@ class Rebuildable(Disposable, Protocol):
     is_upgraded: bool
     """Whether the stack has adopted the target of an upgrade."""
 
-    @property
-    def tested_configuration(self) -> Configuration:
-        """Return the files under test. After the start of a rollout, ``configuration`` may be the deployed ones."""
-
     def rebuild(self, variant: str | None = None, /) -> None:
         """Replace the stack with a new one of the tested release, with the shipped ``variant`` if one is named."""
 
     def enter_variant(self, name: str | None) -> None:
         """Make the stack run this shipped variant of its configuration, or with None the plain configuration."""
-
-    def start_rollout(self, deployed: Configuration, /) -> RolloutControl:
-        """Rebuild the stack from the deployed files. Raise NoVerdict if the change cannot be rolled out to them."""
-
-    def start_upgrade(self) -> UpgradeControl:
-        """Give the stack the user's feature flags, which may take a rebuild."""
 
     def keep(self) -> list[str]:
         """Leave the stack running, and return the instructions for using and removing it."""

@@ -19,11 +19,6 @@ EXAMPLES: dict[str, Mapping[str, str]] = {
         "rmqha verify my-stack --scenario G4,V1": "run only these scenarios",
         "rmqha verify --version 4.3": "test the reference stack on 4.3",
     },
-    "upgrade": {
-        "rmqha upgrade my-stack --to 4.3 --plan": "show the steps",
-        "rmqha upgrade my-stack --to 4.3": "rehearse them on a copy",
-        "rmqha upgrade my-stack --to 4.3 --new-config new": "use corrected files",
-    },
     "collect": {
         "rmqha collect mq1 mq2 mq3 lb1 lb2 --into site": "read five servers",
         "rmqha collect --check site": "report what has changed on them since",

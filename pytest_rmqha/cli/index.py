@@ -13,7 +13,6 @@ from pytest_rmqha.cli.parser import CommandParser
 SUMMARIES = {
     "verify": "test a deployment, or the reference stack",
     **{command.name: command.summary for command in features.list_commands()},
-    "upgrade": "rehearse an upgrade on a copy, and say what will break",
     "collect": "read servers over SSH into a deployment folder, or check one for drift",
     "accept": "test the delivered servers themselves",
     "init": "draft the rmqha.yaml of a deployment",

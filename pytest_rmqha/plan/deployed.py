@@ -22,16 +22,13 @@ from pytest_rmqha.importers.overrides import FILE_NAME
 from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, Effect
 from pytest_rmqha.model.findings.finding import Finding, FindingKind
 from pytest_rmqha.model.findings.loss import Loss
-from pytest_rmqha.model.findings.notes import CONDITION, Note, format_list
+from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.queues.changes import CitedLine, QueueChange
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.setting_changes import ListedDifference, Program
 from pytest_rmqha.plan.differences.stack import compare_stacks
-from pytest_rmqha.plan.selection.capabilities import explain_missing
 from pytest_rmqha.results.compare.files import CHANGED, list_changed_files
 from pytest_rmqha.results.model import FileChange
-from pytest_rmqha.rollout.duration import estimate_rollout
-from pytest_rmqha.rollout.steps import list_obstacles, plan_steps
 from pytest_rmqha.rules.changes.assumptions import (
     AssumedStack,
     apply_confirmations,
@@ -48,7 +45,6 @@ from pytest_rmqha.rules.engine.stack_findings import list_bound_routes, list_fin
 from pytest_rmqha.settings.inputs import replace_own_files
 from pytest_rmqha.settings.settings import Settings
 
-ROLLOUT_NEEDS = ("majority", "all_disc")
 EVERYTHING = "everything"
 """Stands in for the name of the changed file if the deployed files cannot be read."""
 MAX_NAMED_FILES = 6
@@ -114,48 +110,6 @@ class DeployedStack:
     def listed_differences(self) -> tuple[ListedDifference, ...] | None:
         """The same with secrets masked, or None if nothing was compared."""
         return list_differences(self.differences) if self.files else None
-
-    @property
-    def has_nothing_to_roll_out(self) -> bool:
-        """Whether the deployed files equal the tested ones. If they are unusable, the rollout itself reports it."""
-        if self.files is None or self._rollout_obstacles:
-            return False
-        try:
-            return not plan_steps(self.files, self.tested)
-        except UserInputError:
-            return False
-
-    @cached_property
-    def rollout_seconds(self) -> float | None:
-        """The estimate of the requested rollout, or None if it has no steps that could be planned."""
-        if not self.settings.rollout or self.files is None or self._rollout_obstacles:
-            return None
-        try:
-            return estimate_rollout(self.files, self.tested)
-        except UserInputError:
-            return None
-
-    @cached_property
-    def _rollout_obstacles(self) -> Sequence[str]:
-        return list_obstacles(self.files, self.tested) if self.files else ()
-
-    def explain_untested_rollout(self) -> str:
-        """Return why a running test stack cannot follow the change, or "" if it can or no rollout was requested."""
-        if not self.settings.rollout:
-            return ""
-        if lack := explain_missing(ROLLOUT_NEEDS, self.tested.topology, self.settings.series):
-            return f"it {lack}"
-        if not self._rollout_obstacles:
-            return ""
-        return "a running test stack cannot follow a change of " + "; ".join(self._rollout_obstacles)
-
-    def list_rollout_notes(self) -> list[Note]:
-        """Return a condition if the requested rollout cannot be tested."""
-        reason = self.explain_untested_rollout()
-        if not reason:
-            return []
-        text = f"the rollout is not tested, because {reason}. The result covers only a fresh boot of the new files"
-        return [Note(CONDITION, text)]
 
     @cached_property
     def bound_routes(self) -> frozenset[str]:

@@ -11,7 +11,7 @@ from pytest_rmqha.agreement.reader import read_agreement
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.backends.common.files import load_configuration
-from pytest_rmqha.backends.common.upgrade_files import derive_settings, find_software_at, load_files_for
+from pytest_rmqha.backends.common.upgrade_files import derive_settings, load_files_for
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment
@@ -19,20 +19,20 @@ from pytest_rmqha.importers.common.cluster_state import has_stock_brokers, refus
 from pytest_rmqha.importers.describe import Description, describe
 from pytest_rmqha.model.findings.difference import Difference
 from pytest_rmqha.model.findings.finding import Finding, refuse
+from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.objectives import Objectives
+from pytest_rmqha.model.releases.upgrade_steps import UpgradeStep
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.plan.deployed import DeployedStack
 from pytest_rmqha.plan.gate import Gate
 from pytest_rmqha.plan.impact.impact import Impact
+from pytest_rmqha.results.upgrade_findings import UpgradeBlocker
 from pytest_rmqha.results.verdict.untested import SINGLE_BROKER
 from pytest_rmqha.rules.changes.assumptions import apply_confirmations
 from pytest_rmqha.rules.engine.stack_check import check_configuration, check_importable
 from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.settings.settings import Settings
-from pytest_rmqha.upgrade.blockers import UpgradeBlocker, predict_blockers
-from pytest_rmqha.upgrade.inspection.alert_rules import read_alert_rules
-from pytest_rmqha.upgrade.steps import UpgradeStep
 
 
 @dataclass(frozen=True)
@@ -41,6 +41,18 @@ class NewConfig:
 
     files: Configuration
     warnings: tuple[Finding, ...]
+
+
+@dataclass(frozen=True, kw_only=True)
+class RolloutForecast:
+    """Whether a rollout can be tested, and how long that takes."""
+
+    is_empty: bool = False
+    """Whether the deployed files equal the tested ones."""
+    obstacle: str = ""
+    """Why a running test stack cannot follow the change."""
+    notes: tuple[Note, ...] = ()
+    seconds: float | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -58,6 +70,10 @@ class Inputs:
     day: date
     """The day on which the run started, which decides whether an entry of the agreement has expired."""
     new_config: NewConfig | None = None
+    upgrade_blockers: tuple[UpgradeBlocker, ...] = ()
+    """What the files show will stop the upgrade, if there is one. Its feature sets this."""
+    rollout: RolloutForecast = RolloutForecast()
+    """What the files show about the rollout, if there is one. Its feature sets this."""
 
     @property
     def objectives(self) -> Objectives:
@@ -159,20 +175,11 @@ class Inputs:
         """The seconds that each step of the upgrade may take."""
         return {step: step.estimate_seconds(len(self.topology.brokers)) for step in self.settings.upgrade_steps}
 
-    @cached_property
-    def upgrade_blockers(self) -> tuple[UpgradeBlocker, ...]:
-        """What the files show will stop the upgrade, if there is one."""
-        steps = self.settings.upgrade_steps
-        if not steps:
-            return ()
-        software = find_software_at(steps[-1].after, steps, self.corrected_files.deployment.software)
-        return tuple(predict_blockers(self.files, self.corrected_files, steps, software))
-
 
 def read_inputs(
     requested: Settings, read_topology: Callable[[], Topology], known_ids: Collection[str], day: date
 ) -> Inputs:
-    """Read the agreement, alert rules, topology, configuration and application. Raise UserInputError for a mistake.
+    """Read the agreement, topology, configuration and application. Raise UserInputError for a mistake.
 
     ``read_topology`` may connect to servers, so the files that need no topology are checked before it is called.
     ``known_ids`` are the scenarios that the agreement may name.
@@ -181,8 +188,6 @@ def read_inputs(
     if requested.is_reference:
         of_reference = read_agreement(shipped.reference_agreement(), known_ids)
         terms = replace(terms, accepted_defects=(*terms.accepted_defects, *of_reference.accepted_defects))
-    if requested.alerts is not None:
-        read_alert_rules(requested.alerts)
     topology = read_topology()
 
     backend = get_backend(requested)

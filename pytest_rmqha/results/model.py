@@ -34,9 +34,9 @@ from pytest_rmqha.model.setting_changes import ListedDifference
 from pytest_rmqha.model.stored_number import Number
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.model.waits import WaitLength
-from pytest_rmqha.rollout.runbook import RunbookStep
+from pytest_rmqha.results.runbook import RunbookStep
+from pytest_rmqha.results.upgrade_findings import UpgradeStepReport
 from pytest_rmqha.scenarios.catalogue import PROMISE
-from pytest_rmqha.upgrade.findings import UpgradeStepReport
 
 FORMAT: Final = 3
 

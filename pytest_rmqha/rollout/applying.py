@@ -9,6 +9,7 @@ from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.base.waiting import matches_in_time, seconds, watch_for
 from pytest_rmqha.checkers.availability.outages import STABLE_SECONDS
+from pytest_rmqha.deployment.release import Release
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
 from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.fault import Fault
@@ -18,11 +19,11 @@ from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.objectives import LATEST
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.model.topology import HAPROXY
-from pytest_rmqha.rollout.control import Release, get_change
-from pytest_rmqha.rollout.rolling_restart import await_quorum_without
+from pytest_rmqha.rollout.control import get_change
 from pytest_rmqha.rollout.step_checks import choose_situation
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start
 from pytest_rmqha.rollout.timers import MAX_HOLD, MIN_HOLD, time_step
+from pytest_rmqha.scenarios.rolling_restart import await_quorum_without
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.scenarios.user_queues.queue_load import QueueLoad
 from pytest_rmqha.stack.balancers import Balancer

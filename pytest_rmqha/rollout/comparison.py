@@ -6,7 +6,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.rollout.retirement import list_retired
-from pytest_rmqha.rollout.state import State, StateDifference, list_differences
+from pytest_rmqha.rollout.state_differences import StateDifference, list_differences
+from pytest_rmqha.stack.state import State
 
 
 @dataclass(frozen=True)

@@ -1,23 +1,13 @@
-"""What a rollout needs from a back end, which provides it as ``Stage.rollout``."""
+"""What a rollout can do to a stack. ``containers`` implements it, and a scenario gets it as ``Stage.rollout``."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Protocol, cast
 
-from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.rollout.state import State
+from pytest_rmqha.deployment.release import Release
 from pytest_rmqha.rollout.steps import RolloutStep
 from pytest_rmqha.scenarios.stage import Stage
-
-
-@dataclass(frozen=True)
-class Release:
-    """A configuration, and the images that were built from it, by service."""
-
-    configuration: Configuration
-    built_images: Mapping[str, str]
+from pytest_rmqha.stack.state import State
 
 
 class ChangeControl(Protocol):

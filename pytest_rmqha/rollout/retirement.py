@@ -17,7 +17,8 @@ from pytest_rmqha.formats.definitions.leftovers import CLASSIC_ONLY_KEY
 from pytest_rmqha.model.queues.plan import MESSAGE_MOVERS
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.routing import BUILT_IN, Router
-from pytest_rmqha.rollout.state import LOGIN, NAMES, Entry, State, StateDifference
+from pytest_rmqha.rollout.state_differences import StateDifference
+from pytest_rmqha.stack.state import LOGIN, NAMES, Entry, State
 
 RETIRABLE = ("vhosts", "users", "exchanges", "queues")
 """An object of these sections affects others only through bindings and permissions, which are judged separately."""

@@ -10,7 +10,7 @@ from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.findings.notes import format_count, format_list
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import BALANCER_FAILOVER, BROKER_KILL
-from pytest_rmqha.rollout.runbook import RunbookStep
+from pytest_rmqha.results.runbook import RunbookStep
 from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.rollout.traffic import Backlog
 from pytest_rmqha.scenarios.checks import check

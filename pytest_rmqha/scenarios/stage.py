@@ -91,7 +91,7 @@ class Stage:
     application_file: Path | None = None
     applications: list[Application] = field(default_factory=list)
     rollout: object = None
-    """The control of a rollout or an upgrade. Its type is of a higher layer: see ``backends.protocol.get_change``."""
+    """The control of a rollout or an upgrade. Only its feature knows its type."""
     clean_up: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
     """These callbacks run when the lease ends, after the faults have been healed."""
     load: LoadRun | None = None
@@ -291,19 +291,6 @@ class Stage:
     @property
     def timeline(self) -> Timeline:
         return self.stack.timeline
-
-    @property
-    def upgrade_series(self) -> Series:
-        """Return the release series selected by ``--rmq-upgrade-to``."""
-        disposable = self.stack.disposable
-        if disposable is None or disposable.upgrade_series is None:
-            raise HarnessError("--rmq-upgrade-to is not set; mark the scenario with rmq_requires('upgrade')")
-        return disposable.upgrade_series
-
-    def upgrade(self, node: Node) -> None:
-        """Upgrade a stopped broker to the next version towards ``--rmq-upgrade-to``. It stays stopped."""
-        self.request_rebuild()
-        require_disposable(self.stack.disposable).upgrade(node.service)
 
     @property
     def events(self) -> tuple[Event, ...]:

@@ -24,12 +24,12 @@ from pytest_rmqha.model.releases.series import (
     is_patch_release,
     remove_patch,
 )
+from pytest_rmqha.model.releases.upgrade_steps import UpgradeStep
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.settings import exported
 from pytest_rmqha.settings.image_spec import ROLES, ImageSpec, image_specs
 from pytest_rmqha.settings.options import OPTIONS, Option
 from pytest_rmqha.settings.parsers import BadValue, ShardSelection
-from pytest_rmqha.upgrade.steps import UpgradeStep
 
 # The sources of a value. That of an environment variable is followed by its name.
 FROM_OPTION = "option"

@@ -5,47 +5,38 @@ This is the only way from the suites to the state of the pytest session.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import NoReturn
 
 import pytest
 
 from pytest_rmqha.agreement.terms import AgreementTerms
-from pytest_rmqha.backends.common.replaced_releases import is_broker_replaced
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.errors import DiagnosedError, HarnessError
+from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.execution.scenario import AFTER_REPAIR
 from pytest_rmqha.model.findings.finding import Finding
-from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
+from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.verdict import Verdict
 from pytest_rmqha.model.objectives import Objectives
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import Topology
 from pytest_rmqha.plan.gate import Gate
-from pytest_rmqha.plugin.collection.planning import list_step_names
 from pytest_rmqha.plugin.inputs import get_agreement, get_objectives
-from pytest_rmqha.plugin.lifecycle.upgrade_script import save_script
 from pytest_rmqha.plugin.markers import MARKS
 from pytest_rmqha.plugin.runtest import inapplicable
 from pytest_rmqha.plugin.runtest.notes import (
     add_losses,
-    add_notes,
     add_run_notes,
     add_runbook,
-    add_upgrade_step,
     describe_repetition,
 )
-from pytest_rmqha.plugin.runtest.observations import OBSERVED
 from pytest_rmqha.plugin.stash import INPUTS, PLAN, SETTINGS, TOPOLOGY
 from pytest_rmqha.results.model import Reduction
 from pytest_rmqha.rules.capacity.stack import ClientLimits
 from pytest_rmqha.rules.changes.revision import Revision
 from pytest_rmqha.scenarios.catalogue import SHIPPED, rank_subject
-from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.settings.settings import Settings
-from pytest_rmqha.upgrade.rehearsal.record import Rehearsal
-from pytest_rmqha.upgrade.rehearsal.reporting import add_checklist, report_step, write_runbook
 
 
 @dataclass(frozen=True)
@@ -123,10 +114,6 @@ class Run:
         """Return the verdicts on the defects that the files prove, and the conditions that follow from their risks."""
         return self._gate.check_defects()
 
-    def list_upgrade_steps(self) -> list[str]:
-        """Return the names of the upgrade's steps. This works during collection, and never returns an empty list."""
-        return list_step_names(self._config)
-
     def has_scenario(self, scenario_id: str) -> bool:
         """Return whether a selected test checks this scenario."""
         return any(scenario_id in test.marks.ids for test in self._config.stash[PLAN].scenario_tests)
@@ -155,37 +142,3 @@ def deselect(item: pytest.Item, reason: str, notes: Iterable[Note] = ()) -> NoRe
     """End a test that turns out not to apply. Its notes go to the whole run, because it has no record to hold them."""
     add_run_notes(item.config, *notes)
     inapplicable.deselect(item, reason)
-
-
-def observe_rehearsal(
-    item: pytest.Item, observe: Callable[..., Rehearsal], experiment: Callable[[Stage], Rehearsal]
-) -> Rehearsal:
-    """Return the observations even if the lease has failed at its end, as it does after a step that failed."""
-    try:
-        return observe(experiment)
-    except DiagnosedError as error:
-        rehearsal: Rehearsal | None = item.stash[OBSERVED].result
-        if rehearsal is None:
-            raise
-        return replace(rehearsal, error=rehearsal.error or error)
-
-
-def record_upgrade_step(item: pytest.Item, rehearsal: Rehearsal, step_index: int) -> None:
-    """Add the step's report and runbook to the test's record, and save the script of the upgrade."""
-    record = rehearsal.records[step_index]
-    report = report_step(rehearsal, step_index)
-    if step_index == 0:
-        completed = [other.step for other in rehearsal.records if other.is_complete]
-        steps = [other.step for other in rehearsal.records]
-        inputs = item.config.stash[INPUTS]
-        report = add_checklist(report, inputs.files, inputs.corrected_files, steps, completed)
-    add_upgrade_step(item, report)
-    if orchestrator := Run(item.config).topology.orchestrator:
-        untested = f"the way in which {orchestrator} replaces the brokers, so there is no upgrade.sh"
-        add_notes(item, Note(NOT_TESTED, untested))
-    elif is_broker_replaced(item.config.stash[INPUTS].files.deployment, item.config.stash[SETTINGS]):
-        untested = "the upgrade from your release series, which did not run, so there is no upgrade.sh"
-        add_notes(item, Note(NOT_TESTED, untested))
-    else:
-        save_script(item.config, rehearsal.script, rehearsal.script_output)
-        add_runbook(item, *write_runbook(rehearsal, record))

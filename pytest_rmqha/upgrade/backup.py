@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from pytest_rmqha.rollout.state import Entry, describe_entry, list_ends
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.rollout.state_differences import list_ends
 from pytest_rmqha.rules.definitions.rejections import explain_entry
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.stack.state import Entry, describe_entry
 from pytest_rmqha.upgrade.sources import Sources
 
 WHOLE_EXPORT = "the export as a whole"

@@ -7,9 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
-from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.site_settings import find_settings, locate_line
 from pytest_rmqha.deployment.deployment import BrokerSoftware
@@ -19,10 +17,11 @@ from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.model.releases import KHEPRI
 from pytest_rmqha.model.releases.breaking_changes import BreakingChange, RehearsalCheck
 from pytest_rmqha.model.releases.series import KHEPRI_FLAG
+from pytest_rmqha.model.releases.upgrade_steps import UpgradeStep
+from pytest_rmqha.results.upgrade_findings import UpgradeBlocker
 from pytest_rmqha.upgrade.release_notes import list_changes_on_path
 from pytest_rmqha.upgrade.script.hazards import predict_hazards
 from pytest_rmqha.upgrade.sources import Sources
-from pytest_rmqha.upgrade.steps import UpgradeStep
 
 SCRIPT_REFUSES = "script_refuses_replacement"
 """The id of a blocker that is no breaking change, but a queue that upgrade.sh cannot replace safely."""
@@ -35,15 +34,6 @@ REMOVE_SETTING = "Remove or replace the setting."
 MIGRATE = "Move the queues to quorum queues. Then remove the ha-* keys, and the policy if it has no others."
 MAKE_DURABLE = "Declare the queue as durable or exclusive, in the applications too."
 REPLACE_CHECK = "Request /api/health/checks/virtual-hosts instead, and then delete the queue aliveness-test."
-
-
-@dataclass(frozen=True)
-class UpgradeBlocker:
-    """A line that will stop the upgrade. ``id`` is the key of the breaking change, or ``SCRIPT_REFUSES``."""
-
-    id: str
-    location: Location
-    message: str
 
 
 def predict_blockers(

@@ -1,4 +1,4 @@
-"""What the rehearsal of an upgrade needs from a back end, which provides it as ``Stage.rollout``."""
+"""What a rehearsal can do to a stack. ``containers`` implements it, and a scenario gets it as ``Stage.rollout``."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import Protocol, cast
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.model.findings.finding import Finding
+from pytest_rmqha.model.releases.upgrade_steps import UpgradeStep
 from pytest_rmqha.rollout.control import ChangeControl
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.node import Node
 from pytest_rmqha.upgrade.backup import RejectedEntry
 from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule
-from pytest_rmqha.upgrade.steps import UpgradeStep
 
 
 @dataclass(frozen=True)
@@ -50,6 +50,9 @@ class UpgradeControl(ChangeControl, Protocol):
 
     def check_files(self, step: UpgradeStep) -> FileCheck:
         """Let the step's version check its files, and leave out of them what it rejects."""
+
+    def install_next(self, broker: str) -> None:
+        """Give a stopped broker the next version on the path, and leave it stopped."""
 
     def omit_rejected_definitions(self, node: Node) -> Location | None:
         """If the broker has failed to boot on its definitions, empty them from now on, and return the entry."""

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 from pytest_rmqha.formats.definitions.definitions import get_queue_type
 from pytest_rmqha.model.queues.queue import describe
-from pytest_rmqha.rollout.state import GENERATED, Entry
+from pytest_rmqha.stack.state import GENERATED, Entry
 from pytest_rmqha.upgrade.sources import Sources
 
 SECTIONS_WITHOUT_SECRETS = ("vhosts", "policies", "exchanges", "queues", "bindings")

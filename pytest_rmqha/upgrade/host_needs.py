@@ -10,9 +10,9 @@ from pytest_rmqha.deployment.deployment import BrokerSoftware
 from pytest_rmqha.deployment.facts.data_folders import find_data_mount
 from pytest_rmqha.importers.collected import read_collected
 from pytest_rmqha.model.releases import RELEASES, parse_release
+from pytest_rmqha.model.releases.upgrade_steps import UpgradeStep, select_broker_steps
 from pytest_rmqha.model.topology import BrokerSpec
-from pytest_rmqha.upgrade.findings import BrokerHost, ErlangRange, HostNeeds, RequiredPatch
-from pytest_rmqha.upgrade.steps import UpgradeStep, select_broker_steps
+from pytest_rmqha.results.upgrade_findings import BrokerHost, ErlangRange, HostNeeds, RequiredPatch
 
 
 def find_host_needs(files: Configuration, steps: Sequence[UpgradeStep]) -> HostNeeds:

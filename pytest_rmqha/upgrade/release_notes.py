@@ -17,8 +17,8 @@ from pytest_rmqha.importers.collected import read_collected
 from pytest_rmqha.importers.common.cluster_state import has_stock_brokers
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.releases.breaking_changes import AMQP_1_0, BREAKING_CHANGES, BreakingChange, RehearsalCheck
-from pytest_rmqha.upgrade.findings import ReleaseNote
-from pytest_rmqha.upgrade.steps import StepKind, UpgradeStep, select_broker_steps
+from pytest_rmqha.model.releases.upgrade_steps import StepKind, UpgradeStep, select_broker_steps
+from pytest_rmqha.results.upgrade_findings import ReleaseNote
 
 RELEASE_NOTES = "https://github.com/rabbitmq/rabbitmq-server/blob/main/release-notes/{version}.md"
 BUNDLED_PLUGIN = re.compile(

@@ -15,7 +15,7 @@ from pytest_rmqha.formats.config_file import ConfigFile, find_file
 from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
 from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.importers import collected, overrides
-from pytest_rmqha.rollout.state import NAMES, Entry, describe_entry
+from pytest_rmqha.stack.state import NAMES, Entry, describe_entry
 
 SETTINGS_FILES = (".conf", ".config", "enabled_plugins")
 STATE_FILES = (overrides.FILE_NAME, collected.FILE_NAME)

@@ -5,7 +5,6 @@ from functools import partial
 
 import pytest
 
-from pytest_rmqha.rollout.rolling_restart import await_healthy
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     NOT_TESTED,
@@ -38,6 +37,7 @@ from pytest_rmqha.testing import (
     verify,
     with_grace,
 )
+from pytest_rmqha.testing.stack import await_healthy
 
 from ..shared.waits import count_confirmed, time_match
 from .reload import Reload, reload_haproxy, require_reload

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pytest_rmqha.rollout.applying import STEP_FAULTS, put_standby_first
 from pytest_rmqha.rollout.comparison import StateComparison, compare_states
 from pytest_rmqha.rollout.control import get_change, get_rollout
-from pytest_rmqha.rollout.state import State, find_temporary
+from pytest_rmqha.rollout.state_differences import find_temporary
 from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, plan_steps
 from pytest_rmqha.rollout.traffic import (
     Backlog,
@@ -24,6 +24,7 @@ from pytest_rmqha.rollout.traffic import (
     read_queues,
     run_traffic,
 )
+from pytest_rmqha.stack.state import State
 from pytest_rmqha.testing import (
     Event,
     History,

@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.results.runbook import RETIRED_REMAINS, RunbookStep
 from pytest_rmqha.rollout.applying import StepResult
 from pytest_rmqha.rollout.comparison import StateComparison
-from pytest_rmqha.rollout.runbook import RETIRED_REMAINS, RunbookStep
-from pytest_rmqha.rollout.state import StateDifference
+from pytest_rmqha.rollout.state_differences import StateDifference
 from pytest_rmqha.rollout.step_checks import (
     PROBLEMS_SHOWN,
     add_client_costs,

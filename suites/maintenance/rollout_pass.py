@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+from pytest_rmqha.deployment.release import Release
 from pytest_rmqha.rollout.applying import StepResult, run_step
-from pytest_rmqha.rollout.control import Release
-from pytest_rmqha.rollout.state import State, read_state
 from pytest_rmqha.rollout.step_checks import check_service, choose_situation, find_worst
 from pytest_rmqha.rollout.steps import RolloutStep
+from pytest_rmqha.stack.state import State, read_state
 from pytest_rmqha.testing import Budgets, Diagnosis, Event, History, Stage, Verdict, blame, check, clock, format_count
 from pytest_rmqha.testing.queues import QueueLoad
 

@@ -4,7 +4,6 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from pytest_rmqha.rollout.rolling_restart import await_healthy, await_quorum_without
 from pytest_rmqha.testing import (
     BROKER_KILL,
     PortState,
@@ -23,6 +22,7 @@ from pytest_rmqha.testing import (
     seconds,
     stopped,
 )
+from pytest_rmqha.testing.stack import await_healthy, await_quorum_without
 
 from .rebalance import await_spread, is_spread
 

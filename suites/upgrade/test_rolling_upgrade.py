@@ -9,11 +9,11 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.testing import HarnessError, Stage, experiment, scenario
-from pytest_rmqha.testing.run import Run, observe_rehearsal, record_upgrade_step
 from pytest_rmqha.testing.stack import changed_for_good
 from pytest_rmqha.upgrade.rehearsal.checks import check_messages, check_step, judge_unless_aborted, keep_worst
 from pytest_rmqha.upgrade.rehearsal.engine import rehearse
 from pytest_rmqha.upgrade.rehearsal.record import Rehearsal
+from pytest_rmqha.upgrade.session import list_step_names, observe_rehearsal, record_upgrade_step
 
 pytestmark = [
     pytest.mark.rmq_requires("upgrade", "majority", "quorum", "all_disc"),
@@ -23,7 +23,7 @@ pytestmark = [
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "step_index" in metafunc.fixturenames:
-        names = Run(metafunc.config).list_upgrade_steps()
+        names = list_step_names(metafunc.config)
         metafunc.parametrize("step_index", range(len(names)), ids=names)
 
 

@@ -21,14 +21,14 @@ from pytest_rmqha.backends.clients.management import Management
 from pytest_rmqha.backends.containers import backend, stack
 from pytest_rmqha.backends.containers.docker import compose
 from pytest_rmqha.backends.containers.images import haproxy_image
-from pytest_rmqha.backends.containers.maintenance.next_version import BrokerVersion
+from pytest_rmqha.backends.containers.images.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.startup.definitions import import_file
+from pytest_rmqha.deployment.release import Release
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.formats.compose.env_files import load_variables
 from pytest_rmqha.formats.compose.interpolation import interpolate_tree
 from pytest_rmqha.model.findings.finding import ERROR, WARNING, Finding
-from pytest_rmqha.rollout.control import Release
 from tests.support.doubles.http_responses import respond
 
 SAYS = "TEST_SAYS"

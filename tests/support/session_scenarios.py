@@ -16,7 +16,7 @@ leftovers.take_down = lambda run: Path(f"removed-{run}").touch()
 """
 
 ROLLOUT_SCENARIOS = """
-from pytest_rmqha.rollout.runbook import RunbookStep
+from pytest_rmqha.results.runbook import RunbookStep
 from pytest_rmqha.plugin.runtest.notes import add_runbook
 
 @pytest.mark.rmq_scenario("R7")

@@ -8,12 +8,12 @@ from pathlib import Path
 
 from pytest_rmqha.model.releases import KHEPRI
 from pytest_rmqha.model.releases.series import KHEPRI_FLAG, Series
+from pytest_rmqha.model.releases.upgrade_steps import Waypoint, plan_upgrade, select_broker_steps
 from pytest_rmqha.stack.features import FeatureFlag
 from pytest_rmqha.upgrade.corrections import plan_corrections
 from pytest_rmqha.upgrade.script.plan import Installation, ScriptPlan
 from pytest_rmqha.upgrade.script.rendering import assign, render_script, set_result
 from pytest_rmqha.upgrade.sources import Sources
-from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade, select_broker_steps
 from tests.support.upgrades import ORDERS
 
 BROKERS = ("mq1", "mq2", "mq3")

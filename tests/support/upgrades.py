@@ -7,7 +7,6 @@ import json
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.queues.queue import Queue
-from pytest_rmqha.upgrade.sources import Sources
 from tests.support.inputs.small_deployments import MINORITY, write_files
 
 ORDERS = "queue orders in vhost shop"
@@ -65,10 +64,6 @@ def write_compose_broker(folder, image="rabbitmq:3.13-management", **keys):
 
 def load_files(folder):
     return Configuration.of_deployment(load_deployment(folder))
-
-
-def make_sources(folder, settings="", **definitions):
-    return Sources(load_files(write_cluster(folder, settings, **definitions)))
 
 
 def read_line(folder, location):

@@ -30,7 +30,6 @@ from pytest_rmqha.results.model import StackLayout
 from pytest_rmqha.results.runs import saved_config
 from pytest_rmqha.results.runs.commit import read_commit
 from pytest_rmqha.results.runs.records import Facts
-from pytest_rmqha.rollout.state import State, read_state
 from pytest_rmqha.rules.engine.stack_context import TopologyFacts
 from pytest_rmqha.rules.engine.suspects import find_suspects
 from pytest_rmqha.scenarios.leased_stack import Guard
@@ -38,6 +37,7 @@ from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Links
 from pytest_rmqha.stack.member import CLIENT, ClientHost
+from pytest_rmqha.stack.state import State, read_state
 from pytest_rmqha.stack.steady import SteadyState
 from pytest_rmqha.stack.vip import Vip
 
@@ -183,7 +183,7 @@ class RunningStack:
         self.logs.record_changes(since, vhost)
 
     def read_state(self) -> State:
-        """Read the state that a rollout compares. Users' copies of earlier scenarios call this too."""
+        """Read the definitions, the settings and the proxied servers."""
         return read_state(self.cluster, self.balancers)
 
     def _make_api(self, address: str, way: ServiceEndpoint, amqp: ServiceEndpoint) -> Management:

@@ -8,13 +8,13 @@ from dataclasses import replace
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import BrokerSoftware
+from pytest_rmqha.deployment.release import list_obstacles
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.releases import PACKAGED
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.rollout.steps import list_obstacles
+from pytest_rmqha.model.releases.upgrade_steps import UpgradeStep, select_broker_steps
 from pytest_rmqha.settings.inputs import replace_own_files
 from pytest_rmqha.settings.settings import Settings
-from pytest_rmqha.upgrade.steps import UpgradeStep, select_broker_steps
 
 
 def derive_settings(settings: Settings, series: Series) -> Settings:

@@ -24,9 +24,8 @@ from pytest_rmqha.backends.common.files import (
 from pytest_rmqha.backends.containers.differences import substitutions
 from pytest_rmqha.backends.containers.docker import endpoint, engine_check, leftovers
 from pytest_rmqha.backends.containers.docker.engine import ENGINE_ERRORS, Engine
-from pytest_rmqha.backends.containers.images import broker_image
+from pytest_rmqha.backends.containers.images import broker_image, next_version
 from pytest_rmqha.backends.containers.images import store as image_store
-from pytest_rmqha.backends.containers.maintenance import next_version
 from pytest_rmqha.backends.containers.network.addresses import allocate
 from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.base.masking.known import learn

@@ -32,7 +32,7 @@ from pytest_rmqha.backends.containers.docker.compose import (
     read_config,
 )
 from pytest_rmqha.backends.containers.docker.engine import Engine, as_tool_failure
-from pytest_rmqha.backends.containers.maintenance.next_version import BrokerVersion, UpgradePath
+from pytest_rmqha.backends.containers.images.next_version import BrokerVersion, UpgradePath
 from pytest_rmqha.backends.containers.members import disks, project
 from pytest_rmqha.backends.containers.members.certificate import Certificates
 from pytest_rmqha.backends.containers.members.composition import Composition
@@ -53,6 +53,7 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
 from pytest_rmqha.deployment.deployment import StandIn
 from pytest_rmqha.deployment.facts.endpoints import find_metrics_servers
+from pytest_rmqha.deployment.release import Release
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.findings.difference import Difference, DifferenceKind
@@ -61,7 +62,6 @@ from pytest_rmqha.model.preemption import DelayedPreemption
 from pytest_rmqha.model.protocols import ArpCache
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
-from pytest_rmqha.rollout.control import Release
 from pytest_rmqha.rules.keepalived.scripts.balancer_scripts import BalancerScripts, list_balancer_scripts
 from pytest_rmqha.scenarios.stage import LOAD_USER
 from pytest_rmqha.settings.image_spec import find_haproxy_series

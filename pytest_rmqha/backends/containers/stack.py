@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pytest_rmqha.backends import machine
@@ -20,9 +20,6 @@ from pytest_rmqha.backends.containers.differences.unset_variables import (
 )
 from pytest_rmqha.backends.containers.docker import leftovers
 from pytest_rmqha.backends.containers.docker.engine import ENGINE_ERRORS
-from pytest_rmqha.backends.containers.images.member_images import build_members
-from pytest_rmqha.backends.containers.maintenance import rollout
-from pytest_rmqha.backends.containers.maintenance.upgrade import Upgrade
 from pytest_rmqha.backends.containers.members import adaptation, member_files
 from pytest_rmqha.backends.containers.network.hosts import SWITCH
 from pytest_rmqha.backends.containers.parts import Parts
@@ -31,29 +28,21 @@ from pytest_rmqha.backends.containers.preflight.preflight import check_in_images
 from pytest_rmqha.backends.containers.startup import bring_up, control, definitions, listening
 from pytest_rmqha.backends.containers.startup.balancer_control import confirm_scripts
 from pytest_rmqha.backends.containers.startup.exits import ExitMonitor
-from pytest_rmqha.backends.containers.startup.initial_flags import (
-    choose_flags,
-    require_flags,
-    require_stated_flags_exist,
-)
 from pytest_rmqha.backends.containers.startup.missing_parts import record_missing_parts
 from pytest_rmqha.backends.containers.startup.versions import check_running_version, image_tags, read_versions
-from pytest_rmqha.base.clock import RemoteClock, now
+from pytest_rmqha.base.clock import RemoteClock
 from pytest_rmqha.base.timeline import BRING_UP, EventKind
 from pytest_rmqha.base.waiting import seconds
-from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps
-from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
+from pytest_rmqha.deployment.release import Release
+from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.model.findings.finding import Finding, refuse
-from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.results.runs.records import Facts
-from pytest_rmqha.rollout.control import Release
-from pytest_rmqha.rollout.state import State
 from pytest_rmqha.rules.engine.stack_check import check_importable
 from pytest_rmqha.settings.settings import Settings
-from pytest_rmqha.stack.features import read_enabled
+from pytest_rmqha.stack.state import State
 
 
 @dataclass(repr=False)
@@ -64,8 +53,6 @@ class Stack(Parts):
     """
 
     tested_state: State | None = None
-    _upgrade: Upgrade | None = field(default=None, init=False, repr=False, compare=False)
-    """The upgrade of the present cluster, once it has begun."""
 
     @property
     def clock(self) -> RemoteClock:
@@ -76,10 +63,6 @@ class Stack(Parts):
     @property
     def disposable(self) -> Stack:
         return self
-
-    @property
-    def tested_configuration(self) -> Configuration:
-        return self.tested.configuration
 
     def run_preflight(self, settings: Settings) -> list[Finding]:
         """Let the programs check the user's files (about 3 s). Return the warnings, or raise UserInputError."""
@@ -165,45 +148,6 @@ class Stack(Parts):
         self.use_default_queue_type(vhost)
         return RunningContainers(self, file, vhost)
 
-    def start_upgrade(self) -> Upgrade:
-        """Give the cluster the user's feature flags, and return the control of a new upgrade."""
-        deployment = self.configuration.deployment
-        if deployment.feature_flags:
-            require_stated_flags_exist(self.nodes[0], deployment)
-            flags = choose_flags(self.nodes[0], deployment.feature_flags)
-            if flags != read_enabled(self.nodes[0]):
-                self.initial_flags = flags
-                try:
-                    self.rebuild()
-                finally:
-                    self.initial_flags = None  # later scenarios get the usual cluster
-                require_flags(self.nodes[0], flags)
-        return self._get_upgrade()
-
-    def upgrade(self, service: str) -> None:
-        """Replace a stopped broker's container with one of the next version, and do not start it."""
-        self._get_upgrade().install_next(service)
-
-    def _get_upgrade(self) -> Upgrade:
-        path = self.upgrade_path
-        if path is None:
-            raise HarnessError("--rmq-upgrade-to is not set; mark the scenario with rmq_requires('upgrade')")
-        if self._upgrade is None:
-            self._upgrade = Upgrade(
-                stack=self,
-                deployed=self.tested,
-                tested=path.target.release,
-                steps=path.steps,
-                versions=dict(path.versions),
-                precedes_gate=path.precedes_gate,
-                alert_rules=path.alert_rules,
-            )
-        return self._upgrade
-
-    @property
-    def upgrade_series(self) -> Series | None:
-        return self.upgrade_path.target.series if self.upgrade_path is not None else None
-
     def enter_network(self) -> None:
         super().enter_network()
         machine.use(self)
@@ -223,7 +167,6 @@ class Stack(Parts):
         self.engine.forget()
 
         if self.changes_release:
-            self._upgrade = None
             self.images = {**self.images, "broker": self.tested_version.image}
             self.series = self.tested_version.series
             self.assemble(release or self.tested)
@@ -238,31 +181,6 @@ class Stack(Parts):
         self.leases = 0
         self.needs_rebuild = False
         self.failed_rebuilds = 0
-
-    def start_rollout(self, deployed: Configuration) -> rollout.Rollout:
-        """Rebuild the stack from the deployed files. Raise NoVerdict if the change cannot be rolled out to them."""
-        rollout.refuse_obstacles(deployed, self.tested.configuration)
-        assert self.tested_state is not None
-        booted_at = now()
-        try:
-            release = Release(deployed, build_members(deployed, self.images))
-            self.rebuild(release=release)
-        except (StackNotUp, UnsupportedSetting, UserInputError) as error:
-            raise NoVerdict(
-                f"the rollout was not tested, because the deployed files do not come up: {error}"
-            ) from error
-
-        # An address that only one of the two releases manages has no holder for a part of the rollout.
-        shared_vips = tuple(vip for vip in self.other_vips if vip.address in self.tested.configuration.other_vips)
-        self.steady = replace(self.steady, other_vips=shared_vips)
-        return rollout.Rollout(
-            stack=self,
-            deployed=release,
-            tested=self.tested,
-            deployed_state=self.read_state(),
-            tested_state=self.tested_state,
-            booted_at=booted_at,
-        )
 
     def up(self) -> None:
         adaptation.refuse_obstacles(self)

@@ -41,13 +41,13 @@ from pytest_rmqha.results.known.entries import ComparedFailure
 from pytest_rmqha.results.model import Manifest, RunProblem, Untested, name_outcome, worst
 from pytest_rmqha.results.runs.folder import MANIFEST
 from pytest_rmqha.results.runs.manifest import DOCUMENT
+from pytest_rmqha.results.upgrade_findings import UpgradeBlocker
 from pytest_rmqha.results.verdict.assessment import Assessment, RunVerdict, assess
 from pytest_rmqha.results.verdict.causes import Cause
 from pytest_rmqha.results.verdict.exit_code import SAFE
 from pytest_rmqha.results.verdict.places import JoinedCause, list_parts
 from pytest_rmqha.results.verdict.untested import collect_notes, collect_untested
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
-from pytest_rmqha.upgrade.blockers import UpgradeBlocker
 
 Document = dict[str, Any]
 ENDED_ABNORMALLY = "INCOMPLETE: the session failed or was interrupted after it had written its result."

@@ -30,7 +30,7 @@ def format_deployed_changes(inputs: Inputs, selection: ChangeSelection | None = 
     if base is None:
         return []
     changes = inputs.deployed.changes
-    untested = summarise_notes(inputs.deployed.list_rollout_notes())
+    untested = summarise_notes(inputs.rollout.notes)
     selected = [describe_selection(ENGLISH, selection)] if selection else []
     if not changes and not inputs.deployed.differences:
         return [*(untested or [f"the copy's files are the same as in {base}"]), *selected]

@@ -104,9 +104,9 @@ def _check_options(marks: Marks, inputs: Inputs) -> Objection:
     if "rollout" in marks.requires:
         if not settings.rollout:
             return "requires --rmq-rollout"
-        if inputs.deployed.has_nothing_to_roll_out:
+        if inputs.rollout.is_empty:
             return "requires a change: the tested files equal the deployed ones"
-        if reason := inputs.deployed.explain_untested_rollout():
+        if reason := inputs.rollout.obstacle:
             return f"the rollout is not tested: {reason}"
     if "disks" in marks.requires and settings.disks == "off":
         return "requires disks, which --rmq-disks=off turns off"

@@ -156,8 +156,8 @@ def estimate_from_options(marks: Marks, inputs: Inputs) -> Estimate | None:
         return Estimate(60 * minutes, REQUESTED)
     if marks.has(Trait.REHEARSAL) and inputs.upgrade_seconds:
         return Estimate(sum(inputs.upgrade_seconds.values()), FROM_STEPS)
-    if "rollout" in marks.requires and inputs.deployed.rollout_seconds:
-        return Estimate(inputs.deployed.rollout_seconds, FROM_STEPS)
+    if "rollout" in marks.requires and inputs.rollout.seconds:
+        return Estimate(inputs.rollout.seconds, FROM_STEPS)
     return None
 
 

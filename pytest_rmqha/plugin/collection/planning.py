@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.backends.choice import get_backend
-from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.plan import build_plan
 from pytest_rmqha.plan.selection.code_inspection import find_experiments, unwrap_function
@@ -15,7 +13,6 @@ from pytest_rmqha.plugin.collection.uncollected import list_collection_errors
 from pytest_rmqha.plugin.markers import MARKS, is_scenario
 from pytest_rmqha.plugin.stash import ACCEPTED, INPUTS, PLAN, RUN, SETTINGS
 from pytest_rmqha.plugin.usage import ITEMS, uses_plugin
-from pytest_rmqha.upgrade.steps import StepKind
 
 
 def describe_test(item: pytest.Item, inputs: Inputs | None) -> CollectedTest:
@@ -57,19 +54,3 @@ def store_plan(session: pytest.Session) -> None:
         deselected=deselected,
         collection_errors=list_collection_errors(config),
     )
-
-
-def list_step_names(config: pytest.Config) -> list[str]:
-    """Return the names of the upgrade's steps, which are needed during collection, before the inputs are read.
-
-    Without any, that of the first stands in, so that its test can be deselected.
-    """
-    settings = config.stash.get(SETTINGS, None)
-    if settings is None or settings.upgrade_to is None:
-        return [StepKind.PREPARE.value]
-    try:
-        topology = config.hook.pytest_rmqha_topology(config=config)
-        steps = get_backend(settings).resolve_series(settings, topology).upgrade_steps
-    except (UserInputError, HarnessError):  # raised again after collection, as a usage error
-        steps = ()
-    return [step.name for step in steps] or [StepKind.PREPARE.value]

@@ -12,7 +12,6 @@ from pytest_rmqha.plan.forecast import Forecast
 from pytest_rmqha.plugin.collection import resumed_run
 from pytest_rmqha.plugin.collection.uncollected import list_collection_errors
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
-from pytest_rmqha.plugin.lifecycle.upgrade_script import complete_script
 from pytest_rmqha.plugin.runtest import recorder
 from pytest_rmqha.plugin.stash import (
     ACCEPTED,
@@ -84,7 +83,7 @@ def _write_manifest(session: pytest.Session, assessment: Assessment) -> None:
     data = manifest.serialise(assessment.manifest)
     config.hook.pytest_rmqha_manifest(config=config, manifest=data)
     try:
-        complete_script(run.folder, assessment)
+        config.hook.pytest_rmqha_run_assessed(folder=run.folder, assessment=assessment)
         write_draft(assessment, run.folder)
         manifest.write(run.folder, data)
     except OSError as error:

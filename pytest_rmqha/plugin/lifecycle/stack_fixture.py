@@ -35,21 +35,17 @@ from pytest_rmqha.plugin.lifecycle import signals
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
 from pytest_rmqha.plugin.lifecycle.images import fetch_images
 from pytest_rmqha.plugin.lifecycle.start_failure import explain_start_failure
-from pytest_rmqha.plugin.markers import MARKS, is_scenario
 from pytest_rmqha.plugin.output import allure_view, failure_evidence, live
 from pytest_rmqha.plugin.output.status import LoadRates
-from pytest_rmqha.plugin.runtest.inapplicable import deselect
 from pytest_rmqha.plugin.runtest.notes import add_notes, add_run_notes, follow_stack_notes, note_untested_power_cuts
 from pytest_rmqha.plugin.stash import INPUTS, PREFLIGHT, RUN, SETTINGS, is_in_charge
 from pytest_rmqha.plugin.unavailable import StackUnavailable
 from pytest_rmqha.report.allure import allure
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.assumptions import describe_assumption
-from pytest_rmqha.results.model import Reason
 from pytest_rmqha.settings.settings import Settings
 from pytest_rmqha.stack.readiness import read_script_results
 
-NOT_UPGRADED = Reason("runs on the upgraded cluster, but the upgrade did not get there", "not_upgraded")
 STACK: pytest.StashKey[ManagedStack] = pytest.StashKey()
 """Set once the stack has reached steady state."""
 CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
@@ -214,13 +210,3 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     """Note on every test how the files were adapted, so that no selection, shard or merge drops these notes."""
     if INPUTS in item.config.stash and is_disposable(item.config.stash[SETTINGS]):
         add_notes(item, *item.config.stash[INPUTS].files.site.notes)
-
-
-@pytest.hookimpl(specname="pytest_runtest_setup", tryfirst=True)
-def pytest_require_upgraded_stack(item: pytest.Item) -> None:
-    """Deselect a scenario that is meant for the new version if the stack does not run it."""
-    if not item.config.stash[SETTINGS].upgrade_first or not is_scenario(item) or item.stash[MARKS].is_upgrade:
-        return
-    stack = item.config.stash.get(STACK, None)
-    if stack is None or stack.disposable is None or not stack.disposable.is_upgraded:
-        deselect(item, NOT_UPGRADED)

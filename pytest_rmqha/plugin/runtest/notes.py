@@ -32,11 +32,11 @@ from pytest_rmqha.plan.inputs import Inputs
 from pytest_rmqha.plan.selection.tests import Marks
 from pytest_rmqha.plugin.stash import INPUTS, RUN, SETTINGS, list_scenario_tests
 from pytest_rmqha.results.model import CampaignResult
-from pytest_rmqha.rollout.runbook import RunbookStep
+from pytest_rmqha.results.runbook import RunbookStep
+from pytest_rmqha.results.upgrade_findings import UpgradeStepReport
 from pytest_rmqha.rules.changes.losses import mask_loss
 from pytest_rmqha.scenarios.catalogue import Trait, find_ids
 from pytest_rmqha.settings.settings import Settings
-from pytest_rmqha.upgrade.findings import UpgradeStepReport
 
 _NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
 """On a test, the notes that it has added. On the config, those of the whole run."""
@@ -126,7 +126,7 @@ def _list_run_notes(config: pytest.Config, inputs: Inputs) -> list[Note]:
         *known_risks(gate_files),
         *list_series_notes(settings, datetime.now(UTC).date()),
         *list_image_notes(settings, configuration),
-        *inputs.deployed.list_rollout_notes(),
+        *inputs.rollout.notes,
         *list_untested_parts(configuration, greets_ports=greets_ports(config, chosen)),
         *_list_parts_not_copied(inputs),
         inputs.gate.client_limit_note,

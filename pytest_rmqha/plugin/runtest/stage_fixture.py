@@ -21,9 +21,9 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.protocol import ManagedStack, Rebuildable
+from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.checkers.deferral import raise_at_once
-from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, UnsupportedSetting, UserInputError
+from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld
 from pytest_rmqha.execution.client_access import set_default_queue_type
 from pytest_rmqha.execution.experiments.companion import CompanionRun
 from pytest_rmqha.execution.experiments.divergence import find_divergence
@@ -38,7 +38,6 @@ from pytest_rmqha.faults.client import require_use
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
 from pytest_rmqha.model.load import Load
-from pytest_rmqha.plan.deployed import read_deployed
 from pytest_rmqha.plan.selection.experiments import find_companion_test
 from pytest_rmqha.plan.selection.tests import Marks
 from pytest_rmqha.plugin import plain_tests
@@ -76,9 +75,7 @@ from pytest_rmqha.plugin.stash import (
 from pytest_rmqha.plugin.unavailable import StackUnavailable
 from pytest_rmqha.results.model import NO_DISKS, WITHHELD, Reason
 from pytest_rmqha.results.runs.records import Measured
-from pytest_rmqha.rollout.control import ChangeControl, RolloutControl
 from pytest_rmqha.rules.definitions.missing_policies import find_unjudged_queues
-from pytest_rmqha.scenarios.catalogue import Trait
 from pytest_rmqha.scenarios.experiment import get_declaration
 from pytest_rmqha.scenarios.leased_stack import require_disposable
 from pytest_rmqha.scenarios.new_queues import await_new_queues
@@ -320,15 +317,8 @@ def open_lease(
     marks = item.stash[MARKS]
     if not is_in_charge(config):
         _prepare_plain_lease(config, stack)
-    rollout: ChangeControl | None
-    if "rollout" in marks.requires:
-        rollout = _start_rollout(config, require_disposable(stack.disposable))
-    elif "upgrade" in marks.requires and marks.has(Trait.REHEARSAL):
-        make_ready(stack, marks)
-        rollout = require_disposable(stack.disposable).start_upgrade()
-        reduce_queues(item, stack)
-    else:
-        rollout = None
+    rollout = config.hook.pytest_rmqha_start_change(item=item, stack=stack)
+    if rollout is None:
         make_ready(stack, marks)
         _restore_shared_vhosts(config)
         reduce_queues(item, stack)
@@ -411,14 +401,6 @@ def _describe_overload(item: pytest.Item) -> str:
     # A test without a lease is exposed to the load of the whole run. A campaign excuses each episode by itself.
     is_watched = CPU in item.config.stash and CAMPAIGN not in item.stash
     return item.config.stash[CPU].describe_overload() if is_watched else ""
-
-
-def _start_rollout(config: pytest.Config, stack: Rebuildable) -> RolloutControl:
-    try:
-        return stack.start_rollout(read_deployed(config.stash[SETTINGS], stack.tested_configuration))
-    except UserInputError as error:
-        reason = f"the rollout was not tested, because the deployed files are unusable: {error}"
-        raise UnsupportedSetting(reason) from None
 
 
 def make_ready(stack: ManagedStack, marks: Marks) -> None:

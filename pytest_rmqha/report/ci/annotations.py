@@ -25,10 +25,10 @@ from pytest_rmqha.report.wording.untested import MOST_NAMES, list_untested_lines
 from pytest_rmqha.report.wording.upgrade.result import format_finding
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
 from pytest_rmqha.results.model import FAILED, RunProblem, ScenarioRecord
+from pytest_rmqha.results.upgrade_findings import STEP_RAN
 from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.results.verdict.untested import collect_untested
 from pytest_rmqha.scenarios.catalogue import PROMISE, place
-from pytest_rmqha.upgrade.findings import STEP_RAN
 
 
 class AnnotationLevel(StrEnum):

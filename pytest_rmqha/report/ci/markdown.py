@@ -27,11 +27,11 @@ from pytest_rmqha.report.wording.selection import describe_selection
 from pytest_rmqha.report.wording.upgrade.result import STEP_HEADS, UpgradeView
 from pytest_rmqha.results.known.entries import FAILING, ComparedFailure, Standing
 from pytest_rmqha.results.model import ACCEPTED, FAILED, UNDECIDED, FileChange
+from pytest_rmqha.results.runbook import RETIRED_REMAINS, RunbookStep
 from pytest_rmqha.results.runs.saved_config import IMPORTED
+from pytest_rmqha.results.upgrade_findings import ReleaseNote
 from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.results.verdict.exit_code import SAFE, UNSAFE
-from pytest_rmqha.rollout.runbook import RETIRED_REMAINS, RunbookStep
-from pytest_rmqha.upgrade.findings import ReleaseNote
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
 """Matches a character that Markdown, HTML or a mention would interpret, such as ``*`` or ``@``."""

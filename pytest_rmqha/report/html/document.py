@@ -31,12 +31,12 @@ from pytest_rmqha.results.model import (
     name_outcome,
 )
 from pytest_rmqha.results.runs.manifest import Evidence, read_evidence
+from pytest_rmqha.results.upgrade_findings import SCRIPT_NAME
 from pytest_rmqha.results.verdict.assessment import Assessment, RunVerdict, assess
 from pytest_rmqha.results.verdict.open_items import OpenItem, OpenReason
 from pytest_rmqha.results.verdict.untested import collect_notes, collect_untested
 from pytest_rmqha.results.verdict.upgrade import list_repeating_checks, omit_upgrade_findings
 from pytest_rmqha.scenarios import catalogue
-from pytest_rmqha.upgrade.script.rendering import FILE_NAME as SCRIPT_NAME
 
 SIGNS: dict[str, str] = {
     RunVerdict.SAFE: "✓",

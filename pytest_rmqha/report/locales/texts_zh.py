@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from pytest_rmqha.model.findings import known_risks
 from pytest_rmqha.model.releases import known_hangs
-from pytest_rmqha.rollout.runbook import RETIRED_REMAINS
+from pytest_rmqha.results.runbook import RETIRED_REMAINS
 
 TEXTS: Mapping[str, str] = {
     # The cover

@@ -15,7 +15,7 @@ from pytest_rmqha.report.wording.assumptions import AssumptionList
 from pytest_rmqha.report.wording.differences import TERMINAL, describe_differences
 from pytest_rmqha.report.wording.known_failures import format_groups
 from pytest_rmqha.report.wording.losses import LossList
-from pytest_rmqha.rollout.runbook import RETIRED_REMAINS
+from pytest_rmqha.results.runbook import RETIRED_REMAINS
 
 
 def format_answer(answer: Answer, differences: Sequence[ListedDifference] | None, width: int) -> list[list[str]]:

@@ -9,9 +9,9 @@ from pytest_rmqha.base.text.text_layout import format_outage, format_table, wrap
 from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.wording.upgrade.result import STEP_HEADS, UpgradeView, name_step, view_upgrade
 from pytest_rmqha.results.model import ScenarioRecord
+from pytest_rmqha.results.runbook import RunbookStep
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact, UpgradeStepReport
 from pytest_rmqha.results.verdict.assessment import Assessment
-from pytest_rmqha.rollout.runbook import RunbookStep
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact, UpgradeStepReport
 
 MAX_FINDINGS = {
     UpgradeImpact.STOPS_UPGRADE: 10,

@@ -28,8 +28,8 @@ from pytest_rmqha.report.wording.known_failures import (
 from pytest_rmqha.report.wording.losses import LossList, describe_losses, describe_run_losses
 from pytest_rmqha.report.wording.queue_changes import describe_queue_changes
 from pytest_rmqha.results.known.entries import ComparedFailure, Standing
+from pytest_rmqha.results.runbook import RETIRED_REMAINS
 from pytest_rmqha.results.verdict.assessment import Assessment
-from pytest_rmqha.rollout.runbook import RETIRED_REMAINS
 from pytest_rmqha.rules.catalogue import RULES_BY_ID
 
 MAX_LINES = 10

@@ -7,9 +7,8 @@ from dataclasses import dataclass, replace
 
 from pytest_rmqha.checkers.messages.delivery import LOSS
 from pytest_rmqha.results.model import FAILED, PASSED, UNDECIDED, Check, ScenarioRecord, name_outcome
-from pytest_rmqha.results.verdict.ranking import list_problems
-from pytest_rmqha.rollout.runbook import RunbookStep
-from pytest_rmqha.upgrade.findings import (
+from pytest_rmqha.results.runbook import RunbookStep
+from pytest_rmqha.results.upgrade_findings import (
     CHECK_NAMES,
     STEP_RAN,
     HostNeeds,
@@ -18,6 +17,7 @@ from pytest_rmqha.upgrade.findings import (
     UpgradeImpact,
     UpgradeStepReport,
 )
+from pytest_rmqha.results.verdict.ranking import list_problems
 
 NOT_RUN = "not_run"
 """The result of a step whose test has no record."""

@@ -10,10 +10,11 @@ from dataclasses import dataclass, replace
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.queues.queue import Queue, describe
-from pytest_rmqha.rollout.state import SHOWN_VALUE, Entry, State, StateDifference, list_differences
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.rollout.state_differences import StateDifference, list_differences
 from pytest_rmqha.rules.definitions.queue_settings import locate_settings
 from pytest_rmqha.stack.node import Node
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.stack.state import SHOWN_VALUE, Entry, State
 from pytest_rmqha.upgrade.sources import Sources
 
 # Erlang that prints base64-encoded JSON, with one row per quorum queue: [vhost, name, limit or "undefined"].

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note, format_count, format_list
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule
 from pytest_rmqha.upgrade.inspection.api_fields import Fields
 from pytest_rmqha.upgrade.inspection.metrics import MAIN_ENDPOINT, Metrics

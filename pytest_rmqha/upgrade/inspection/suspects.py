@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.queues.shovel import leads_outside
-from pytest_rmqha.rollout.state import NAMES, Entry
+from pytest_rmqha.stack.state import NAMES, Entry
 from pytest_rmqha.upgrade.inspection.log_errors import LoggedError
 from pytest_rmqha.upgrade.inspection.static_shovels import find_static_shovels
 from pytest_rmqha.upgrade.sources import Sources

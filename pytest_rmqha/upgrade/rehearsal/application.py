@@ -11,12 +11,12 @@ from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import BROKER_KILL, COLD_START
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.scenarios.application_recovery import check_recovery, shows_recovery
 from pytest_rmqha.scenarios.checks import blame
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.cluster import Node
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.rehearsal.record import StepRecord
 
 CHANGE_APPLICATION = "Change what the application asks of the broker, or permit the deprecated feature that it uses."

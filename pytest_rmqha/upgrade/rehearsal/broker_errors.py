@@ -15,9 +15,9 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import poll_until, seconds, watch_for
 from pytest_rmqha.errors import UnsupportedSetting
 from pytest_rmqha.model.findings.notes import format_count, format_list
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.scenarios.oracle import require
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.inspection.log_errors import LoggedError, read_errors
 from pytest_rmqha.upgrade.inspection.suspects import Suspect, Suspects
 from pytest_rmqha.upgrade.sources import Sources

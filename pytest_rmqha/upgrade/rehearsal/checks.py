@@ -15,13 +15,13 @@ from pytest_rmqha.model.budgets import Budgets
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import BALANCER_FAILOVER, BROKER_KILL
+from pytest_rmqha.model.releases.upgrade_steps import StepKind
+from pytest_rmqha.results.upgrade_findings import CHECK_NAMES, STEP_RAN, UpgradeImpact
 from pytest_rmqha.rollout.step_checks import PROBLEMS_SHOWN, check_backlogs, check_service, find_worst, leave_undecided
 from pytest_rmqha.scenarios.checks import check
 from pytest_rmqha.scenarios.oracle import INTEGRITY_CHECKERS
-from pytest_rmqha.upgrade.findings import CHECK_NAMES, STEP_RAN, UpgradeImpact
 from pytest_rmqha.upgrade.rehearsal.engine import UNREPLICATED
 from pytest_rmqha.upgrade.rehearsal.record import Rehearsal, StepRecord, summarise
-from pytest_rmqha.upgrade.steps import StepKind
 from pytest_rmqha.workload.history import History
 
 

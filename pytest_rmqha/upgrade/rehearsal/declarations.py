@@ -14,8 +14,9 @@ from urllib.parse import quote
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.protocols import BrokerApi
-from pytest_rmqha.rollout.state import NAMES, Entry, State, list_ends
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.rollout.state_differences import list_ends
+from pytest_rmqha.stack.state import NAMES, Entry, State
 from pytest_rmqha.upgrade.sources import RESERVED_PREFIX, Sources
 
 SECTIONS = ("exchanges", "queues", "bindings")

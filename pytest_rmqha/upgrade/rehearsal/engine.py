@@ -15,6 +15,8 @@ from pytest_rmqha.model.findings.notes import ASSUMPTION, NOT_TESTED, Note
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.model.queues.size import extend_for_queues
+from pytest_rmqha.model.releases.upgrade_steps import StepKind
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.rollout.traffic import (
     Kinds,
     MaintenanceTraffic,
@@ -31,7 +33,6 @@ from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.scenarios.user_queues.declared_queues import is_judged
 from pytest_rmqha.scenarios.user_queues.queue_load import to_target
 from pytest_rmqha.upgrade.control import UpgradeControl, get_upgrade
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.rehearsal import preparation
 from pytest_rmqha.upgrade.rehearsal.definitions import correct_definitions
 from pytest_rmqha.upgrade.rehearsal.inspection import Inspector, read_user_queues, take_snapshot
@@ -43,7 +44,6 @@ from pytest_rmqha.upgrade.script.hazards import explain_hazards
 from pytest_rmqha.upgrade.script.plan import ENABLE_FLAGS
 from pytest_rmqha.upgrade.script.rendering import render_script
 from pytest_rmqha.upgrade.sources import Sources
-from pytest_rmqha.upgrade.steps import StepKind
 
 SCRIPT_WAITS_WITHIN = seconds(120)
 UNREPLICATED = "classic.backlog"
@@ -57,7 +57,7 @@ def rehearse(stage: Stage) -> Rehearsal:
     """Upgrade the stack step by step, and ask each version what the applications will ask."""
     control = get_upgrade(stage)
     rehearsal = Rehearsal([StepRecord(step) for step in control.steps])
-    stage.may_mirror = stage.may_mirror and stage.upgrade_series.has_mirrors  # for the test queues
+    stage.may_mirror = stage.may_mirror and control.steps[-1].after.has_mirrors  # for the test queues
     try:
         _prepare(stage, control, rehearsal)
         _run_script(stage, control, rehearsal)
@@ -139,9 +139,10 @@ def _upgrade_under_load(procedure: Procedure, rehearsal: Rehearsal) -> None:
 
 def _choose_queues(stage: Stage, kinds: Kinds) -> QueueChoice:
     """Give each kind a backlog, and live traffic if that reaches only queues which stay replicated."""
+    target = get_upgrade(stage).steps[-1].after
 
     def stays_replicated(queue: Queue) -> bool:
-        loses_mirrors = is_mirrored(queue) and not stage.upgrade_series.has_mirrors
+        loses_mirrors = is_mirrored(queue) and not target.has_mirrors
         return len(queue.replicas.members) > 1 and not loses_mirrors
 
     busy = [target for target in choose_filled(kinds) if all(map(stays_replicated, target.affected_queues))]

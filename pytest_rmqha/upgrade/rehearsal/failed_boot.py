@@ -9,10 +9,10 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.model.queues.queue import Queue
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Node
 from pytest_rmqha.upgrade.control import get_upgrade
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.rehearsal.application import WatchedApplication
 from pytest_rmqha.upgrade.rehearsal.declarations import MAKE_DURABLE, TRANSIENT_QUEUES, locate_transient_queue
 from pytest_rmqha.upgrade.rehearsal.record import StepRecord

@@ -9,17 +9,18 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import poll_until, seconds
 from pytest_rmqha.model.findings.notes import KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
 from pytest_rmqha.model.queues.queue import Queue, describe
-from pytest_rmqha.rollout.state import find_temporary, read_state
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.rollout.state_differences import find_temporary
 from pytest_rmqha.rollout.step_checks import leave_undecided
 from pytest_rmqha.scenarios.leased_stack import list_host_names
 from pytest_rmqha.scenarios.oracle import require, require_testable
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.scenarios.user_queues.declared_queues import await_running, is_complete, list_shovels, with_policies
 from pytest_rmqha.stack.features import is_permitted, read_deprecated_in_use
+from pytest_rmqha.stack.state import read_state
 from pytest_rmqha.stack.steady import VHOST_PREFIX
 from pytest_rmqha.upgrade.backup import explain_rejected, omit_consequences
 from pytest_rmqha.upgrade.control import get_upgrade
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.inspection.changes import ClusterSnapshot, find_changes, read_delivery_limits
 from pytest_rmqha.upgrade.inspection.static_shovels import find_static_shovels, find_unreadable_files, read_running
 from pytest_rmqha.upgrade.rehearsal.broker_errors import BrokerErrors

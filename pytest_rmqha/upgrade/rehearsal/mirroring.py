@@ -9,8 +9,8 @@ from pytest_rmqha.formats.definitions.definitions import is_mirroring_policy, ma
 from pytest_rmqha.model.findings.notes import format_list
 from pytest_rmqha.model.protocols import BrokerApi
 from pytest_rmqha.model.queues.queue import Queue, describe
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.stack.steady import VHOST_PREFIX
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.sources import Sources
 
 KINDS = {"policies": "policy", "operator-policies": "operator_policy parameter"}

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from pytest_rmqha.base.waiting import poll_until, seconds
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.model.findings.notes import NOT_TESTED, Note
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding
 from pytest_rmqha.scenarios.stage import Stage
-from pytest_rmqha.upgrade.findings import UpgradeFinding
 from pytest_rmqha.upgrade.inspection import monitoring
 from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule
 from pytest_rmqha.upgrade.inspection.api_fields import Fields, read_fields

@@ -12,6 +12,8 @@ from pytest_rmqha.model.findings.finding import Finding
 from pytest_rmqha.model.findings.notes import ASSUMPTION, Note
 from pytest_rmqha.model.releases import KHEPRI
 from pytest_rmqha.model.releases.series import KHEPRI_FLAG
+from pytest_rmqha.model.releases.upgrade_steps import select_broker_steps
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.rollout.applying import put_standby_first, run_step
 from pytest_rmqha.rollout.steps import PROXIES, plan_steps
 from pytest_rmqha.scenarios.stage import Stage
@@ -20,13 +22,11 @@ from pytest_rmqha.stack.features import read_enabled, read_flags
 from pytest_rmqha.upgrade.blockers import BUILD_SECOND_CLUSTER
 from pytest_rmqha.upgrade.control import UpgradeControl
 from pytest_rmqha.upgrade.corrections import plan_corrections
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.rehearsal.inspection import read_user_queues
 from pytest_rmqha.upgrade.rehearsal.mirroring import list_mirroring
 from pytest_rmqha.upgrade.rehearsal.record import StepRecord
 from pytest_rmqha.upgrade.script.plan import Installation, ScriptPlan
 from pytest_rmqha.upgrade.sources import Sources
-from pytest_rmqha.upgrade.steps import select_broker_steps
 
 REMOVE_SETTING = "Remove or replace the setting before this step, and rehearse the result with --new-config."
 ADD_LATER = "Leave the setting out at this step, as the rehearsal did, and add it with the next version."

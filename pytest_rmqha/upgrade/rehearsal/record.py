@@ -13,10 +13,10 @@ from pytest_rmqha.checkers.availability.vip import Window
 from pytest_rmqha.errors import DiagnosedError
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.verdict import Verdict
-from pytest_rmqha.rollout.runbook import RunbookStep
+from pytest_rmqha.model.releases.upgrade_steps import UpgradeStep
+from pytest_rmqha.results.runbook import RunbookStep
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.rollout.traffic import Backlog
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.upgrade.steps import UpgradeStep
 from pytest_rmqha.workload.history import History
 
 

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.rollout.runbook import RunbookStep
+from pytest_rmqha.model.releases.upgrade_steps import UpgradeStep
+from pytest_rmqha.results.runbook import RunbookStep
+from pytest_rmqha.results.upgrade_findings import UpgradeStepReport
 from pytest_rmqha.rollout.step_checks import add_client_costs, measure_outage
-from pytest_rmqha.upgrade.findings import UpgradeStepReport
 from pytest_rmqha.upgrade.host_needs import find_host_needs
 from pytest_rmqha.upgrade.rehearsal.record import Rehearsal, StepRecord
 from pytest_rmqha.upgrade.release_notes import list_release_notes
-from pytest_rmqha.upgrade.steps import UpgradeStep
 
 
 def report_step(rehearsal: Rehearsal, index: int) -> UpgradeStepReport:

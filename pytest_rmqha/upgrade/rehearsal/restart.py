@@ -16,6 +16,7 @@ from pytest_rmqha.model.allowed_logs import AllowedLog
 from pytest_rmqha.scenarios.oracle import require
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.cluster import Node
+from pytest_rmqha.upgrade.control import get_upgrade
 from pytest_rmqha.upgrade.rehearsal.application import WatchedApplication
 from pytest_rmqha.upgrade.rehearsal.failed_boot import remove_cause
 from pytest_rmqha.upgrade.rehearsal.record import StepRecord
@@ -68,7 +69,7 @@ class BrokerRestart:
 
     def install(self, *_arguments: str) -> None:
         if not self._is_installed:
-            self.stage.upgrade(self.node)
+            get_upgrade(self.stage).install_next(self.node.service)
             self._is_installed = True
 
     def start(self, broker: str) -> None:

@@ -15,8 +15,9 @@ from typing import IO
 
 from pytest_rmqha.base.waiting import Budget
 from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.results.upgrade_findings import SCRIPT_NAME
 from pytest_rmqha.upgrade.script.plan import ScriptPlan
-from pytest_rmqha.upgrade.script.rendering import FILE_NAME, assign, set_result
+from pytest_rmqha.upgrade.script.rendering import assign, set_result
 
 ERROR_PREFIX = "upgrade.sh: "
 # The script has moved its standard input to descriptor 3. Its output goes to a file, which frees that pipe for calls.
@@ -87,7 +88,7 @@ def start_script(script: str, plan: ScriptPlan, cluster_name: str, waits_within:
     wait_seconds = math.ceil(waits_within.seconds)
     with tempfile.TemporaryDirectory(prefix="rmqha-upgrade-") as name:
         folder = Path(name)
-        (folder / FILE_NAME).write_text(set_result(script, refusal="", warning=""), encoding="utf-8")
+        (folder / SCRIPT_NAME).write_text(set_result(script, refusal="", warning=""), encoding="utf-8")
         (folder / "settings.sh").write_text(_format_settings(plan, folder, wait_seconds), encoding="utf-8")
         with _spawn(folder, cluster_name) as process:
             assert process.stdin is not None
@@ -109,7 +110,7 @@ def _spawn(folder: Path, cluster_name: str) -> subprocess.Popen[bytes]:
     try:
         with (folder / "output").open("ab") as output:
             return subprocess.Popen(
-                ["bash", FILE_NAME, "--settings", "settings.sh", "--confirm", cluster_name],
+                ["bash", SCRIPT_NAME, "--settings", "settings.sh", "--confirm", cluster_name],
                 cwd=folder,
                 env={"PATH": os.environ.get("PATH", os.defpath)},
                 stdin=subprocess.PIPE,
@@ -119,7 +120,7 @@ def _spawn(folder: Path, cluster_name: str) -> subprocess.Popen[bytes]:
                 start_new_session=True,
             )
     except FileNotFoundError:
-        raise NoVerdict(f"the rehearsal runs {FILE_NAME}, but this machine has no bash. Install it") from None
+        raise NoVerdict(f"the rehearsal runs {SCRIPT_NAME}, but this machine has no bash. Install it") from None
 
 
 def _format_settings(plan: ScriptPlan, folder: Path, wait_seconds: int) -> str:

@@ -8,9 +8,9 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.formats.definitions.definitions import get_default_type, get_priority, get_queue_type, matches_queue
 from pytest_rmqha.model.queues.effective import select_doubtful_keys
 from pytest_rmqha.model.queues.queue import describe
-from pytest_rmqha.rollout.state import NAMES, Entry
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
+from pytest_rmqha.stack.state import NAMES, Entry
 from pytest_rmqha.upgrade.corrections import plan_corrections
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.upgrade.script.plan import ScriptPlan
 from pytest_rmqha.upgrade.sources import Sources
 

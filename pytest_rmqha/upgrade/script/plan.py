@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.model import releases
 from pytest_rmqha.model.findings.notes import format_count
+from pytest_rmqha.model.releases.upgrade_steps import StepKind, UpgradeStep
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_steps
 from pytest_rmqha.stack.features import FeatureFlag
 from pytest_rmqha.upgrade.corrections import Corrections
 from pytest_rmqha.upgrade.sources import Sources
-from pytest_rmqha.upgrade.steps import StepKind, UpgradeStep
 
 # The functions of the script to which the rehearsal reacts.
 BACK_UP = "back_up"

@@ -16,6 +16,7 @@ from pytest_rmqha.base.masking.known import masked
 from pytest_rmqha.importers.compose.selection.files import STANDARD_NAMES, add_override_file
 from pytest_rmqha.model.releases import KHEPRI, MNESIA, RELEASES
 from pytest_rmqha.model.releases.series import KHEPRI_FLAG
+from pytest_rmqha.model.releases.upgrade_steps import StepKind
 from pytest_rmqha.rollout.timers import time_health_checks
 from pytest_rmqha.stack.features import list_pending
 from pytest_rmqha.upgrade.corrections import Replacement
@@ -26,9 +27,7 @@ from pytest_rmqha.upgrade.script.plan import (
     ScriptPlan,
     name_setting,
 )
-from pytest_rmqha.upgrade.steps import StepKind
 
-FILE_NAME = "upgrade.sh"
 COMMON_FILES = ("tools.sh", "questions.sh", "checks.sh", "actions.sh", "full_backup.sh", "restore.sh")
 QUEUE_FILES = ("queue_terms.sh", "queue_obstacles.sh", "queue_counts.sh", "queues.sh")
 UNFINISHED = "The rehearsal of this script did not finish. Rehearse again, and use the new script."

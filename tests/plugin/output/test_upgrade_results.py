@@ -16,7 +16,7 @@ STEPS = """
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.plugin.runtest.notes import add_upgrade_step
-from pytest_rmqha.upgrade.findings import UpgradeImpact, UpgradeFinding, UpgradeStepReport
+from pytest_rmqha.results.upgrade_findings import UpgradeImpact, UpgradeFinding, UpgradeStepReport
 
 @pytest.mark.rmq_scenario("R9")
 @pytest.mark.parametrize("number", [1, 2])

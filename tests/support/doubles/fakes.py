@@ -346,8 +346,6 @@ class FakeStack:
         self.needs_rebuild = False
         self.series = Series("3.10")
         self.logged: dict[str, tuple[str, str]] = {}
-        self.upgrade_series: Series | None = None
-        self.upgraded: list[str] = []
         self.files: dict[str, Location] = {}
         """The configuration line that governs each measure."""
 
@@ -375,9 +373,6 @@ class FakeStack:
 
     def note_changes(self, since: float, vhost: str) -> None:
         """Do nothing, because there are no broker logs to read changes from."""
-
-    def upgrade(self, service: str) -> None:
-        self.upgraded.append(service)
 
     def suspects(self, measures: Iterable[str]) -> list[Location]:
         return [self.files[measure] for measure in measures if measure in self.files]

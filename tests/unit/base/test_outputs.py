@@ -34,7 +34,7 @@ IN_OWN_PLACES = {
         "results/runs/mirror.py",
         "results/runs/saved_config.py",
         "campaign/episodes.py",
-        "plugin/lifecycle/upgrade_script.py",
+        "upgrade/script/saving.py",
         "settings/exported.py",
     ),
     "the load client's own host": ("client/helpers/disk.py", "client/amqp/patience.py"),

@@ -9,13 +9,11 @@ import pytest
 
 from pytest_rmqha.backends.common.member_logs import between
 from pytest_rmqha.backends.containers.members.project import DATA, add_data_volume
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
-from pytest_rmqha.execution.leasing import lease
+from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.upgrade import upgraded
-from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.stack.cluster import Node
-from tests.support.doubles.fakes import FakeClient, FakeClock, FakeStack, World
+from tests.support.doubles.fakes import FakeClock, World
 
 
 def test_upgrade_ends_when_the_broker_reports_another_version() -> None:
@@ -85,19 +83,6 @@ def test_a_broker_that_was_never_stopped_keeps_its_version() -> None:
 
     assert upgraded_nodes == []
     assert fault.is_gone()
-
-
-def test_an_upgraded_stack_is_built_again_for_the_next_scenario() -> None:
-    world = World()
-    stack = FakeStack(world, FakeClient())
-    with lease(stack, "test_upgrade", lambda: Chaos(stack.timeline)) as stage:
-        with pytest.raises(HarnessError, match="--rmq-upgrade-to is not set"):
-            _ = stage.upgrade_series
-        stack.upgrade_series = Series("3.11")
-        assert stage.upgrade_series.name == "3.11"
-        stage.upgrade(world.nodes[1])
-
-    assert (stack.upgraded, stack.needs_rebuild) == (["rmq2"], True)
 
 
 def test_log_of_a_replaced_container_is_kept_for_its_period() -> None:

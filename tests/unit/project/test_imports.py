@@ -33,7 +33,14 @@ INDEPENDENT_FOLDERS = {"faults", "workload", "checkers"}
 MOST_MODULES = 20
 
 BACK_ENDS = ("backends/containers", "backends/servers")
-MAY_USE_BACK_ENDS = ("backends/choice", "cli/commands/", "fix/command/")
+MAY_USE_BACK_ENDS = (
+    "backends/choice",
+    "cli/commands/",
+    "fix/command/",
+    "rollout/",
+    "upgrade/containers/",
+    "upgrade/plugin",
+)
 
 
 @cache

@@ -8,13 +8,8 @@ import pytest
 
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.rollout.comparison import compare_states
-from pytest_rmqha.rollout.state import (
-    LOGIN,
-    find_temporary,
-    list_definitions,
-    read_settings,
-    read_state,
-)
+from pytest_rmqha.rollout.state_differences import find_temporary
+from pytest_rmqha.stack.state import LOGIN, list_definitions, read_settings, read_state
 from pytest_rmqha.workload.history import Connect, History, TrafficGap
 
 POLICY = {"vhost": "shop", "name": "bounded", "pattern": ".", "definition": {"max-length": 9}}

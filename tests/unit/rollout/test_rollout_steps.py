@@ -9,11 +9,12 @@ import pytest
 
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.release import list_obstacles
 from pytest_rmqha.importers.compose.selection.files import read_project
 from pytest_rmqha.importers.compose.topology_file import from_compose
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.rollout.duration import estimate_rollout
-from pytest_rmqha.rollout.steps import DEFINITIONS, RolloutStep, list_obstacles, plan_start, plan_steps
+from pytest_rmqha.rollout.steps import DEFINITIONS, RolloutStep, plan_start, plan_steps
 from pytest_rmqha.rollout.timers import time_health_checks, time_step, time_vrrp
 from tests.support.inputs.configurations import read_configuration
 

@@ -5,12 +5,13 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_rmqha.backends.containers.maintenance.restore import read_rejections
-from pytest_rmqha.backends.containers.maintenance.upgrade import Upgrade
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.rollout.state import omit_harness
+from pytest_rmqha.stack.state import omit_harness
 from pytest_rmqha.upgrade.backup import RejectedEntry, explain_rejected, omit_consequences
-from tests.support.upgrades import define_policy, define_queue, make_sources, read_line
+from pytest_rmqha.upgrade.containers.restore import read_rejections
+from pytest_rmqha.upgrade.containers.upgrade import Upgrade
+from tests.support.upgrade_sources import make_sources
+from tests.support.upgrades import define_policy, define_queue, read_line
 
 LOCATOR = define_policy({"max-length": 5, "queue-master-locator": "min-masters"}, name="spread")
 EXPORT = {"policies": [define_policy({"max-length": 5}), LOCATOR]}

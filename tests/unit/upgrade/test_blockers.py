@@ -4,8 +4,8 @@ import pytest
 
 from pytest_rmqha.deployment.deployment import BrokerSoftware
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.model.releases.upgrade_steps import Waypoint, plan_upgrade
 from pytest_rmqha.upgrade.blockers import SCRIPT_REFUSES, predict_blockers
-from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
 from tests.support.upgrades import define_policy, define_queue, load_files, read_line, write_cluster
 
 MIRRORING = {"policies": [define_policy({"ha-mode": "all"})]}

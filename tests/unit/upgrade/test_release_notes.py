@@ -5,9 +5,9 @@ import pytest
 from pytest_rmqha.model.releases import SERIES
 from pytest_rmqha.model.releases.breaking_changes import BREAKING_CHANGES, RehearsalCheck
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.model.releases.upgrade_steps import Waypoint, plan_upgrade
 from pytest_rmqha.report.locales.translator import CHINESE
 from pytest_rmqha.upgrade.release_notes import list_release_notes
-from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
 from tests.support.upgrades import define_queue, load_files, write_cluster, write_compose_broker, write_record
 
 

@@ -3,7 +3,8 @@
 import pytest
 
 from pytest_rmqha.upgrade.corrections import Corrections, plan_corrections
-from tests.support.upgrades import ORDERS, define_exchange, define_policy, define_queue, make_sources
+from tests.support.upgrade_sources import make_sources
+from tests.support.upgrades import ORDERS, define_exchange, define_policy, define_queue
 
 QUORUM = {"x-queue-type": "quorum"}
 

@@ -4,13 +4,13 @@ import pytest
 
 from pytest_rmqha.upgrade.corrections import find_outdated
 from pytest_rmqha.upgrade.omissions import omit_boot_definitions
+from tests.support.upgrade_sources import make_sources
 from tests.support.upgrades import (
     ORDERS,
     define_exchange,
     define_policy,
     define_queue,
     load_files,
-    make_sources,
     read_line,
     write_cluster,
 )

@@ -12,12 +12,12 @@ from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers.application import list_images
 from pytest_rmqha.backends.containers.docker import doctor, endpoint
 from pytest_rmqha.backends.containers.docker.doctor import MachineRequirement
-from pytest_rmqha.backends.containers.images.store import ensure, find_missing, read_registry
-from pytest_rmqha.backends.containers.maintenance.next_version import (
+from pytest_rmqha.backends.containers.images.next_version import (
     list_broker_images,
     list_named_images,
     list_preferred_images,
 )
+from pytest_rmqha.backends.containers.images.store import ensure, find_missing, read_registry
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import MissingImages, ToolFailed, UserInputError

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from pytest_rmqha.deployment.deployment import Storage
 from pytest_rmqha.report.locales.translator import Words
-from pytest_rmqha.upgrade.findings import ErlangRange, HostNeeds, ReleaseNote
+from pytest_rmqha.results.upgrade_findings import ErlangRange, HostNeeds, ReleaseNote
 
 NOT_COVERED = (
     "uncovered_protocols",

@@ -10,9 +10,9 @@ from pytest_rmqha.base.masking.words import sanitise
 from pytest_rmqha.report.locales.translator import ENGLISH, Words
 from pytest_rmqha.report.wording.upgrade.checklist import NOT_COVERED, describe_host_needs, describe_release_note
 from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest
+from pytest_rmqha.results.upgrade_findings import ReleaseNote, UpgradeFinding, UpgradeStepReport
 from pytest_rmqha.results.verdict.assessment import RunVerdict
 from pytest_rmqha.results.verdict.upgrade import NOT_RUN, JudgedStep, UpgradeResult, assemble_upgrade
-from pytest_rmqha.upgrade.findings import ReleaseNote, UpgradeFinding, UpgradeStepReport
 
 STEP_HEADS = ("step", "result", "step_duration", "step_longest_outage")
 NO_VALUE = "-"

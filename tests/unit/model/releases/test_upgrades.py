@@ -10,8 +10,7 @@ import yaml
 
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.backend import resolve_series
-from pytest_rmqha.backends.containers.images import store
-from pytest_rmqha.backends.containers.maintenance import next_version
+from pytest_rmqha.backends.containers.images import next_version, store
 from pytest_rmqha.deployment import shipped
 from pytest_rmqha.deployment.deployment import BrokerSoftware
 from pytest_rmqha.errors import ToolFailed, UserInputError

@@ -5,8 +5,8 @@ from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html.document import build_document
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import Setting
+from pytest_rmqha.results.runbook import RETIRED_REMAINS
 from pytest_rmqha.results.verdict.assessment import assess
-from pytest_rmqha.rollout.runbook import RETIRED_REMAINS
 from tests.support.known_runs import check, record, run
 
 QUEUE = "queue scans in vhost shop"

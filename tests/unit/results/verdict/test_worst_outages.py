@@ -14,8 +14,8 @@ from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.migrations.chain import parse_manifest
 from pytest_rmqha.results.model import Check, FaultOutage, Manifest, Phase, StackHost, StackLayout
+from pytest_rmqha.results.runbook import RunbookStep
 from pytest_rmqha.results.verdict.worst_outages import find_worst_outages
-from pytest_rmqha.rollout.runbook import RunbookStep
 from pytest_rmqha.workload.history import History
 from tests.support.summaries import make_record
 

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.rollout.state import list_definitions, read_settings
+from pytest_rmqha.stack.state import list_definitions, read_settings
 from pytest_rmqha.upgrade.inspection.changes import ClusterSnapshot, find_changes, read_delivery_limits
 from pytest_rmqha.upgrade.sources import Sources
 from tests.support.upgrades import (

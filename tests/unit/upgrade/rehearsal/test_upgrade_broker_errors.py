@@ -11,7 +11,8 @@ import pytest
 from pytest_rmqha.base.waiting import poll_until
 from pytest_rmqha.errors import NoVerdict, UnsupportedSetting
 from tests.support.stages import make_stage
-from tests.support.upgrades import make_sources, read_line
+from tests.support.upgrade_sources import make_sources
+from tests.support.upgrades import read_line
 
 ADVANCED_CONFIG = """\
 [{rabbitmq_shovel,

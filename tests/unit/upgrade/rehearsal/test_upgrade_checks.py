@@ -9,9 +9,9 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.model.releases.upgrade_steps import Waypoint, plan_upgrade
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
 from pytest_rmqha.testing import Budgets, Outcome, check
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
 from pytest_rmqha.workload.history import PROBER, Connect, History, Stream, TrafficGap
 
 LOCATION = Location("definitions.json", 7, fix="Remove it.")

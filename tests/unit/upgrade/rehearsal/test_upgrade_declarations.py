@@ -5,8 +5,9 @@ import importlib
 import pytest
 
 from pytest_rmqha.formats.config_file import read_file
-from pytest_rmqha.rollout.state import list_definitions
-from tests.support.upgrades import ORDERS, define_exchange, define_queue, make_sources, read_line
+from pytest_rmqha.stack.state import list_definitions
+from tests.support.upgrade_sources import make_sources
+from tests.support.upgrades import ORDERS, define_exchange, define_queue, read_line
 
 DEPRECATED = "it closes the connection with 541 INTERNAL_ERROR - Feature `{}` is deprecated"
 INVALID = (

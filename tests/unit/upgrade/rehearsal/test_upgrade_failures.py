@@ -9,8 +9,8 @@ from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.findings.problems import Symptom, blaming
+from pytest_rmqha.model.releases.upgrade_steps import StepKind
 from pytest_rmqha.upgrade.sources import Sources
-from pytest_rmqha.upgrade.steps import StepKind
 
 ROOT = Path(__file__).parents[4]
 FAILED_BOOT = """\

@@ -6,7 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.stack.steady import VHOST_PREFIX
-from tests.support.upgrades import define_policy, make_sources, read_line, report_queue
+from tests.support.upgrade_sources import make_sources
+from tests.support.upgrades import define_policy, read_line, report_queue
 
 MIRRORED = {"ha-mode": "all", "ha-sync-mode": "automatic"}
 LIMITED = {"max-length": 5}

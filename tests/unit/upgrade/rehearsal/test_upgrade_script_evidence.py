@@ -11,6 +11,7 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import NoVerdict, ToolFailed
 from pytest_rmqha.model.protocols import ServiceState
 from pytest_rmqha.testing import Outcome
+from pytest_rmqha.upgrade.control import UpgradeControl
 from pytest_rmqha.upgrade.corrections import Replacement
 from pytest_rmqha.workload.history import History, Stream
 from tests.support.stages import make_stage, stub
@@ -30,8 +31,7 @@ def make_restart(monkeypatch):
 
     def make_restart(*, is_upgrade=True, is_drained=True):
         monkeypatch.setattr(module, "drained", lambda _node: SimpleNamespace(in_effect=lambda: is_drained))
-        stage = make_stage()
-        stub(stage, "upgrade")
+        stage = make_stage(rollout=MagicMock(UpgradeControl))
         stub(stage.chaos, "inject")
         return module.BrokerRestart(
             stage=stage,
@@ -92,7 +92,7 @@ def test_restart_in_the_right_order_is_complete(make_restart):
     restart.start("mq1")
 
     assert restart.is_complete
-    restart.stage.upgrade.assert_called_once_with(restart.node)
+    restart.stage.rollout.install_next.assert_called_once_with(restart.node.service)
 
 
 @pytest.mark.parametrize(("broker", "is_drained"), [("mq1", False), ("mq2", True)])

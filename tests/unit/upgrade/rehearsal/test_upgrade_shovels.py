@@ -8,7 +8,7 @@ import pytest
 from pytest_rmqha.model.queues.shovel import read_shovels
 from pytest_rmqha.testing import NOT_TESTED, Note, Outcome
 from pytest_rmqha.upgrade.inspection.static_shovels import find_static_shovels
-from tests.support.upgrades import make_sources
+from tests.support.upgrade_sources import make_sources
 
 SHOVELS = "{rabbitmq_shovel, [{shovels, [{inbound, [{source, []}]}]}]}"
 

@@ -19,7 +19,7 @@ from pytest_rmqha.base.text.decoding import decode_text
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.formats.definitions.definitions import parse_lenient_json
 from pytest_rmqha.formats.definitions.users import get_tags, has_password
-from pytest_rmqha.rollout.state import GENERATED
+from pytest_rmqha.stack.state import GENERATED
 
 # Three settings can name the definitions, and each of them may name a file or a folder.
 _LOCATIONS = """

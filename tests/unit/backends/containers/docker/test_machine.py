@@ -16,7 +16,7 @@ import pytest
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers.docker import doctor, machine
 from pytest_rmqha.backends.containers.docker.doctor import MachineRequirement
-from pytest_rmqha.backends.containers.maintenance.next_version import resolve_upgrade
+from pytest_rmqha.backends.containers.images.next_version import resolve_upgrade
 from pytest_rmqha.cli.command_line import parse_command_line
 from pytest_rmqha.cli.commands import verify
 from pytest_rmqha.deployment import shipped

@@ -11,7 +11,7 @@ from pytest_rmqha.backends.common.upgrade_files import load_files_for
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers.differences.substitutions import describe_as_run
 from pytest_rmqha.backends.containers.images import broker_image, store
-from pytest_rmqha.backends.containers.maintenance.next_version import list_preferred_images, resolve_upgrade
+from pytest_rmqha.backends.containers.images.next_version import list_preferred_images, resolve_upgrade
 from pytest_rmqha.backends.containers.members import project
 from pytest_rmqha.deployment.deployment import BrokerSoftware, Service
 from pytest_rmqha.errors import UserInputError

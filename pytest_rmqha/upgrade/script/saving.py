@@ -9,10 +9,11 @@ import pytest
 from pytest_rmqha.base.masking.known import clean_log, mask_known
 from pytest_rmqha.base.masking.words import MASKED
 from pytest_rmqha.plugin.stash import RUN
+from pytest_rmqha.results.upgrade_findings import SCRIPT_NAME
 from pytest_rmqha.results.verdict.assessment import Assessment
 from pytest_rmqha.results.verdict.open_items import OpenReason
 from pytest_rmqha.results.verdict.upgrade import assemble_upgrade
-from pytest_rmqha.upgrade.script.rendering import FILE_NAME, set_result
+from pytest_rmqha.upgrade.script.rendering import set_result
 
 OUTPUT = "upgrade.log"
 ONLY_DESELECTED = frozenset({OpenReason.NOT_CHOSEN, OpenReason.OTHER_SHARD})
@@ -28,13 +29,13 @@ def save_script(config: pytest.Config, script: str, output: str) -> None:
     """Write the script and what it printed, unless the rehearsal ended before it had one."""
     if script:
         folder = config.stash[RUN].folder
-        (folder / FILE_NAME).write_text(mask_known(script), encoding="utf-8")
+        (folder / SCRIPT_NAME).write_text(mask_known(script), encoding="utf-8")
         (folder / OUTPUT).write_text(clean_log(output), encoding="utf-8")
 
 
 def complete_script(folder: Path, assessment: Assessment) -> None:
     """Write the result of the run into its script, if it has one."""
-    file = folder / FILE_NAME
+    file = folder / SCRIPT_NAME
     if not file.exists():
         return
     script = mask_known(file.read_text(encoding="utf-8"))

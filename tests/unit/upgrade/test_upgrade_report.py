@@ -8,17 +8,15 @@ import pytest
 
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.plugin.lifecycle.stack_fixture import NOT_UPGRADED
+from pytest_rmqha.model.releases.upgrade_steps import Waypoint, plan_upgrade
 from pytest_rmqha.report.ci.annotations import Checkout, build_annotations
 from pytest_rmqha.report.ci.markdown import format_markdown
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.results.model import Check, Deselected, Error, Manifest, Setting
+from pytest_rmqha.results.runbook import RunbookStep
 from pytest_rmqha.results.runs.merge import merge
-from pytest_rmqha.results.verdict.assessment import assess
-from pytest_rmqha.results.verdict.exit_code import NO_VERDICT
-from pytest_rmqha.rollout.runbook import RunbookStep
-from pytest_rmqha.upgrade.findings import (
+from pytest_rmqha.results.upgrade_findings import (
     CHECK_NAMES,
     STEP_RAN,
     ReleaseNote,
@@ -26,9 +24,11 @@ from pytest_rmqha.upgrade.findings import (
     UpgradeImpact,
     UpgradeStepReport,
 )
+from pytest_rmqha.results.verdict.assessment import assess
+from pytest_rmqha.results.verdict.exit_code import NO_VERDICT
 from pytest_rmqha.upgrade.host_needs import find_host_needs
+from pytest_rmqha.upgrade.plugin import NOT_UPGRADED
 from pytest_rmqha.upgrade.rehearsal.reporting import add_checklist
-from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
 from tests.support.summaries import LOSS, make_failed_record, make_record
 from tests.support.upgrades import load_files, write_cluster, write_compose_broker
 

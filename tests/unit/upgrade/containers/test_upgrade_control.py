@@ -4,14 +4,14 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_rmqha.backends.containers.maintenance import upgrade
-from pytest_rmqha.backends.containers.maintenance.next_version import BrokerVersion
+from pytest_rmqha.backends.containers.images.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.members import adaptation, member_files, project
+from pytest_rmqha.deployment.release import Release
 from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.model.findings.finding import ERROR, UNCHECKED, Finding
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.rollout.control import Release
-from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade, select_broker_steps
+from pytest_rmqha.model.releases.upgrade_steps import Waypoint, plan_upgrade, select_broker_steps
+from pytest_rmqha.upgrade.containers import upgrade
 from tests.support.upgrades import load_files, write_cluster
 
 STEPS = plan_upgrade(Series("3.13"), [Waypoint("4.3")])

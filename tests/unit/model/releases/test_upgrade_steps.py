@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.upgrade.steps import Waypoint, plan_upgrade
+from pytest_rmqha.model.releases.upgrade_steps import Waypoint, plan_upgrade
 
 
 @pytest.mark.parametrize(

@@ -6,11 +6,11 @@ import pytest
 
 from pytest_rmqha.base.masking.known import learn
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.plugin.lifecycle.upgrade_script import IS_MASKED, WITHOUT_GATE, complete_script
 from pytest_rmqha.results.model import Deselected, Manifest, Setting
 from pytest_rmqha.results.runs.records import NOT_CHOSEN
+from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact, UpgradeStepReport
 from pytest_rmqha.results.verdict.assessment import assess
-from pytest_rmqha.upgrade.findings import UpgradeFinding, UpgradeImpact, UpgradeStepReport
+from pytest_rmqha.upgrade.script.saving import IS_MASKED, WITHOUT_GATE, complete_script
 from tests.support.summaries import make_record
 
 BLOCKER = UpgradeFinding(UpgradeImpact.BREAKS_APPLICATIONS, "it is refused", Location("definitions.json", 7))

@@ -9,10 +9,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.backends.containers.maintenance.rollout import Rollout
 from pytest_rmqha.checkers.messages.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.deployment import shipped
+from pytest_rmqha.deployment.release import Release
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.formats.definitions.leftovers import CLASSIC_ONLY_KEY
 from pytest_rmqha.importers.compose.selection.files import read_project
@@ -21,9 +21,9 @@ from pytest_rmqha.model.findings.notes import CONDITION
 from pytest_rmqha.model.queues.plan import Inventory, make_plan
 from pytest_rmqha.model.queues.queue import Queue
 from pytest_rmqha.rollout.comparison import compare_states
-from pytest_rmqha.rollout.control import Release
-from pytest_rmqha.rollout.state import LOGIN, list_definitions
+from pytest_rmqha.rollout.containers import Rollout
 from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
+from pytest_rmqha.stack.state import LOGIN, list_definitions
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.support.doubles.fakes import World
 from tests.support.inputs.configurations import read_configuration

@@ -4,8 +4,7 @@ import pytest
 
 from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers import backend
-from pytest_rmqha.backends.containers.images import member_images, store
-from pytest_rmqha.backends.containers.maintenance import next_version
+from pytest_rmqha.backends.containers.images import member_images, next_version, store
 from tests.support.run_settings import make_settings
 
 MIRROR = "registry.example:5000/library/rabbitmq"

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers.docker.archives import FileToPut
+from pytest_rmqha.backends.containers.images.member_images import build_members
 from pytest_rmqha.backends.containers.members import adaptation, member_files, project
 from pytest_rmqha.backends.containers.members.member_files import adapt_files
 from pytest_rmqha.backends.containers.members.member_setup import read_owner
 from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.startup.definitions import import_file
+from pytest_rmqha.base.clock import now
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, UnsupportedSetting
+from pytest_rmqha.deployment.release import Release, list_obstacles
+from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, StackNotUp, UnsupportedSetting, UserInputError
 from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.rollout.control import Release
-from pytest_rmqha.rollout.state import State
-from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, list_obstacles
+from pytest_rmqha.rollout.steps import BROKERS, RolloutStep
+from pytest_rmqha.stack.state import State
 
 
 @dataclass
@@ -104,7 +107,31 @@ class Rollout(Installer):
     booted_at: float = 0.0
 
 
-def refuse_obstacles(deployed: Configuration, tested: Configuration) -> None:
+def start_rollout(stack: Stack, deployed: Configuration) -> Rollout:
+    """Rebuild the stack from the deployed files. Raise NoVerdict if the change cannot be rolled out to them."""
+    _refuse_obstacles(deployed, stack.tested.configuration)
+    assert stack.tested_state is not None
+    booted_at = now()
+    try:
+        release = Release(deployed, build_members(deployed, stack.images))
+        stack.rebuild(release=release)
+    except (StackNotUp, UnsupportedSetting, UserInputError) as error:
+        raise NoVerdict(f"the rollout was not tested, because the deployed files do not come up: {error}") from error
+
+    # An address that only one of the two releases manages has no holder for a part of the rollout.
+    shared_vips = tuple(vip for vip in stack.other_vips if vip.address in stack.tested.configuration.other_vips)
+    stack.steady = replace(stack.steady, other_vips=shared_vips)
+    return Rollout(
+        stack=stack,
+        deployed=release,
+        tested=stack.tested,
+        deployed_state=stack.read_state(),
+        tested_state=stack.tested_state,
+        booted_at=booted_at,
+    )
+
+
+def _refuse_obstacles(deployed: Configuration, tested: Configuration) -> None:
     """Raise NoVerdict if a running stack cannot follow the change."""
     obstacles = list_obstacles(deployed, tested)
     if obstacles:

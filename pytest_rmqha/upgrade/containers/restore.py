@@ -17,8 +17,8 @@ from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.base.masking.known import clean_log
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.rollout.state import NAMES
 from pytest_rmqha.stack.node import Node
+from pytest_rmqha.stack.state import NAMES
 from pytest_rmqha.upgrade.backup import RejectedEntry
 
 FOLDER = "/rmqha-restore"

@@ -9,16 +9,15 @@ from pytest_rmqha.backends.common.upgrade_files import find_software_at, load_fi
 from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import BrokerSoftware
+from pytest_rmqha.deployment.release import Release
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.compose.images.broker_image import is_official, name_management_image
 from pytest_rmqha.importers.kubernetes.pod.workload import is_private_build
 from pytest_rmqha.model.releases import PACKAGED, SERIES, upgrades
 from pytest_rmqha.model.releases.series import Series
-from pytest_rmqha.rollout.control import Release
+from pytest_rmqha.model.releases.upgrade_steps import StepKind, UpgradeStep, Waypoint, plan_upgrade, select_broker_steps
 from pytest_rmqha.settings.image_spec import ImageSpec, image_specs, official_image
 from pytest_rmqha.settings.settings import Settings
-from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule, read_alert_rules
-from pytest_rmqha.upgrade.steps import StepKind, UpgradeStep, Waypoint, plan_upgrade, select_broker_steps
 
 OPTION = "--rmq-upgrade-to"
 VIA_OPTION = "--rmq-upgrade-via"
@@ -46,8 +45,6 @@ class UpgradePath:
 
     steps: tuple[UpgradeStep, ...]
     versions: Mapping[UpgradeStep, BrokerVersion]
-    precedes_gate: bool
-    alert_rules: tuple[AlertRule, ...] = ()
 
     @property
     def target(self) -> BrokerVersion:
@@ -209,9 +206,4 @@ def prepare_path(settings: Settings, files: Configuration, images: Mapping[str, 
         new_files = load_files_for(settings, files, series if settings.upgrade_first else step.after)
         built_images = build_members(new_files, {**images, "broker": spec.tag})
         versions[step] = BrokerVersion(spec.tag, series, Release(new_files, built_images))
-    return UpgradePath(
-        steps=settings.upgrade_steps,
-        versions=versions,
-        precedes_gate=settings.upgrade_first,
-        alert_rules=read_alert_rules(settings.alerts) if settings.alerts else (),
-    )
+    return UpgradePath(settings.upgrade_steps, versions)

@@ -8,29 +8,37 @@ from dataclasses import dataclass, field, replace
 
 from pytest_rmqha.backends.containers.docker import endpoint
 from pytest_rmqha.backends.containers.docker.engine import as_tool_failure
-from pytest_rmqha.backends.containers.maintenance import restore
-from pytest_rmqha.backends.containers.maintenance.next_version import BrokerVersion
-from pytest_rmqha.backends.containers.maintenance.rollout import Installer
+from pytest_rmqha.backends.containers.images.next_version import BrokerVersion
 from pytest_rmqha.backends.containers.members import member_files, project
 from pytest_rmqha.backends.containers.members.member_setup import PreflightContainer
 from pytest_rmqha.backends.containers.preflight.preflight import check_in_images
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.startup import listening
+from pytest_rmqha.backends.containers.startup.initial_flags import (
+    choose_flags,
+    require_flags,
+    require_stated_flags_exist,
+)
 from pytest_rmqha.backends.containers.startup.missing_parts import record_missing_parts
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.deployment.release import Release
 from pytest_rmqha.errors import HarnessError, NoVerdict
 from pytest_rmqha.model.findings.finding import UNCHECKED, Finding, select_errors
-from pytest_rmqha.rollout.control import Release
-from pytest_rmqha.rollout.state import omit_harness
+from pytest_rmqha.model.releases.upgrade_steps import UpgradeStep
+from pytest_rmqha.rollout.containers import Installer
 from pytest_rmqha.rollout.steps import plan_replacement
+from pytest_rmqha.settings.settings import Settings
+from pytest_rmqha.stack.features import read_enabled
 from pytest_rmqha.stack.node import Node
+from pytest_rmqha.stack.state import omit_harness
 from pytest_rmqha.upgrade.backup import RejectedEntry
+from pytest_rmqha.upgrade.containers import restore
 from pytest_rmqha.upgrade.control import FileCheck
-from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule
+from pytest_rmqha.upgrade.inspection.alert_rules import AlertRule, read_alert_rules
 from pytest_rmqha.upgrade.omissions import omit_boot_definitions, omit_lines
 from pytest_rmqha.upgrade.script.rendering import PRINT_VERSIONS
-from pytest_rmqha.upgrade.steps import UpgradeStep
 
 TWO_VERSIONS = re.compile(r"^(\d+\.\S+) (\d+\.\S+)$", re.MULTILINE)  # 4.2.5 27.3.4.1
 
@@ -162,3 +170,38 @@ class Upgrade(Installer):
         stack.adopt_release(target.release)
         stack.steady = replace(stack.steady, queue_count=target.files.queue_count)
         stack.is_upgraded = True
+
+
+def start_upgrade(stack: Stack, settings: Settings) -> Upgrade:
+    """Give the cluster the user's feature flags, and return the control of its upgrade."""
+    _adopt_stated_flags(stack)
+    path = stack.upgrade_path
+    if path is None:
+        raise HarnessError("--rmq-upgrade-to is not set; mark the scenario with rmq_requires('upgrade')")
+    return Upgrade(
+        stack=stack,
+        deployed=stack.tested,
+        tested=path.target.release,
+        steps=path.steps,
+        versions=dict(path.versions),
+        precedes_gate=settings.upgrade_first,
+        alert_rules=read_alert_rules(settings.alerts) if settings.alerts else (),
+    )
+
+
+def _adopt_stated_flags(stack: Stack) -> None:
+    """Rebuild the cluster if it has other feature flags than the deployment states."""
+    deployment = stack.configuration.deployment
+    if not deployment.feature_flags:
+        return
+    require_stated_flags_exist(stack.nodes[0], deployment)
+    flags = choose_flags(stack.nodes[0], deployment.feature_flags)
+    if flags == read_enabled(stack.nodes[0]):
+        return
+
+    stack.initial_flags = flags
+    try:
+        stack.rebuild()
+    finally:
+        stack.initial_flags = None  # later scenarios get the usual cluster
+    require_flags(stack.nodes[0], flags)

@@ -1,4 +1,4 @@
-"""What the rehearsal of an upgrade reports about each step."""
+"""What the plan of an upgrade predicts, and what its rehearsal stores about each step."""
 
 from __future__ import annotations
 
@@ -10,6 +10,9 @@ from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.deployment import Storage
 from pytest_rmqha.model.releases import parse_release
 from pytest_rmqha.model.releases.breaking_changes import RehearsalCheck
+
+SCRIPT_NAME = "upgrade.sh"
+"""The script that a rehearsal saves in the run's folder."""
 
 
 class UpgradeImpact(StrEnum):
@@ -157,3 +160,12 @@ class UpgradeStepReport:
     """The needs of the whole upgrade. Only the first step has them."""
     release_notes: tuple[ReleaseNote, ...] = ()
     """The breaking changes of the whole upgrade. Only the first step has them."""
+
+
+@dataclass(frozen=True)
+class UpgradeBlocker:
+    """A line that will stop the upgrade. ``id`` is the key of the breaking change, or says that the script refuses."""
+
+    id: str
+    location: Location
+    message: str

@@ -1,1 +1,0 @@
-"""Changes a running copy as an operator would: a rollout, an upgrade and a restore."""

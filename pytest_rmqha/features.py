@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import NamedTuple
+from importlib import import_module
+from typing import Any, NamedTuple
 
 
 class Command(NamedTuple):
@@ -11,8 +12,9 @@ class Command(NamedTuple):
 
     name: str
     module: str
-    summary: str
-    examples: Mapping[str, str]
+    summary: str = ""
+    """Empty if it extends a command of the core, whose summary, examples and place in the help it keeps."""
+    examples: Mapping[str, str] = {}
 
 
 class Feature(NamedTuple):
@@ -21,6 +23,8 @@ class Feature(NamedTuple):
     commands: tuple[Command, ...] = ()
     options: tuple[str, ...] = ()
     """A session that sets one of these loads the package's module ``plugin``. See ``plugin/feature_hooks``."""
+    names: Mapping[str, str] = {}
+    """The objects that the core asks ``load`` for, each with its module."""
 
 
 FEATURES = {
@@ -55,6 +59,31 @@ FEATURES = {
         options=("upgrade_to",),
     ),
     "rollout": Feature(options=("rollout",)),
+    "servers": Feature(
+        commands=(
+            Command(
+                name="collect",
+                module="pytest_rmqha.servers.commands.collect",
+                summary="read servers over SSH into a deployment folder, or check one for drift",
+                examples={
+                    "rmqha collect mq1 mq2 mq3 lb1 lb2 --into site": "read five servers",
+                    "rmqha collect --check site": "report what has changed on them since",
+                },
+            ),
+            Command(
+                name="accept",
+                module="pytest_rmqha.servers.commands.accept",
+                summary="test the delivered servers themselves",
+                examples={
+                    "rmqha accept site": "show what a run would do",
+                    "rmqha accept site --confirm CLUSTER": "test them, which reboots each one",
+                },
+            ),
+            Command(name="clean", module="pytest_rmqha.servers.commands.clean"),
+        ),
+        options=("servers",),
+        names={"SERVERS_BACKEND": "pytest_rmqha.servers.choice"},
+    ),
     "campaign": Feature(
         commands=(
             Command(
@@ -84,3 +113,11 @@ def list_plugins(settings: object) -> list[str]:
         if any(getattr(settings, option) for option in feature.options):
             modules.append(f"pytest_rmqha.{name}.plugin")
     return modules
+
+
+def load(name: str) -> Any:
+    """Import and return an object that a feature offers under this name."""
+    for feature in FEATURES.values():
+        if name in feature.names:
+            return getattr(import_module(feature.names[name]), name)
+    raise ImportError(f"no feature provides {name}")

@@ -1,1 +1,1 @@
-"""Provides the hosts of a stack, as Docker containers or as servers over SSH, and the adapters to their programs."""
+"""Provides the hosts of a stack as Docker containers, and what another back end shares with them."""

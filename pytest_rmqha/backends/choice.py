@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from pytest_rmqha import features
 from pytest_rmqha.backends.containers import backend as containers
 from pytest_rmqha.backends.containers.docker import leftovers
 from pytest_rmqha.backends.protocol import Backend
@@ -12,11 +13,10 @@ from pytest_rmqha.settings.settings import Settings
 
 
 def get_backend(settings: Settings) -> Backend:
-    """Return the back end for these settings. Here mypy verifies that both, and their stacks, fit the protocols."""
+    """Return the back end for these settings. Here mypy verifies that containers fit the protocols."""
     if settings.servers is None:
         return containers
-    from pytest_rmqha.backends.servers import backend as servers  # most runs do not need it
-
+    servers: Backend = features.load("SERVERS_BACKEND")
     return servers
 
 

@@ -19,14 +19,6 @@ EXAMPLES: dict[str, Mapping[str, str]] = {
         "rmqha verify my-stack --scenario G4,V1": "run only these scenarios",
         "rmqha verify --version 4.3": "test the reference stack on 4.3",
     },
-    "collect": {
-        "rmqha collect mq1 mq2 mq3 lb1 lb2 --into site": "read five servers",
-        "rmqha collect --check site": "report what has changed on them since",
-    },
-    "accept": {
-        "rmqha accept site": "show what a run would do",
-        "rmqha accept site --confirm CLUSTER": "test them, which reboots each one",
-    },
     "init": {"rmqha init my-stack": "write my-stack/rmqha.yaml"},
     "doctor": {"rmqha doctor": "check the engine, the memory and the disk"},
     "images": {
@@ -49,7 +41,7 @@ EXAMPLES: dict[str, Mapping[str, str]] = {
         "rmqha clean --all": "also remove running and kept stacks",
     },
     "completion": {"rmqha completion bash": "print the script for Bash"},
-    **{command.name: command.examples for command in features.list_commands()},
+    **{command.name: command.examples for command in features.list_commands() if command.examples},
 }
 
 

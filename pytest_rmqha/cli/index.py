@@ -12,9 +12,7 @@ from pytest_rmqha.cli.parser import CommandParser
 
 SUMMARIES = {
     "verify": "test a deployment, or the reference stack",
-    **{command.name: command.summary for command in features.list_commands()},
-    "collect": "read servers over SSH into a deployment folder, or check one for drift",
-    "accept": "test the delivered servers themselves",
+    **{command.name: command.summary for command in features.list_commands() if command.summary},
     "init": "draft the rmqha.yaml of a deployment",
     "doctor": "check that this machine meets the requirements of a run",
     "images": "list, build or verify the images",

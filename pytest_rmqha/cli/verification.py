@@ -18,8 +18,16 @@ from pytest_rmqha.cli.output.spelling import print_remark, spell_options
 from pytest_rmqha.errors import ConsentRequired, UserInputError
 from pytest_rmqha.plugin import pytest_internals
 from pytest_rmqha.plugin.collection.uncollected import list_collection_errors
-from pytest_rmqha.plugin.output.server_reports import find_junit_report
-from pytest_rmqha.plugin.stash import ACCEPTED, ASSESSMENT, ENGINE, RUN, SETTINGS, get_verbosity, is_dry_run
+from pytest_rmqha.plugin.stash import (
+    ACCEPTED,
+    ASSESSMENT,
+    ENGINE,
+    RUN,
+    SETTINGS,
+    find_junit_report,
+    get_verbosity,
+    is_dry_run,
+)
 from pytest_rmqha.report.allure import files as allure_files
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, WRONG_USE, get_exit_code_without_run
 from pytest_rmqha.scenarios.catalogue import SHIPPED_MODULE

@@ -25,7 +25,7 @@ from pytest_rmqha.plugin.lifecycle import ending
 from pytest_rmqha.plugin.lifecycle.beginning import IS_LATE, is_worker
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP
 from pytest_rmqha.plugin.markers import is_scenario
-from pytest_rmqha.plugin.output import allure_view, live, server_reports
+from pytest_rmqha.plugin.output import allure_view, live
 from pytest_rmqha.plugin.output.header import describe_tested_stack
 from pytest_rmqha.plugin.pytest_internals import XDIST_SESSION
 from pytest_rmqha.plugin.runtest import inapplicable, recorder
@@ -120,9 +120,6 @@ def pytest_runtestloop(session: pytest.Session) -> object:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Build the plan, and start the run. pytest also calls this after a usage error, and then nothing is written."""
     config = session.config
-    settings = config.stash[SETTINGS]
-    if not is_disposable(settings) and server_reports.has_started(config):
-        server_reports.require_private(config)
     store_plan(session)
     if list_scenario_tests(config) and not is_dry_run(config) and not is_worker(config):
         _start_run(config, config.stash[PLAN])
@@ -214,17 +211,6 @@ def _must_spare_servers(item: pytest.Item, record: ScenarioRecord) -> bool:
     if STACK not in item.config.stash:  # it did not come up, or the scenario reads only the files
         return record.outcome != PASSED
     return bool(record.safety_failures) or item.config.stash[STACK].needs_rebuild
-
-
-@pytest.hookimpl(specname="pytest_collection", wrapper=True)
-def pytest_collection_on_servers(session: pytest.Session) -> Generator[None, object, object]:
-    """Write no report if a run on servers is refused or interrupted before it starts."""
-    try:
-        return (yield)
-    finally:
-        config = session.config
-        if not is_disposable(config.stash[SETTINGS]) and not server_reports.has_started(config):
-            server_reports.keep_previous(config)
 
 
 @pytest.hookimpl(specname="pytest_collection", wrapper=True)

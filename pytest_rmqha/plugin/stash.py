@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
+from pathlib import Path
 
 import pytest
 
@@ -68,6 +70,12 @@ def is_dry_run(config: pytest.Config) -> bool:
     """Return whether the session only plans, or lists tests or fixtures."""
     listing_options = ("collectonly", "showfixtures", "show_fixtures_per_test")
     return config.stash[SETTINGS].plan or any(config.getoption(name, False) for name in listing_options)
+
+
+def find_junit_report(config: pytest.Config) -> Path | None:
+    """Return the file that pytest writes for ``--junitxml``."""
+    junit = config.getoption("xmlpath", None)
+    return config.invocation_params.dir / Path(os.path.expandvars(junit)).expanduser() if junit else None
 
 
 def read_optional_ini(config: pytest.Config, name: str) -> object:

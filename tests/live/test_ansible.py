@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
-from pytest_rmqha.backends.servers.ssh.inventory import list_hosts
 from pytest_rmqha.importers.collected_model import SshAccess
+from pytest_rmqha.servers.ssh.inventory import list_hosts
 from tests.support.advice import write_files
 
 INVENTORY = """

@@ -8,10 +8,10 @@ import signal
 import sys
 
 from pytest_rmqha.backends.common.files import load_configuration
-from pytest_rmqha.backends.servers import backend, server
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.faults import cluster, network, node, vip
+from pytest_rmqha.servers import backend, server
 from tests.servers.imitation import CLUSTER, JUMP
 
 FAULTS = {

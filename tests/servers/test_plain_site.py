@@ -3,8 +3,8 @@
 import shlex
 from concurrent.futures import ThreadPoolExecutor
 
-from pytest_rmqha.backends.servers.management_agent import restart_stopped_brokers
 from pytest_rmqha.base.waiting import await_match, seconds
+from pytest_rmqha.servers.management_agent import restart_stopped_brokers
 from tests.servers.observations import count_commands, read_state
 
 SITE = "plain"

@@ -19,7 +19,7 @@ import yaml
 from pytest_rmqha.backends.common.files import adopt_deployment_series, read_deployment_topology
 from pytest_rmqha.backends.containers.backend import validate_files
 from pytest_rmqha.base.text.advice import Advice, Command, Correction, Draft, NewFile
-from pytest_rmqha.cli.commands import collect
+from pytest_rmqha.cli import index
 from pytest_rmqha.deployment.deployment import Deployment
 from pytest_rmqha.settings.inputs import forget_deployments, import_deployment
 from pytest_rmqha.settings.settings import resolve
@@ -98,7 +98,7 @@ class User:
                 self.options = _parse_verify(words)
             case ["rmqha", *words]:
                 parser = argparse.ArgumentParser()
-                collect.add(parser.add_subparsers())
+                index.add_command(parser.add_subparsers(), "collect")
                 write_files(self.folder / parser.parse_args(words).into, self.outputs["collect"])
             case _ if self.has_real_tools:
                 subprocess.run(["sh", "-ec", line], cwd=self.folder, check=True)

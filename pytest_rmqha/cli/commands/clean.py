@@ -3,46 +3,34 @@
 from __future__ import annotations
 
 import argparse
-import shutil
 import sys
-from pathlib import Path
 
 from pytest_rmqha.backends.containers.docker import endpoint, engine_check, leftovers
-from pytest_rmqha.backends.servers import cleaning
-from pytest_rmqha.cli.commands.collect import parse_ssh_config
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.model.findings.notes import format_count
 
-HELP = "Remove what dead runs have left, on the engine and on servers. This needs Docker, except for servers."
+HELP = "Remove what dead runs have left on the engine. This needs Docker."
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser("clean", description=HELP)
-    scope = parser.add_mutually_exclusive_group()
-    scope.add_argument("--run", dest="name", metavar="RUN", help="remove this run, even if it is running or was kept")
-    scope.add_argument("--all", action="store_true", help="remove all rmqha runs, including running and kept ones")
-    scope.add_argument("--servers", type=Path, metavar="DIR", help="clean only the servers of this collected folder")
-    parser.add_argument("--ssh-config", metavar="FILE", help="instead of the ssh_config in servers.yaml")
+    add_scope(parser)
     parser.set_defaults(run=run)
 
 
+def add_scope(parser: argparse.ArgumentParser) -> argparse._MutuallyExclusiveGroup:
+    scope = parser.add_mutually_exclusive_group()
+    scope.add_argument("--run", dest="name", metavar="RUN", help="remove this run, even if it is running or was kept")
+    scope.add_argument("--all", action="store_true", help="remove all rmqha runs, including running and kept ones")
+    return scope
+
+
 def run(arguments: argparse.Namespace) -> int:
-    """Clean the servers and then the engine. Return 1 if anything could not be removed."""
-    ssh_config = parse_ssh_config(arguments.ssh_config)
-    folders = [arguments.servers.resolve()] if arguments.servers else list(cleaning.list_marked(alive=False))
-    successes = []
-    if arguments.name is None:
-        for folder in folders:
-            successes.append(cleaning.clean(folder, print, ssh_config=ssh_config))
-
-    # The machine of an operator who tests only servers needs no engine.
-    is_only_for_servers = arguments.servers or (folders and not shutil.which("docker"))
-    if not is_only_for_servers:
-        successes.append(_clean_engine(arguments.name, remove_all=arguments.all))
-    return 0 if all(successes) else 1
+    """Return 1 if anything could not be removed."""
+    return 0 if clean_engine(arguments.name, remove_all=arguments.all) else 1
 
 
-def _clean_engine(name: str | None, *, remove_all: bool) -> bool:
+def clean_engine(name: str | None, *, remove_all: bool) -> bool:
     """Remove all runs, the named run or else the dead ones. Return whether that has succeeded."""
     engine_check.client(engine_check.CHECK_TIMEOUT)
     print(endpoint.describe(), file=sys.stderr)

@@ -14,7 +14,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.plugin.lifecycle.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.plugin.lifecycle.new_failures import take_over_maxfail
 from pytest_rmqha.plugin.lifecycle.signals import keep_signals
-from pytest_rmqha.plugin.output import live, server_reports
+from pytest_rmqha.plugin.output import live
 from pytest_rmqha.plugin.parallel import controller
 from pytest_rmqha.plugin.stash import (
     IN_CHARGE,
@@ -65,8 +65,6 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
         _refuse_workers_on_one_cluster(config, settings)
     except UserInputError as error:
         raise pytest.UsageError(str(error)) from None
-    if not is_disposable(settings):
-        server_reports.begin_private_session(config)
 
     run = _create_run(config, settings, earlier)
     scale_budgets(settings.budget_scale)

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.backends.servers.collect.collect import write_folder
-from pytest_rmqha.cli.commands import collect
 from pytest_rmqha.cli.index import SUMMARIES, build_help_parser
+from pytest_rmqha.servers.collect.collect import write_folder
+from pytest_rmqha.servers.commands import collect
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import HEAD, REQUIRE_NO_PROMISES
 from tests.support.allure_results import read_test_results

@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.backends.servers.collect.collect import write_folder
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.results.model import Check, Manifest
 from pytest_rmqha.results.runs import manifest
+from pytest_rmqha.servers.collect.collect import write_folder
 from tests.support.doc_blocks import BLOCK, NAMED
 from tests.support.doc_commands import ROOT, Command, find_contradicted_line, list_pages, read_commands
 from tests.support.inputs.collected_servers import read_fake_servers

@@ -7,11 +7,11 @@ import re
 import shlex
 
 from pytest_rmqha.backends.clients.commands import ExecResult
-from pytest_rmqha.backends.servers.collect.programs import Program
-from pytest_rmqha.backends.servers.collect.survey import Survey
-from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
-from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.importers.collected_model import SshAccess
+from pytest_rmqha.servers.collect.programs import Program
+from pytest_rmqha.servers.collect.survey import Survey
+from pytest_rmqha.servers.server import LIST_TIMERS, Server
+from pytest_rmqha.servers.ssh.ssh import SshConnection
 
 BROKERS = {f"mq{number}": f"198.18.70.1{number}" for number in (1, 2, 3)}
 NODES = [f"rabbit@{name}" for name in BROKERS]

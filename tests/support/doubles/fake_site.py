@@ -7,15 +7,15 @@ import json
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 
-from pytest_rmqha.backends.servers.collect import processes, programs, survey
-from pytest_rmqha.backends.servers.safety import foreign_state
-from pytest_rmqha.backends.servers.safety.consent import inspect_servers
-from pytest_rmqha.backends.servers.safety.footprint import footprint, pending_updates, reboot
-from pytest_rmqha.backends.servers.safety.footprint.standby import STATE_CHANGES_SCRIPT
-from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.releases.series import Series
+from pytest_rmqha.servers.collect import processes, programs, survey
+from pytest_rmqha.servers.safety import foreign_state
+from pytest_rmqha.servers.safety.consent import inspect_servers
+from pytest_rmqha.servers.safety.footprint import footprint, pending_updates, reboot
+from pytest_rmqha.servers.safety.footprint.standby import STATE_CHANGES_SCRIPT
+from pytest_rmqha.servers.server import Server
 from tests.support.doubles.fake_servers import BROKERS, FakeConnection, encode, format_facts, make_facts
 
 BALANCERS = {"edge1": "198.18.70.21", "edge2": "198.18.70.22"}

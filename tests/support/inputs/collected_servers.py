@@ -2,7 +2,7 @@
 
 import json
 
-from pytest_rmqha.backends.servers.collect import collect
+from pytest_rmqha.servers.collect import collect
 from tests.support.doubles.fake_servers import BROKERS, encode, make_broker
 
 CONF = "/etc/rabbitmq/rabbitmq.conf"

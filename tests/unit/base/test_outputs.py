@@ -19,7 +19,7 @@ IN_OWN_PLACES = {
     "a temporary folder or file": (
         "backends/containers/members/adaptation.py",
         "backends/containers/images/compose_builds.py",
-        "backends/servers/ssh/ssh.py",
+        "servers/ssh/ssh.py",
         "importers/refusals/completion.py",
         "plugin/parallel/worker.py",
         "upgrade/rehearsal/script_process.py",
@@ -38,7 +38,7 @@ IN_OWN_PLACES = {
         "settings/exported.py",
     ),
     "the load client's own host": ("client/helpers/disk.py", "client/amqp/patience.py"),
-    "our folder of state": ("backends/servers/cleaning.py", "backends/servers/stack.py"),
+    "our folder of state": ("servers/cleaning.py", "servers/stack.py"),
     "the files that it has recognised": ("base/outputs.py", "report/allure/files.py"),
     "a copy, and for 'fix --write' the files that were tested": ("edits/workspace.py",),
 }

@@ -32,7 +32,7 @@ MAY_USE_PYTEST = ("testing/", "plugin/", "cli/", *(f"{name}/" for name in FEATUR
 INDEPENDENT_FOLDERS = {"faults", "workload", "checkers"}
 MOST_MODULES = 20
 
-BACK_ENDS = ("backends/containers", "backends/servers")
+BACK_ENDS = ("backends/containers", "servers")
 MAY_USE_BACK_ENDS = (
     "backends/choice",
     "cli/commands/",
@@ -146,7 +146,7 @@ def test_members_are_not_reached_through_the_name_of_one_back_end() -> None:
         "rollout/",
         "upgrade/",
         "backends/common/",
-        "backends/servers/",
+        "servers/",
     )
     for module, path in MODULES.items():
         if module.startswith(shared) and not module.startswith(("stack/member", "stack/applications/")):

@@ -17,10 +17,10 @@ from pytest_rmqha.backends.clients.management import Management
 from pytest_rmqha.backends.containers.docker import endpoint, engine
 from pytest_rmqha.backends.containers.docker.compose import ComposeProject
 from pytest_rmqha.backends.containers.network.toxiproxy import Proxies
-from pytest_rmqha.backends.servers.ssh.ssh import SshConnection
 from pytest_rmqha.base.masking import known
 from pytest_rmqha.base.masking.values import Values
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.servers.ssh.ssh import SshConnection
 
 SECRET = "zebra7's p@ss/quokka9"
 UNKNOWN_SECRET = "walrus-4711"

@@ -5,7 +5,6 @@ import yaml
 
 from pytest_rmqha.backends.containers.members.composition import Composition
 from pytest_rmqha.backends.containers.network.hosts import ROUTE_TO_LOOPBACK, _render_nft_commands
-from pytest_rmqha.backends.servers.backend import _refuse_unsupported
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.facts.local_proxies import ASSUMPTION
 from pytest_rmqha.errors import UserInputError
@@ -15,6 +14,7 @@ from pytest_rmqha.rules.capacity.judging import describe_limits
 from pytest_rmqha.rules.capacity.stack import read_client_limits
 from pytest_rmqha.rules.engine.stack_context import TopologyFacts
 from pytest_rmqha.rules.engine.suspects import find_suspects
+from pytest_rmqha.servers.backend import _refuse_unsupported
 from tests.mutation.shapes import AMQP_VIP, THREE_BROKERS, Haproxy, Keepalived, Shape, Vip
 from tests.support.compositions import ENGINE, IMAGES
 

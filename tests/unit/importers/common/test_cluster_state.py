@@ -6,10 +6,10 @@ import pytest
 
 from pytest_rmqha.backends.common.files import load_configuration, resolve_store
 from pytest_rmqha.backends.containers.differences.substitutions import describe_as_run
-from pytest_rmqha.backends.servers.collect.collect import write_folder
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.common.cluster_state import refuse_unknown_flags
 from pytest_rmqha.importers.loader import load_deployment
+from pytest_rmqha.servers.collect.collect import write_folder
 from tests.support.inputs.collected_servers import read_fake_servers
 from tests.support.run_settings import make_settings
 

@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pytest_rmqha.backends.servers.collect.named_files import find_script_files
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.importers.compose.candidate import Candidate, join_text
 from pytest_rmqha.importers.compose.selection.files import FOLDER
 from pytest_rmqha.importers.kubernetes.pod.commands import list_command_lines
 from pytest_rmqha.importers.kubernetes.resources.values import Value
 from pytest_rmqha.rules.definitions.mirroring import declares_mirroring
+from pytest_rmqha.servers.collect.named_files import find_script_files
 from tests.support.inputs.configurations import make_configuration
 from tests.support.inputs.topologies import make_topology
 

@@ -95,6 +95,12 @@ FEATURES = {
         ),
         options=("replay",),
     ),
+    "application": Feature(
+        names={
+            "Application": "pytest_rmqha.stack.applications.application",
+            "start_application": "pytest_rmqha.application.starting",
+        },
+    ),
 }
 """By the name of its package. ``rmqha --help`` lists the commands in this order."""
 

@@ -230,6 +230,7 @@ def rmq_vhost_factory(
 @pytest.fixture
 def rmq_app(request: pytest.FixtureRequest, rmq_stage: Stage) -> Callable[..., Application]:
     """A function that starts an application: ``rmq_app("app.yaml")``, relative to the test, or else ``--rmq-app``."""
+    from pytest_rmqha import features
     from pytest_rmqha.errors import UserInputError
     from pytest_rmqha.plugin.markers import MARKS
 
@@ -239,7 +240,8 @@ def rmq_app(request: pytest.FixtureRequest, rmq_stage: Stage) -> Callable[..., A
             marker = "rmq_vhost_like" if marks.vhost_like else "rmq_default_queue_type"
             expected = "the label rmqha.vhost, which selects the policies of an application"
             raise UserInputError("rmq_app", f"the marker {marker}", expected, "use the label in its place")
-        return rmq_stage.start_application(None if file is None else request.path.parent / file)
+        path = None if file is None else request.path.parent / file
+        return cast("Application", features.load("start_application")(rmq_stage, path))
 
     return start
 

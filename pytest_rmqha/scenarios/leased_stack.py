@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
 from typing import Protocol, TypeVar
 
 from pytest_rmqha.base.clock import RemoteClock
@@ -16,7 +15,6 @@ from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.model.protocols import ArpCache, BrokerApi, ClientWire, ServiceManager
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.model.topology import Services, Topology
-from pytest_rmqha.stack.applications.application import ApplicationContainers
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.client_link import ClientLink
 from pytest_rmqha.stack.cluster import Cluster
@@ -47,7 +45,6 @@ class Disposable(Protocol):
     def open_arp_cache(self) -> ArpCache: ...
     def open_client_link(self, client: str = ..., /) -> ClientLink: ...
     def copy_policies(self, source: str, target: str, /, *, asked_by: str = ...) -> None: ...
-    def prepare_application(self, file: Path, vhost: str, /) -> ApplicationContainers: ...
 
 
 class LeasedStack(Protocol):

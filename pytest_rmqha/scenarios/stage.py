@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.timeline import Event, EventKind, Timeline
@@ -43,7 +43,6 @@ from pytest_rmqha.scenarios.leased_stack import Guard, LeasedStack, require_disp
 from pytest_rmqha.scenarios.oracle import build_checkers, build_connection_checker, build_safety_checkers
 from pytest_rmqha.scenarios.ordinary_clients import OrdinaryClients
 from pytest_rmqha.scenarios.sharing import FaultSharing
-from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.cluster import Cluster, Node
 from pytest_rmqha.stack.links import Links
@@ -54,6 +53,15 @@ from pytest_rmqha.workload.session_wire import SessionWire
 from pytest_rmqha.workload.workload import Workload
 
 LOAD_USER = clients.LOAD_USER
+
+
+class RunningApplication(Protocol):
+    """What a lease needs from an instance of the user's application. Both fields are set by its check of messages."""
+
+    history: History | None
+    loss: Verdict | None
+
+    def remove(self) -> None: ...
 
 
 @dataclass
@@ -89,7 +97,7 @@ class Stage:
     stated_limits: Mapping[str, float] = field(default_factory=dict)
     """The seconds that the marker ``rmq_slo`` has set."""
     application_file: Path | None = None
-    applications: list[Application] = field(default_factory=list)
+    applications: list[RunningApplication] = field(default_factory=list)
     rollout: object = None
     """The control of a rollout or an upgrade. Only its feature knows its type."""
     clean_up: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
@@ -416,32 +424,6 @@ class Stage:
             return 0
         holders_over_time = stretches(self.timeline.events, self.stack.vip.address, (self.started, clock.now()))
         return interruptions(holders_over_time)
-
-    def create_application(self, file: Path | None = None, *, is_restart: bool = False) -> Application:
-        """Create an instance of the application in ``file`` (default: ``--rmq-app``), in place of any earlier one.
-
-        Unless it ``is_restart``, the user's definitions are copied into its vhost first.
-        """
-        file = file or self.application_file
-        if file is None:
-            raise HarnessError("no application: pass its Compose file, or set --rmq-app")
-        for earlier in self.applications:
-            earlier.containers.remove()
-        containers = require_disposable(self.stack.disposable).prepare_application(file, self.cluster.vhost)
-        self.clean_up.callback(containers.delete_users)
-        self.clean_up.callback(containers.remove)
-        if not is_restart:
-            containers.copy_definitions()
-        containers.create()
-        self.applications.append(Application(containers, self.cluster))
-        return self.applications[-1]
-
-    def start_application(self, file: Path | None = None) -> Application:
-        """Start the application and learn what it does. Raise NoVerdict if it does not connect."""
-        application = self.create_application(file)
-        application.containers.start()
-        application.learn()
-        return application
 
     def mirrored(self, name: str, *, home: Node | None = None, copies: int | None = None, **policy: Any) -> str:
         """Declare a durable queue, mirrored to every node, with automatic sync and ``when-synced`` promotion."""

@@ -1,7 +1,10 @@
 """The one import for scenario authors: it re-exports the public API, and adds helpers for their assertions."""
 
+from typing import TYPE_CHECKING
+
 import pytest
 
+from pytest_rmqha import features
 from pytest_rmqha.base import clock, dialling
 from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.base.text.location import Diagnosis, Location
@@ -134,7 +137,6 @@ from pytest_rmqha.scenarios.oracle import (
     require_testable,
 )
 from pytest_rmqha.scenarios.stage import LOAD_USER, Stage
-from pytest_rmqha.stack.applications.application import Application
 from pytest_rmqha.stack.balancers import Balancer
 from pytest_rmqha.stack.client_link import ClientLink
 from pytest_rmqha.stack.cluster import Cluster, Node
@@ -142,6 +144,17 @@ from pytest_rmqha.stack.vip import Vip
 from pytest_rmqha.testing.declaration import scenario
 from pytest_rmqha.workload.history import PROBER, Connect, History, Stream
 from pytest_rmqha.workload.workload import Workload
+
+if TYPE_CHECKING:
+    from pytest_rmqha.stack.applications.application import Application
+else:  # mypy would accept every misspelt name if it saw this function
+
+    def __getattr__(name: str) -> object:
+        """Import a name that belongs to a feature when it is first used."""
+        if name in __all__:
+            return features.load(name)
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
 
 ALLOW_FAILED_BOOT = pytest.mark.rmq_allows_log(BOOT_RACE.pattern.pattern, reason=BOOT_RACE.reason)
 """Allows a first failed boot, such as "the broker ended with 1 by itself (boot failed: mnesia_check, time 1)"."""

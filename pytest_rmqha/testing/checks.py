@@ -34,7 +34,6 @@ from pytest_rmqha.model.releases.series import QUORUM_MEMBERS
 from pytest_rmqha.model.waits import Precision, WaitLength
 from pytest_rmqha.results.metrics.gaps import SHORTEST_WAIT_FOR_REPAIR
 from pytest_rmqha.results.metrics.ordinary import measure_delay, measure_outage
-from pytest_rmqha.scenarios.application_recovery import check_recovery, find_last_time, shows_recovery
 from pytest_rmqha.scenarios.checks import add_cost, makes_progress
 from pytest_rmqha.scenarios.diagnosis import choose_loss_symptom
 from pytest_rmqha.scenarios.lookups import find_last_event, list_events

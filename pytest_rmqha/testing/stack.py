@@ -29,9 +29,6 @@ from pytest_rmqha.scenarios.experiment import Companion
 from pytest_rmqha.scenarios.leased_stack import require_disposable
 from pytest_rmqha.scenarios.rolling_restart import await_healthy, await_quorum_without
 from pytest_rmqha.stack.advertisements import AH_PROTOCOL, VRRP_PROTOCOL, match_advertisements
-from pytest_rmqha.stack.applications.activity import ACK, AUTO_ACK, PUBLISH, ROUTED, Activity
-from pytest_rmqha.stack.applications.application import CONNECT_WITHIN
-from pytest_rmqha.stack.applications.profile import Profile
 from pytest_rmqha.stack.balancers import list_processes
 from pytest_rmqha.stack.cluster import format_ra_name
 from pytest_rmqha.stack.dead_ends import (

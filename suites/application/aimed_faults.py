@@ -6,6 +6,10 @@ from collections.abc import Callable, Collection
 
 import pytest
 
+from pytest_rmqha.application.recovery import check_recovery, shows_recovery
+from pytest_rmqha.stack.applications.activity import ACK, AUTO_ACK, PUBLISH, ROUTED, Activity
+from pytest_rmqha.stack.applications.application import CONNECT_WITHIN
+from pytest_rmqha.stack.applications.profile import Profile
 from pytest_rmqha.testing import (
     NOT_TESTED,
     Application,
@@ -21,9 +25,7 @@ from pytest_rmqha.testing import (
     require,
     seconds,
 )
-from pytest_rmqha.testing.checks import check_recovery, shows_recovery
 from pytest_rmqha.testing.run import deselect
-from pytest_rmqha.testing.stack import ACK, AUTO_ACK, CONNECT_WITHIN, PUBLISH, ROUTED, Activity, Profile
 
 MAX_ROUNDS = 3
 HELD_FOR = seconds(3)

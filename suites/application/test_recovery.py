@@ -12,6 +12,8 @@ from functools import partial
 
 import pytest
 
+from pytest_rmqha.application.recovery import check_recovery, find_last_time, shows_recovery
+from pytest_rmqha.application.starting import create_application, start_application
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
@@ -36,7 +38,6 @@ from pytest_rmqha.testing import (
     seconds,
     stopped_at_once,
 )
-from pytest_rmqha.testing.checks import check_recovery, find_last_time, shows_recovery
 
 from ..partitions.isolated_backend import give_metadata_leadership
 from .aimed_faults import (
@@ -68,7 +69,7 @@ pytestmark = pytest.mark.rmq_requires("app")
 def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
     """Each broker to which the user's application has a working connection gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = rmq_stage.start_application()
+    application = start_application(rmq_stage)
 
     def kill(node: Node) -> Fault:
         # The harder case: the exclusive queues of a killed metadata leader are not deleted until it returns (4.3.6).
@@ -96,7 +97,7 @@ def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
 def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage, rmq_note):
     """Each node that leads a queue of the user's application gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = rmq_stage.start_application()
+    application = start_application(rmq_stage)
     require_queues(request.node, application)
 
     locate = partial(locate_leaders, rmq_stage, application)
@@ -120,7 +121,7 @@ def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage
 def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rmq_note):
     """Each broker that the user's application works through loses all peer traffic in turn, without a TCP reset.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = rmq_stage.start_application()
+    application = start_application(rmq_stage)
     situation = ISOLATED_BROKER if rmq_stage.series.store == KHEPRI else SILENT_PARTITION
     locate = partial(locate_connections, application.profile)
 
@@ -143,7 +144,7 @@ def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rm
 )
 def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note):
     """The user's application must resume in time, leak no connection and lose nothing it logged as sent."""
-    application = rmq_stage.start_application()
+    application = start_application(rmq_stage)
     holder = rmq_stage.vip.holder()
     activity = application.read()
     holder_addresses = (holder.address, rmq_stage.vip.address)
@@ -172,7 +173,7 @@ def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note)
 def test_application_recovers_when_the_cluster_is_restarted(rmq_stage, rmq_note):
     """All brokers get SIGTERM at once under the user's application, and are started together 3 s after they exit.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = rmq_stage.start_application()
+    application = start_application(rmq_stage)
     require(application.read().connections, "the application was not connected")
 
     with rmq_stage.chaos.inject(stopped_at_once(rmq_stage.cluster)):
@@ -195,7 +196,7 @@ def test_application_recovers_when_the_cluster_is_restarted(rmq_stage, rmq_note)
 def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
     """One broker's memory high watermark is lowered to 10 MB until the user's application has been blocked for 3 s.
     The application must then resume in time, leak no connection and lose nothing it logged as sent."""
-    application = rmq_stage.start_application()
+    application = start_application(rmq_stage)
     publishers = require_publishers(request.node, application)
     blocked: set[str] = set()
 
@@ -235,8 +236,8 @@ def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
 def test_application_can_start_while_the_brokers_are_down(rmq_stage, rmq_note):
     """A first instance shows what the application does. A second starts while all brokers are stopped (SIGTERM).
     Once they are back, it must publish and consume in time, leak no connection and lose nothing it logged as sent."""
-    profile = rmq_stage.start_application().profile
-    application = rmq_stage.create_application()
+    profile = start_application(rmq_stage).profile
+    application = create_application(rmq_stage)
     application.profile = profile
 
     with rmq_stage.chaos.inject(stopped_at_once(rmq_stage.cluster)):

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
+from pytest_rmqha.application.recovery import check_recovery
+from pytest_rmqha.application.starting import start_application
 from pytest_rmqha.campaign.analysis import (
     METRICS,
     Injection,
@@ -46,7 +48,7 @@ from pytest_rmqha.testing import (
     watch_for,
 )
 from pytest_rmqha.testing import VIP_TRANSITION as TRANSITION
-from pytest_rmqha.testing.checks import RECOVERS, check_recovery, choose_loss_symptom, list_forced_stop_notes
+from pytest_rmqha.testing.checks import RECOVERS, choose_loss_symptom, list_forced_stop_notes
 from pytest_rmqha.testing.queues import (
     QueueLoad,
     Target,
@@ -85,7 +87,7 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
     """Run the episode's schedule, and add the observations to it as they are made, so that an abort keeps them."""
     budgets = Budgets(objectives=stage.objectives)
     _allow_expected_crashes(stage)
-    application = stage.start_application() if stage.application_file else None
+    application = start_application(stage) if stage.application_file else None
 
     with _run_load(stage, episode) as (load, leader):
         faults = StepFaults.resolve(stage, repertoire, leader)

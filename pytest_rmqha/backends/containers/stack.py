@@ -11,7 +11,6 @@ from pathlib import Path
 
 from pytest_rmqha.backends import machine
 from pytest_rmqha.backends.containers import application, kept, variants
-from pytest_rmqha.backends.containers.application import RunningContainers
 from pytest_rmqha.backends.containers.differences.balancer_notes import list_host_risks
 from pytest_rmqha.backends.containers.differences.unset_variables import (
     excusing_start,
@@ -143,10 +142,6 @@ class Stack(Parts):
     def copy_policies(self, source: str, target: str, *, asked_by: str = definitions.MARKER) -> None:
         self.use_default_queue_type(target)  # it applies if the source has none
         definitions.copy_policies(self.cluster.any_answering().api, source, target, asked_by=asked_by)
-
-    def prepare_application(self, file: Path, vhost: str) -> RunningContainers:
-        self.use_default_queue_type(vhost)
-        return RunningContainers(self, file, vhost)
 
     def enter_network(self) -> None:
         super().enter_network()

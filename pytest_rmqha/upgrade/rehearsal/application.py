@@ -5,14 +5,16 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 from itertools import pairwise
+from typing import cast
 
+from pytest_rmqha.application.recovery import check_recovery, shows_recovery
+from pytest_rmqha.application.starting import create_application, start_application
 from pytest_rmqha.base import clock
 from pytest_rmqha.base.text.location import Diagnosis, Location
 from pytest_rmqha.model.findings.notes import Note
 from pytest_rmqha.model.findings.verdict import Outcome, Verdict
 from pytest_rmqha.model.objectives import BROKER_KILL, COLD_START
 from pytest_rmqha.results.upgrade_findings import UpgradeFinding, UpgradeImpact
-from pytest_rmqha.scenarios.application_recovery import check_recovery, shows_recovery
 from pytest_rmqha.scenarios.checks import blame
 from pytest_rmqha.scenarios.stage import Stage
 from pytest_rmqha.stack.applications.application import Application
@@ -45,7 +47,7 @@ class WatchedApplication:
         if self._stage.application_file is not None:
             cluster = self._stage.cluster
             cluster.any_answering().api.put_vhost(cluster.vhost)
-            self._instance = self._stage.start_application()
+            self._instance = start_application(self._stage)
             self._is_working = True
 
     def check(self, record: StepRecord, when: str, *, stopped: Node | None = None) -> None:
@@ -60,8 +62,8 @@ class WatchedApplication:
         if self._stage.application_file is None:
             return
         self.stop(record)
-        profile = self._stage.applications[0].profile
-        self._instance = self._stage.create_application(is_restart=True)
+        profile = cast(Application, self._stage.applications[0]).profile
+        self._instance = create_application(self._stage, is_restart=True)
         self._instance.profile = profile
         self._instance.start()
         when = f"after its restart on RabbitMQ {record.step.after}"

@@ -36,7 +36,7 @@ MS_PRIVATE = 1 << 18
 PRELOADED = (
     "pytest",
     *(f"_pytest.{name}" for name in default_plugins),
-    *(f"pytest_rmqha.{name}" for name in ("plugin", "cli", "testing", "backends.servers.backend")),
+    *(f"pytest_rmqha.{name}" for name in ("plugin", "cli", "testing", "servers.backend")),
     *(
         f"pytest_rmqha.plugin.{name}"
         for name in (

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_rmqha.application.starting import start_application
 from pytest_rmqha.base.waiting import seconds
 from pytest_rmqha.checkers.messages.delivery import APPLICATION_LOSS
 from pytest_rmqha.checkers.verdict import recording
@@ -32,7 +33,7 @@ def test_the_ordinary_application(rmq_stage: Stage) -> None:
 @pytest.mark.rmq_scenario("A3")
 def test_an_application_without_confirms(rmq_stage: Stage) -> None:
     """Only the publisher's broker is isolated. Another leads the queue, so that no election can stall the consumer."""
-    application = rmq_stage.start_application(PIKA / "defaults.yaml")
+    application = start_application(rmq_stage, PIKA / "defaults.yaml")
     cluster, victim = rmq_stage.cluster, application.broker
     if cluster.leader_of("orders") == victim:
         cluster.others(victim)[0].take_leadership(cluster.vhost, "orders")
@@ -46,7 +47,7 @@ def test_an_application_without_confirms(rmq_stage: Stage) -> None:
 
 @pytest.mark.rmq_scenario("A1")
 def test_an_application_that_forgets_to_subscribe(rmq_stage: Stage) -> None:
-    application = rmq_stage.start_application(PLANTED / "forgetful.yaml")
+    application = start_application(rmq_stage, PLANTED / "forgetful.yaml")
 
     with rmq_stage.chaos.inject(consumers_broker_killed(application)):
         application.assert_recovers(within=10)

@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha import features
 from pytest_rmqha.features import FEATURES
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -33,13 +34,17 @@ INDEPENDENT_FOLDERS = {"faults", "workload", "checkers"}
 MOST_MODULES = 20
 
 BACK_ENDS = ("backends/containers", "servers")
-MAY_USE_BACK_ENDS = (
+MAY_USE_CONTAINERS = (
+    "backends/containers",
     "backends/choice",
     "cli/commands/",
     "fix/command/",
-    "rollout/",
     "upgrade/containers/",
     "upgrade/plugin",
+    "rollout/containers",
+    "rollout/plugin",
+    "application/containers",
+    "application/starting",
 )
 
 
@@ -117,14 +122,23 @@ def test_faults_workload_and_checkers_never_import_one_another() -> None:
         assert len(folders & INDEPENDENT_FOLDERS) < 2, f"{module} imports {target}"
 
 
-@pytest.mark.parametrize("back_end", BACK_ENDS)
-def test_only_the_choice_and_the_commands_import_a_back_end(back_end: str) -> None:
-    """This covers the other back end, common/, clients/, plugin/, execution/ and testing/."""
+def test_only_the_choice_the_commands_and_the_adapters_of_features_import_containers() -> None:
+    """This covers servers/, common/, clients/, plugin/, execution/ and testing/."""
     forbidden = set()
     for module, target in list_edges():
-        if target.startswith(back_end) and not module.startswith((back_end, *MAY_USE_BACK_ENDS)):
+        if target.startswith("backends/containers") and not module.startswith(MAY_USE_CONTAINERS):
             forbidden.add((module, target))
     assert forbidden == set()
+
+
+def test_a_feature_is_registered_with_modules_of_its_own() -> None:
+    for name, feature in FEATURES.items():
+        modules = [command.module for command in feature.commands]
+        if feature.options:
+            modules.append(f"pytest_rmqha.{name}.plugin")
+        for module in modules:
+            assert module.startswith(f"pytest_rmqha.{name}.") and importlib.util.find_spec(module), module
+        assert all(features.load(offered) for offered in feature.names)
 
 
 def test_suites_do_not_depend_on_a_back_end() -> None:

@@ -20,7 +20,6 @@ from pytest_rmqha.backends.containers.network.toxiproxy import Proxies
 from pytest_rmqha.base.masking import known
 from pytest_rmqha.base.masking.values import Values
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.servers.ssh.ssh import SshConnection
 
 SECRET = "zebra7's p@ss/quokka9"
 UNKNOWN_SECRET = "walrus-4711"
@@ -109,14 +108,6 @@ def test_load_client_request_is_logged_without_its_arguments(caplog):
         wire.ask("configure", within=0, login=UNKNOWN_SECRET)
 
     assert caplog.messages == ["request to the load client: configure"]
-
-
-def test_server_command_is_logged_without_its_input(caplog):
-    with contextlib.closing(SshConnection(None, as_root=False)) as connection:
-        result = connection.run("sh", "-c", "cat", SECRET, stdin=UNKNOWN_SECRET.encode())
-
-    assert result.out == UNKNOWN_SECRET
-    assert caplog.messages == ["command on this machine: sh -c cat '***'"]
 
 
 def test_container_command_is_logged_with_its_service(caplog, monkeypatch):

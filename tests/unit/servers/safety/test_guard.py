@@ -337,7 +337,7 @@ def test_management_agent_that_has_recovered_is_not_named_in_the_error(site, mon
     guard = make_guard(site)
     guard.before_fault(make_fault("links", "mq2"), ())
     site.crashed_agents = [["rabbit@mq1", "rabbit@mq3"]] + [["rabbit@mq3"]] * 5
-    FakeClock(stride=100).hold(monkeypatch, "backends.servers.management_agent")
+    FakeClock(stride=100).hold(monkeypatch, "servers.management_agent")
 
     with pytest.raises(ToolFailed, match="agent of rabbit@mq3 has crashed"):
         guard.after_scenario()

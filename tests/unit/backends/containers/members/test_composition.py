@@ -11,8 +11,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.application.containers import RunningContainers
 from pytest_rmqha.backends.common.accounts import Secrets
-from pytest_rmqha.backends.containers.application import RunningContainers
 from pytest_rmqha.backends.containers.members import project, restart_loop
 from pytest_rmqha.backends.containers.members.composition import Composition
 from pytest_rmqha.backends.containers.members.member_setup import PreflightContainer

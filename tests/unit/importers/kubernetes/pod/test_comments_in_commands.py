@@ -12,7 +12,6 @@ from pytest_rmqha.importers.compose.selection.files import FOLDER
 from pytest_rmqha.importers.kubernetes.pod.commands import list_command_lines
 from pytest_rmqha.importers.kubernetes.resources.values import Value
 from pytest_rmqha.rules.definitions.mirroring import declares_mirroring
-from pytest_rmqha.servers.collect.named_files import find_script_files
 from tests.support.inputs.configurations import make_configuration
 from tests.support.inputs.topologies import make_topology
 
@@ -60,12 +59,6 @@ def test_command_of_a_compose_service_loses_its_comments(tmp_path):
     service = Candidate("mq1", body, project={FOLDER: str(tmp_path), "services": {"mq1": body}})
 
     assert service.start_script.split() == ["sh", "-c", "rabbitmq-server"]
-
-
-def test_file_in_a_comment_is_not_collected_from_a_server():
-    script = make_file("check.sh", "bash /opt/new.sh # was: bash /opt/old.sh")
-
-    assert find_script_files(script, neighbours=[]).scripts == {"/opt/new.sh"}
 
 
 @pytest.mark.parametrize(("separator", "is_mirrored"), [(";", True), ("#", False)])

@@ -60,9 +60,11 @@ def test_url(rmq_amqp_url):
     assert rmq_amqp_url.startswith("amqp://rmqha-test:") and "@127.0.0.1:" in rmq_amqp_url \
 and rmq_amqp_url.endswith("/own")
 
-def test_app(rmq_app, rmq_stage, request):
+def test_app(rmq_app, rmq_stage, request, monkeypatch):
+    start = MagicMock()
+    monkeypatch.setattr("pytest_rmqha.application.starting.start_application", start)
     rmq_app("shop/app.yaml")
-    rmq_stage.start_application.assert_called_once_with(request.path.parent / "shop/app.yaml")
+    start.assert_called_once_with(rmq_stage, request.path.parent / "shop/app.yaml")
 """
 
 

@@ -23,7 +23,8 @@ def experiments():
 
 
 @pytest.fixture
-def stage():
+def stage(monkeypatch):
+    monkeypatch.setattr("suites.application.test_recovery.start_application", lambda stage: stage.applications[-1])
     stage = make_stage(World(size=4))
     stage.timeline.add(EventKind.FAULT_INJECTED, "fault")
     stage.timeline.add(EventKind.FAULT_HEALED, "fault")
@@ -38,7 +39,7 @@ def add_application(stage, profile):
     application.check_recovery.side_effect = lambda *_, **__: [Verdict(Outcome.HELD, "application_is_running", "")]
     application.check_connections.return_value = []
     application.check_messages.return_value = []
-    stub(stage, "start_application", return_value=application)
+    stage.applications.append(application)
     return application
 
 

@@ -16,10 +16,10 @@ from typing import NamedTuple
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.edits.masked_lines import read_masked_lines
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 from pytest_rmqha.formats.editing.changes import NotEditable
 from pytest_rmqha.formats.haproxy.parser import read_sections
-from pytest_rmqha.formats.keepalived.parser import ReadLine, parse_statements
+from pytest_rmqha.formats.keepalived.parser import parse_statements
 from pytest_rmqha.model.findings.replacement import Block
 from pytest_rmqha.rules.engine.rule import MAIN_FILES
 
@@ -125,7 +125,7 @@ def _split_sections(file: ConfigFile) -> Sequence[_Section]:
     if _get_program(file) == "haproxy":
         names = {each.lines[0].number: f"{each.kind} {each.name}".strip() for each in read_sections(file)[1:]}
     else:
-        statements = parse_statements(ReadLine(file, number, code) for number, code in file.bare_lines)
+        statements = parse_statements(SourceLine(file, number, code) for number, code in file.bare_lines)
         names = {statement.heading.number: statement.block[0] for statement in statements if statement.block}
 
     sections = [_Section("", [])]

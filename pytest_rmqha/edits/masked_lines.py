@@ -17,11 +17,11 @@ import yaml
 from pytest_rmqha.base.masking.harmless import find_in_urls
 from pytest_rmqha.base.masking.known import clean
 from pytest_rmqha.deployment.files.opaque import Syntax, find_in_json, find_in_yaml, mask_line
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 from pytest_rmqha.formats.definitions.definitions import find_line, parse_definitions
 from pytest_rmqha.formats.definitions.json_text import locate_values
 from pytest_rmqha.formats.haproxy.parser import PROXIES, read_sections
-from pytest_rmqha.formats.keepalived.parser import ReadLine, parse_statements
+from pytest_rmqha.formats.keepalived.parser import parse_statements
 from pytest_rmqha.formats.references import ConfLanguage, detect_language
 from pytest_rmqha.formats.yaml_loader import compose_documents
 from pytest_rmqha.formats.yaml_reader import get_line
@@ -130,7 +130,7 @@ def _find_headings(file: ConfigFile, texts: Sequence[str]) -> dict[int, str]:
         for section in read_sections(replace(file, content="\n".join(texts).encode()))[1:]:
             headings[section.lines[0].number] = f"{section.kind} {section.name}".strip()
     elif file.name == KEEPALIVED_CONF:
-        for statement in parse_statements(ReadLine(file, number, text) for number, text in enumerate(texts, 1)):
+        for statement in parse_statements(SourceLine(file, number, text) for number, text in enumerate(texts, 1)):
             headings[statement.heading.number] = statement.block[0] if statement.block else ""
     return headings
 

@@ -137,7 +137,11 @@ class ConfigFile:
 
 
 class SourceLine(NamedTuple):
-    """A line of a file. ``number`` is 0 for the file as a whole."""
+    """A line of a file. ``number`` is 0 for the file as a whole.
+
+    ``text`` is the line as its program reads it, or the part that matters, such as a path. It is never masked, so a
+    report gets a ``Location`` or a ``Finding`` instead (see ``findings.py``).
+    """
 
     file: ConfigFile
     number: int
@@ -145,7 +149,7 @@ class SourceLine(NamedTuple):
 
 
 class LineProblem(NamedTuple):
-    """A line that could not be evaluated, or that its program ignores."""
+    """Why a line could not be evaluated, or is ignored. Unlike a ``SourceLine``, it does not quote the line."""
 
     file: ConfigFile
     line: int

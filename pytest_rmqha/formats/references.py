@@ -8,10 +8,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from functools import lru_cache
 from pathlib import PurePosixPath
-from typing import NamedTuple
 
 from pytest_rmqha.formats.comments import is_cuttlefish, strip_keepalived_comment
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 
 _PATH = re.compile(
     r"(?<![\w./:~*-])/"  # a slash that does not continue a URL, a path or a pattern
@@ -76,14 +75,6 @@ class ConfLanguage(StrEnum):
     EMPTY = ""
 
 
-class PathReference(NamedTuple):
-    """A path in the container, and the line that names it."""
-
-    file: ConfigFile
-    line: int
-    path: str
-
-
 def _strip_parameters(file: ConfigFile) -> Sequence[tuple[int, str]]:
     """Return the lines without words that contain keepalived parameters: ``${D}/two.conf`` is not ``/two.conf``."""
     if not _may_be_keepalived_file(file):
@@ -106,7 +97,7 @@ def find_paths(line: str) -> Iterator[str]:
             yield match[0].rstrip(".")
 
 
-def find_required_paths(files: Iterable[ConfigFile]) -> Iterator[PathReference]:
+def find_required_paths(files: Iterable[ConfigFile]) -> Iterator[SourceLine]:
     """Yield each path that a configuration file, not a script, needs at startup."""
     for file in files:
         if PurePosixPath(file.target).suffix not in (".conf", ".cfg", ".config"):
@@ -115,7 +106,7 @@ def find_required_paths(files: Iterable[ConfigFile]) -> Iterator[PathReference]:
             for match in _PATH.finditer(_strip_script_arguments(line)):
                 path = match[0].rstrip(".")
                 if _INSTALLED_PATH.match(path) and not _RUNTIME_PATH.match(path):
-                    yield PathReference(file, number, path)
+                    yield SourceLine(file, number, path)
 
 
 def find_paths_in_value(value: str) -> list[str]:
@@ -148,13 +139,13 @@ def _join_keys(*keys: str | None) -> str:
     return ".".join(key for key in keys if key)
 
 
-def find_absolute_includes(file: ConfigFile) -> Iterator[PathReference]:
+def find_absolute_includes(file: ConfigFile) -> Iterator[SourceLine]:
     """Yield each file that rabbitmq.conf includes by an absolute path. For a pattern, yield its folder."""
     for number, line in file.bare_lines:
         include = CUTTLEFISH_INCLUDE.fullmatch(line)
         if include and include[1].startswith("/"):
             start, wildcard, _ = include[1].partition("*")
-            yield PathReference(file, number, posixpath.dirname(start) if wildcard else start)
+            yield SourceLine(file, number, posixpath.dirname(start) if wildcard else start)
 
 
 def _strip_script_arguments(line: str) -> str:

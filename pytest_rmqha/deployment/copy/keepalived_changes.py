@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from pytest_rmqha.deployment.copy.process_checks import replace_process_tracking
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 from pytest_rmqha.formats.keepalived import hmac
 from pytest_rmqha.formats.keepalived.fragile_commands import (
     BEFORE_LINKED_FOLDER,
@@ -15,7 +15,7 @@ from pytest_rmqha.formats.keepalived.fragile_commands import (
     list_linked_commands,
     list_pidof_checks,
 )
-from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement, read
+from pytest_rmqha.formats.keepalived.parser import Statement, read
 from pytest_rmqha.formats.keepalived.vrrp import CHECK_BLOCKS
 from pytest_rmqha.formats.line_changes import LineChange
 from pytest_rmqha.model.releases import parse_version
@@ -96,7 +96,7 @@ def _is_reversed(check: str, statements: Sequence[Statement]) -> bool:
     return any("reverse" in statement.words for statement in own_statements)
 
 
-def _change(line: ReadLine, *replacement: str, reason: str = "") -> LineChange:
+def _change(line: SourceLine, *replacement: str, reason: str = "") -> LineChange:
     return LineChange(line.file, line.number, replacement, reason)
 
 
@@ -119,7 +119,7 @@ def _merge_interfaces(statements: Sequence[Statement], replacements: Mapping[str
             yield _change(statement.line, text, reason=_ONE_NETWORK)
 
 
-def _omit_signatures(lines: Sequence[ReadLine]) -> Iterator[LineChange]:
+def _omit_signatures(lines: Sequence[SourceLine]) -> Iterator[LineChange]:
     """An older keepalived would take the end of the block for that of the instance, and ignore the rest."""
     for line in hmac.list_block_lines(lines):
         yield _change(line, reason=_NO_SIGNATURES if hmac.BLOCK in line.text else "")

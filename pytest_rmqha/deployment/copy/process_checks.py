@@ -6,7 +6,8 @@ import math
 import re
 from collections.abc import Iterator, Sequence
 
-from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
+from pytest_rmqha.formats.config_file import SourceLine
+from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.processes import TrackedProcess, read_tracked_processes
 from pytest_rmqha.formats.line_changes import LineChange
 
@@ -24,7 +25,7 @@ _NO_SUCH_PROCESS = "vrrp_track_process needs a real host, and the check in its p
 _ANY_PARAMETERS = "the copy starts HAProxy with its own parameters, so those in vrrp_track_process are assumed to match"
 
 
-def replace_process_tracking(lines: Sequence[ReadLine], statements: Sequence[Statement]) -> Iterator[LineChange]:
+def replace_process_tracking(lines: Sequence[SourceLine], statements: Sequence[Statement]) -> Iterator[LineChange]:
     yield from _rename_blocks(lines, statements)
     for block in read_tracked_processes(statements):
         for statement in statements:
@@ -33,7 +34,7 @@ def replace_process_tracking(lines: Sequence[ReadLine], statements: Sequence[Sta
                 yield _translate_setting(statement, block)
 
 
-def _rename_blocks(lines: Sequence[ReadLine], statements: Sequence[Statement]) -> Iterator[LineChange]:
+def _rename_blocks(lines: Sequence[SourceLine], statements: Sequence[Statement]) -> Iterator[LineChange]:
     """Yield the headings, and the entries whose name a script has too.
 
     keepalived keeps the names of scripts and of processes apart, so ``track_script`` must not find a process.

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.deployment.effective.setting import Quote, Scope, Setting, declare
 from pytest_rmqha.deployment.files.opaque import find_in_setting, find_in_text
-from pytest_rmqha.formats.config_file import MemberFiles
-from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement, read
+from pytest_rmqha.formats.config_file import MemberFiles, SourceLine
+from pytest_rmqha.formats.keepalived.parser import Statement, read
 from pytest_rmqha.model.setting_changes import Program
 
 GAPS = Scope("what could not be read")
@@ -51,7 +51,7 @@ def _read_gaps(files: MemberFiles, member: str) -> Iterator[Setting]:
     lines = [("line", line) for line in (*loaded.unparsed, *loaded.unavailable_includes)]
     for file in loaded.files:
         definitions = [(number, text.strip()) for number, text in file.bare_lines if _DEFINITION.search(text)]
-        lines += [(PARAMETER, ReadLine(file, number, text)) for number, text in definitions]
+        lines += [(PARAMETER, SourceLine(file, number, text)) for number, text in definitions]
     for key, line in lines:
         quote = Quote(line.text, find_in_text) if line.text.startswith("include") else None
         yield Setting(

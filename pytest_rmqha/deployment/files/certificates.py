@@ -10,12 +10,12 @@ from pathlib import PurePosixPath
 from typing import NamedTuple
 
 from pytest_rmqha.deployment.files.haproxy_paths import HaproxyPaths, find_haproxy_paths, locate_key, read_crt_list
-from pytest_rmqha.formats.config_file import ConfigFile, find_file_at, get_member
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_file_at, get_member
 from pytest_rmqha.formats.findings import make_finding
 from pytest_rmqha.formats.haproxy.parser import expand_variables
 from pytest_rmqha.formats.rabbitmq.broker_environment import find_effective_assignment
 from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.formats.references import PathReference, find_erlang_strings
+from pytest_rmqha.formats.references import find_erlang_strings
 from pytest_rmqha.formats.shell.shell_syntax import restore_literals
 from pytest_rmqha.model.findings.finding import Finding
 
@@ -50,7 +50,8 @@ class _BrokerValue(NamedTuple):
 class BrokerTlsFile(NamedTuple):
     """A file for TLS. A certificate and its key have the same ``owner``, such as ``ssl_options.``."""
 
-    reference: PathReference
+    reference: SourceLine
+    """Its text is the path."""
     owner: str
     role: _Role
 
@@ -111,7 +112,7 @@ def find_missing_certificates(
     supplied = [PurePosixPath(file.target) for file in files]
     missing: dict[PurePosixPath, MissingCertificate] = {}
     for reference, may_be_folder in _find_references(files, environment):
-        name = expand_variables(reference.path, environment)
+        name = expand_variables(reference.text, environment)
         path = PurePosixPath(name)
         if not path.is_absolute() or "$" in name or path in missing:
             continue
@@ -121,7 +122,7 @@ def find_missing_certificates(
             continue
         is_folder = may_be_folder and _looks_like_folder(name)
         missing[path] = MissingCertificate(
-            file=reference.file, line=reference.line, path=str(path), is_folder=is_folder
+            file=reference.file, line=reference.number, path=str(path), is_folder=is_folder
         )
     return tuple(missing.values())
 
@@ -135,35 +136,33 @@ def find_certificates_without_key(files: Sequence[ConfigFile]) -> list[Certifica
     environment = get_member(files).environment
     by_target = {}
     for reference, key_path in (*_pair_haproxy_files(files, environment), *_pair_broker_files(files, environment)):
-        certificate = find_file_at(files, reference.path)
+        certificate = find_file_at(files, reference.text)
         if certificate is None or b"BEGIN CERTIFICATE" not in certificate.content:
             continue
         if find_file_at(files, key_path) is None:
             by_target[certificate.target] = CertificateWithoutKey(
-                file=reference.file, line=reference.line, certificate=certificate, key_path=key_path
+                file=reference.file, line=reference.number, certificate=certificate, key_path=key_path
             )
     return list(by_target.values())
 
 
 def _pair_haproxy_files(
     files: Sequence[ConfigFile], environment: Mapping[str, str]
-) -> Iterator[tuple[PathReference, str]]:
+) -> Iterator[tuple[SourceLine, str]]:
     """Yield each certificate of HAProxy that does not hold its key, with the path at which HAProxy looks for that."""
     haproxy = find_haproxy_paths(files, environment)
     entries = list_crt_list_entries(files, haproxy)
-    listed = [(entry, locate_key(entry.path, haproxy.drops_crt)) for entry in entries]
+    listed = [(entry, locate_key(entry.text, haproxy.drops_crt)) for entry in entries]
     for reference, key_path in (*haproxy.presented, *listed):
-        file = find_file_at(files, reference.path)
+        file = find_file_at(files, reference.text)
         if file is not None and b"PRIVATE KEY" not in file.content:
             yield reference, key_path
 
 
-def _pair_broker_files(
-    files: Sequence[ConfigFile], environment: Mapping[str, str]
-) -> Iterator[tuple[PathReference, str]]:
+def _pair_broker_files(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[tuple[SourceLine, str]]:
     """Yield each certificate of a broker with the path of its key, if a setting names one."""
     tls_files = list_broker_tls_files(files, environment)
-    key_by_owner = {file.owner: file.reference.path for file in tls_files if file.role is _Role.KEY}
+    key_by_owner = {file.owner: file.reference.text for file in tls_files if file.role is _Role.KEY}
     for file in tls_files:
         if file.role is _Role.CERTIFICATE and file.owner in key_by_owner:
             yield file.reference, key_by_owner[file.owner]
@@ -178,7 +177,7 @@ def list_trusted_files(files: Sequence[ConfigFile]) -> list[TrustedFile]:
             trusted.append(TrustedFile(argument.path, is_crl=argument.keyword == "crl-file"))
     for file in list_broker_tls_files(files, environment):
         if file.role is _Role.AUTHORITIES:
-            trusted.append(TrustedFile(file.reference.path))
+            trusted.append(TrustedFile(file.reference.text))
     return list(dict.fromkeys(trusted))
 
 
@@ -191,7 +190,7 @@ def list_peer_authorities(files: Sequence[ConfigFile]) -> list[ConfigFile]:
             paths.append(argument.path)
     for file in list_broker_tls_files(files, environment):
         if file.role is _Role.AUTHORITIES:
-            paths.append(file.reference.path)
+            paths.append(file.reference.text)
     authorities = [find_file_at(files, path) for path in dict.fromkeys(paths)]
     return [file for file in authorities if file is not None]
 
@@ -208,9 +207,7 @@ def list_expected_names(files: Sequence[ConfigFile]) -> list[str]:
     return names
 
 
-def _find_references(
-    files: Sequence[ConfigFile], environment: Mapping[str, str]
-) -> Iterator[tuple[PathReference, bool]]:
+def _find_references(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[tuple[SourceLine, bool]]:
     """Yield each reference to a certificate, and whether it may name a folder."""
     haproxy = find_haproxy_paths(files, environment)
     for reference in haproxy.certificates:
@@ -221,18 +218,18 @@ def _find_references(
         yield file.reference, False
 
 
-def list_crt_list_entries(files: Sequence[ConfigFile], haproxy: HaproxyPaths) -> Iterator[PathReference]:
+def list_crt_list_entries(files: Sequence[ConfigFile], haproxy: HaproxyPaths) -> Iterator[SourceLine]:
     for file in files:
         if file.target in haproxy.lists:
             for line, path in read_crt_list(file, haproxy):
-                yield PathReference(file, line, path)
+                yield SourceLine(file, line, path)
 
 
 def list_broker_tls_files(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> list[BrokerTlsFile]:
     tls_files = []
     for file, line, key, value in _list_broker_values(files, environment):
         if match := _TLS_KEY.fullmatch(key):
-            tls_files.append(BrokerTlsFile(PathReference(file, line, value), match["owner"], _Role(match["role"])))
+            tls_files.append(BrokerTlsFile(SourceLine(file, line, value), match["owner"], _Role(match["role"])))
     return tls_files
 
 

@@ -8,9 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from pytest_rmqha.formats.config_file import ConfigFile, join_haproxy_configs
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, join_haproxy_configs
 from pytest_rmqha.formats.haproxy.parser import Section, SectionLine, merge_global_sections, read_sections
-from pytest_rmqha.formats.references import PathReference
 
 _EXTRA_SUFFIXES = (".key", ".ocsp", ".issuer", ".sctl", ".rsa", ".ecdsa", ".dsa")
 """The suffixes that HAProxy tries beside ``crt FILE`` (HAProxy manual, ssl-load-extra-files)."""
@@ -38,11 +37,11 @@ class HaproxyPaths:
     crt_base: str = "/"
     drops_crt: bool = False
     """Whether the key of ``a.crt`` is ``a.key`` rather than ``a.crt.key`` (ssl-load-extra-del-ext)."""
-    certificates: tuple[PathReference, ...] = ()
+    certificates: tuple[SourceLine, ...] = ()
     """The certificates and keys needed at startup. A folder keeps its final slash."""
     trusted: tuple[PathArgument, ...] = ()
     """The files against which HAProxy verifies its peers."""
-    presented: tuple[tuple[PathReference, str], ...] = ()
+    presented: tuple[tuple[SourceLine, str], ...] = ()
     """HAProxy's own certificates, each with the path of its key if the file itself has none."""
 
 
@@ -87,9 +86,9 @@ def find_haproxy_paths(files: Sequence[ConfigFile], environment: Mapping[str, st
         for argument in arguments:
             named += _list_opened_paths(argument, settings)
             if certificate := _find_certificate_path(argument):
-                certificates.append(PathReference(config, argument.line.number, certificate))
+                certificates.append(SourceLine(config, argument.line.number, certificate))
             if argument.keyword in _CRT_BASE_KEYS:
-                reference = PathReference(config, argument.line.number, argument.path)
+                reference = SourceLine(config, argument.line.number, argument.path)
                 presented.append((reference, _find_key_path(argument, arguments, settings)))
             if argument.keyword in _TRUST_KEYS:
                 trusted.append(argument)

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 from pytest_rmqha.formats.editing.changes import NotEditable, Splice
 from pytest_rmqha.formats.editing.lines import DEFAULT_INDENT, insert_after, insert_before, read_code, read_indent
 from pytest_rmqha.formats.haproxy.parser import Section
-from pytest_rmqha.formats.keepalived.parser import ReadLine
 
 _SERVER_KEYWORDS = ("default-server", "server", "server-template")
 
@@ -25,7 +24,7 @@ def add_to_section(haproxy: ConfigFile, section: Section, lines: Sequence[str]) 
     return insert_after(haproxy, statements[-1].number, lines, DEFAULT_INDENT if has_only_heading else None)
 
 
-def add_to_block(heading: ReadLine, lines: Sequence[str]) -> Splice:
+def add_to_block(heading: SourceLine, lines: Sequence[str]) -> Splice:
     """Add lines at the start of a block of keepalived.conf. A tab in them stands for one level of indentation."""
     file = heading.file
     numbers = [number for number, text in file.bare_lines[heading.number - 1 :] if text.strip()]

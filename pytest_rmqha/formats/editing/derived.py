@@ -9,8 +9,6 @@ from typing import Self
 from pytest_rmqha.formats.config_file import ConfigFile
 from pytest_rmqha.formats.editing.changes import Splice
 
-SourceLine = tuple[ConfigFile, int]
-
 
 @dataclass(frozen=True)
 class DerivedFile(ConfigFile):
@@ -18,7 +16,7 @@ class DerivedFile(ConfigFile):
 
     source_digests: tuple[str, ...]
     """Makes two files unequal if their sources differ, so that no cache returns the lines of an earlier version."""
-    source_lines: Sequence[SourceLine] = field(compare=False, repr=False)
+    source_lines: Sequence[tuple[ConfigFile, int]] = field(compare=False, repr=False)
     """The source of the whole file, followed by that of each line."""
     write_back: Callable[[bytes], list[Splice]] = field(compare=False, repr=False)
     """Returns the changes to the sources that give this file a new content, or raises NotEditable."""
@@ -27,5 +25,5 @@ class DerivedFile(ConfigFile):
         source_lines = [(file.with_full_path(), number) for file, number in self.source_lines]
         return replace(self, folder=None, source_lines=source_lines)
 
-    def place(self, line: int) -> SourceLine:
+    def place(self, line: int) -> tuple[ConfigFile, int]:
         return self.source_lines[line if line < len(self.source_lines) else 0]

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from pytest_rmqha.formats.config_file import LineProblem
-from pytest_rmqha.formats.keepalived.parser import LoadedFiles, ReadLine
+from pytest_rmqha.formats.config_file import LineProblem, SourceLine
+from pytest_rmqha.formats.keepalived.parser import LoadedFiles
 
 _FREE_TEXT = re.compile(r""""(?:\\.|[^"\\])*"|'[^']*'|\\.|\bauth_pass\s+\S*[^\s}]""")
 """Matches text in which a brace is not meant as syntax: ``"grep }"``, an escape, or ``auth_pass a{b``."""
@@ -17,7 +17,7 @@ def find_unmatched_braces(loaded: LoadedFiles) -> Iterator[LineProblem]:
     """Yield each surplus closing brace and each unclosed block, or nothing if the other brace may be out of sight."""
     if not loaded.is_complete or _has_conditional_brace(loaded):
         return
-    open_lines: list[ReadLine] = []
+    open_lines: list[SourceLine] = []
     for line in loaded.lines:
         for character in _FREE_TEXT.sub("", line.text):
             if character == "{":

@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
+from pytest_rmqha.formats.config_file import SourceLine
+from pytest_rmqha.formats.keepalived.parser import Statement
 
 BLOCK = "auth_hmac"
 FIRST_VERSION = "2.4"
@@ -20,7 +21,7 @@ RECEIVE_ONLY = "receive-only"
 class Hmac:
     """The effective block of one instance."""
 
-    line: ReadLine
+    line: SourceLine
     """That of ``active_key``, which has no secret."""
     keys: Mapping[int, str | None] = field(repr=False)
     """Each key in hexadecimal, by its id. It is None if it is in a file."""
@@ -70,7 +71,7 @@ def explain_rejection(sender: Hmac | None, receiver: Hmac | None) -> str:
     return f"their signing key, number {sender.active_key}, is not its own" if len(keys - {None}) > 1 else ""
 
 
-def list_block_lines(lines: Iterable[ReadLine]) -> Iterator[ReadLine]:
+def list_block_lines(lines: Iterable[SourceLine]) -> Iterator[SourceLine]:
     """Yield the lines of each such block, from its heading to its closing brace."""
     is_in_block = False
     for line in lines:

@@ -20,7 +20,7 @@ from functools import cached_property
 
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.formats.comments import strip_keepalived_comment
-from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, find_file, get_member
+from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, SourceLine, find_file, get_member
 from pytest_rmqha.formats.keepalived.numbers import normalise_numbers
 from pytest_rmqha.formats.patterns import WILDCARD, expand_braces, matches
 from pytest_rmqha.formats.references import KEEPALIVED_INCLUDE, WITH_PARAMETER, find_paths, resolve_path
@@ -42,15 +42,6 @@ _QUOTED_ARGUMENT = re.compile(r"\b(?P<keyword>\w+)\s+(?P<quote>[\"'])(?P<text>.*
 
 
 @dataclass(frozen=True)
-class ReadLine:
-    """A line as keepalived reads it: without comment and condition, and with parameters expanded."""
-
-    file: ConfigFile
-    number: int
-    text: str
-
-
-@dataclass(frozen=True)
 class Statement:
     """A statement inside the blocks ``block``, such as ``("vrrp_instance VI_1", "virtual_ipaddress")``.
 
@@ -58,10 +49,10 @@ class Statement:
     that keepalived uses, and ``line`` those that are written.
     """
 
-    line: ReadLine
+    line: SourceLine
     block: tuple[str, ...]
     words: tuple[str, ...]
-    heading: ReadLine
+    heading: SourceLine
 
     @property
     def keyword(self) -> str:
@@ -101,14 +92,15 @@ class LoadedFiles:
     """The files and lines that keepalived reads, in order."""
 
     files: tuple[ConfigFile, ...]
-    lines: tuple[ReadLine, ...]
-    unparsed: tuple[ReadLine, ...]
+    lines: tuple[SourceLine, ...]
+    """They are without comments and conditions, and their parameters are expanded."""
+    unparsed: tuple[SourceLine, ...]
     """The lines that could not be parsed."""
-    skipped: tuple[tuple[ReadLine, str], ...]
+    skipped: tuple[tuple[SourceLine, str], ...]
     """The includes that keepalived ignores, each with the reason."""
-    unavailable_includes: tuple[ReadLine, ...]
+    unavailable_includes: tuple[SourceLine, ...]
     """The includes of files that are not in the folder, but may be in the image."""
-    included: tuple[tuple[ReadLine, str], ...]
+    included: tuple[tuple[SourceLine, str], ...]
     """Each include, with a path that it names."""
 
     @cached_property
@@ -116,21 +108,21 @@ class LoadedFiles:
         return tuple(parse_statements(self.lines))
 
     @cached_property
-    def _positions_by_instance(self) -> Mapping[ReadLine | None, Sequence[int]]:
+    def _positions_by_instance(self) -> Mapping[SourceLine | None, Sequence[int]]:
         """The positions of the statements, by the heading of their instance. The others are under None."""
-        positions: dict[ReadLine | None, list[int]] = {None: []}
+        positions: dict[SourceLine | None, list[int]] = {None: []}
         for position, statement in enumerate(self.statements):
             is_global = statement.outer_kind != "vrrp_instance" or statement.keyword.startswith("vrrp_")
             positions.setdefault(None if is_global else statement.heading, []).append(position)
         return positions
 
-    def select_for_instance(self, heading: ReadLine) -> list[Statement]:
+    def select_for_instance(self, heading: SourceLine) -> list[Statement]:
         """Return the statements without those of other instances, which have no effect on this one."""
         positions = sorted([*self._positions_by_instance[None], *self._positions_by_instance.get(heading, ())])
         return [self.statements[position] for position in positions]
 
     @cached_property
-    def line_positions(self) -> Mapping[ReadLine, int]:
+    def line_positions(self) -> Mapping[SourceLine, int]:
         """The index of each line in ``lines``. Of a file that is included twice, the first reading counts."""
         return {line: position for position, line in reversed(list(enumerate(self.lines)))}
 
@@ -196,11 +188,11 @@ class _IncludeReader:
     host: str | None
     parameters: dict[str, str]
     files: list[ConfigFile] = field(default_factory=list)
-    lines: list[ReadLine] = field(default_factory=list)
-    unparsed: list[ReadLine] = field(default_factory=list)
-    skipped: list[tuple[ReadLine, str]] = field(default_factory=list)
-    unavailable_includes: list[ReadLine] = field(default_factory=list)
-    included: list[tuple[ReadLine, str]] = field(default_factory=list)
+    lines: list[SourceLine] = field(default_factory=list)
+    unparsed: list[SourceLine] = field(default_factory=list)
+    skipped: list[tuple[SourceLine, str]] = field(default_factory=list)
+    unavailable_includes: list[SourceLine] = field(default_factory=list)
+    included: list[tuple[SourceLine, str]] = field(default_factory=list)
     continued_parameter: str | None = None
     """The parameter whose value continues on the next line."""
 
@@ -213,14 +205,14 @@ class _IncludeReader:
                 value_so_far = self.parameters[self.continued_parameter]
                 self._define(self.continued_parameter, f"{value_so_far}\n{text}")
             elif text:
-                self._process_line(ReadLine(file, number, text), depth)
+                self._process_line(SourceLine(file, number, text), depth)
 
     def _define(self, name: str, value: str) -> None:
         """Set a parameter. A trailing backslash continues its value on the next line."""
         self.parameters[name] = value.removesuffix("\\").rstrip(" \t")
         self.continued_parameter = name if value.endswith("\\") else None
 
-    def _process_line(self, line: ReadLine, depth: int, expansions: int = 0) -> None:
+    def _process_line(self, line: SourceLine, depth: int, expansions: int = 0) -> None:
         """Apply conditions and expand parameters repeatedly. Only the final text can be recognised as an include."""
         self.parameters["_PWD"] = resolve_path(line.file, ".")  # predefined as the folder of the current file
         text = self._apply_condition(line.text)
@@ -237,11 +229,11 @@ class _IncludeReader:
         if expanded != text:
             for raw in expanded.split("\n"):
                 if part := _strip_line(raw):
-                    self._process_line(ReadLine(line.file, line.number, part), depth, expansions + 1)
+                    self._process_line(SourceLine(line.file, line.number, part), depth, expansions + 1)
         elif include := KEEPALIVED_INCLUDE.fullmatch(text):
-            self._include(ReadLine(line.file, line.number, text), include[1].strip("\"' \t"), depth)
+            self._include(SourceLine(line.file, line.number, text), include[1].strip("\"' \t"), depth)
         else:
-            self.lines.append(ReadLine(line.file, line.number, text))
+            self.lines.append(SourceLine(line.file, line.number, text))
 
     def _apply_condition(self, text: str) -> str | None:
         """Return the text without its ``@host`` condition, or None if it does not apply to this host."""
@@ -261,7 +253,7 @@ class _IncludeReader:
         name = parameter["braced"] or parameter["bare"]
         return self.parameters.get(name, parameter[0])
 
-    def _include(self, line: ReadLine, pattern: str, depth: int) -> None:
+    def _include(self, line: SourceLine, pattern: str, depth: int) -> None:
         """Read the matching files in glob order, skipping executable ones (check_glob_file in lib/parser.c)."""
         try:
             paths = expand_braces(resolve_path(line.file, pattern))
@@ -284,7 +276,7 @@ class _IncludeReader:
             else:
                 self.read(file, depth + 1)
 
-    def _record_missing_include(self, line: ReadLine, pattern: str) -> None:
+    def _record_missing_include(self, line: SourceLine, pattern: str) -> None:
         may_be_in_image = pattern.startswith("/") and not WILDCARD.search(pattern)
         if may_be_in_image:
             self.unavailable_includes.append(line)
@@ -296,7 +288,7 @@ def _strip_line(line: str) -> str:
     return strip_keepalived_comment(line).strip(" \t")
 
 
-def parse_statements(lines: Iterable[ReadLine]) -> Iterator[Statement]:
+def parse_statements(lines: Iterable[SourceLine]) -> Iterator[Statement]:
     """Yield each statement with its enclosing blocks. An opening brace may be on the line after its heading."""
     parser = _BlockParser()
     for line in lines:
@@ -309,11 +301,11 @@ class _BlockParser:
     """Tracks the open blocks from line to line. Each method yields the statements that it completes."""
 
     open_blocks: list[str] = field(default_factory=list)
-    outer_heading: ReadLine | None = None
+    outer_heading: SourceLine | None = None
     pending: Statement | None = None
     """The last statement, held back because a brace on the next line would make it a heading."""
 
-    def parse_line(self, line: ReadLine) -> Iterator[Statement]:
+    def parse_line(self, line: SourceLine) -> Iterator[Statement]:
         words: list[str] = []
         for word in _WORD.findall(line.text):
             if word == "{":
@@ -334,7 +326,7 @@ class _BlockParser:
             yield self.pending
             self.pending = None
 
-    def _open_block(self, line: ReadLine, words: Sequence[str]) -> Iterator[Statement]:
+    def _open_block(self, line: SourceLine, words: Sequence[str]) -> Iterator[Statement]:
         if self.pending and not words:  # the previous line was the heading
             line = self.pending.line
             words = self.pending.words
@@ -344,14 +336,14 @@ class _BlockParser:
             self.outer_heading = line
         self.open_blocks.append(" ".join(words))
 
-    def _close_block(self, line: ReadLine, words: Sequence[str]) -> Iterator[Statement]:
+    def _close_block(self, line: SourceLine, words: Sequence[str]) -> Iterator[Statement]:
         yield from self.release_pending()
         if words:
             yield self._make_statement(line, words, self.outer_heading)
         if self.open_blocks:
             self.open_blocks.pop()
 
-    def _make_statement(self, line: ReadLine, words: Sequence[str], heading: ReadLine | None) -> Statement:
+    def _make_statement(self, line: SourceLine, words: Sequence[str], heading: SourceLine | None) -> Statement:
         outer_kind = self.open_blocks[0].partition(" ")[0] if self.open_blocks else ""
         words = normalise_numbers(outer_kind, words)
         return Statement(line=line, block=tuple(self.open_blocks), words=words, heading=heading or line)

@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 
-from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
+from pytest_rmqha.formats.config_file import SourceLine
+from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.rise_time import NUMBER
 
 PROCESS_NAME_LENGTH = 15
@@ -27,7 +28,7 @@ class TrackedProcess:
 
     name: str
     """The name of the block."""
-    heading: ReadLine
+    heading: SourceLine
     process: Statement | None = None
     weight: Statement | None = None
     has_full_command: bool = False
@@ -116,7 +117,7 @@ class TrackedProcess:
 
 def read_tracked_processes(statements: Sequence[Statement]) -> list[TrackedProcess]:
     """Return each block that has a setting, whether or not an instance tracks it."""
-    blocks: dict[ReadLine, TrackedProcess] = {}
+    blocks: dict[SourceLine, TrackedProcess] = {}
     for statement in statements:
         if statement.outer_kind == "vrrp_track_process":
             block = blocks.setdefault(statement.heading, TrackedProcess(statement.outer_name, statement.heading))

@@ -16,8 +16,8 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from pytest_rmqha.base.derived import derived_once
-from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.keepalived.parser import LoadedFiles, ReadLine, Statement, read
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
+from pytest_rmqha.formats.keepalived.parser import LoadedFiles, Statement, read
 
 MASTER = "MASTER"
 """keepalived treats any other spelling as BACKUP."""
@@ -39,21 +39,21 @@ PASSWORD_LENGTH = 8
 
 
 class VrrpSetting(NamedTuple):
-    line: ReadLine
+    line: SourceLine
     value: str
 
 
 class CheckWeight(NamedTuple):
     """The amount by which a check changes the priority, and the line that sets it."""
 
-    line: ReadLine
+    line: SourceLine
     value: int
 
 
 class IgnoredCheck(NamedTuple):
     """The line with the weight that makes keepalived ignore a check, and the reason."""
 
-    line: ReadLine
+    line: SourceLine
     reason: str
 
 
@@ -63,7 +63,7 @@ class TrackedChecks:
 
     weights: Mapping[str, CheckWeight] = field(default_factory=dict)
     ignored: Mapping[str, IgnoredCheck] = field(default_factory=dict)
-    unknown: Mapping[str, ReadLine] = field(default_factory=dict)
+    unknown: Mapping[str, SourceLine] = field(default_factory=dict)
     """The checks that are tracked before they are defined, each with the line that tracks it."""
     names: frozenset[str] = frozenset()
     """All tracked checks, with a weight or without."""
@@ -76,7 +76,7 @@ class VrrpInstance:
     """A ``vrrp_instance`` block. Its addresses have no prefix length."""
 
     name: str
-    line: ReadLine
+    line: SourceLine
     values: Mapping[str, VrrpSetting]
     """The settings by keyword, including those of the ``authentication`` block."""
     peers: frozenset[str]
@@ -85,7 +85,7 @@ class VrrpInstance:
     version: str = "2"
     advertised: frozenset[str] = frozenset()
     """The VIPs in its advertisements."""
-    no_accept_line: ReadLine | None = None
+    no_accept_line: SourceLine | None = None
     """The line, if any, that makes the holder drop packets sent to the VIP."""
     is_complete: bool = True
     """Whether all included files are available."""
@@ -169,16 +169,16 @@ class VrrpInstance:
 class Vrrp:
     """A balancer's VRRP configuration."""
 
-    script_security_line: ReadLine | None
+    script_security_line: SourceLine | None
     """The line that enables script security, if any."""
     has_script_user: bool
     """Whether a user is set for any script."""
     instances: tuple[VrrpInstance, ...]
-    unparsed: tuple[ReadLine, ...]
+    unparsed: tuple[SourceLine, ...]
     """The lines that could not be parsed."""
-    skipped: tuple[tuple[ReadLine, str], ...] = ()
+    skipped: tuple[tuple[SourceLine, str], ...] = ()
     """The lines that keepalived ignores, each with the reason."""
-    unused: frozenset[ReadLine] = frozenset()
+    unused: frozenset[SourceLine] = frozenset()
     """The lines of checks that no instance tracks."""
 
     @property
@@ -246,7 +246,7 @@ def is_ipv4(address: str) -> bool:
     return True
 
 
-def _find_line(keyword: str, statements: Iterable[Statement]) -> ReadLine | None:
+def _find_line(keyword: str, statements: Iterable[Statement]) -> SourceLine | None:
     for statement in statements:
         if statement.keyword == keyword:
             return statement.line
@@ -259,9 +259,9 @@ def _sets_script_user(statement: Statement) -> bool:
     return statement.keyword == "script_user"
 
 
-def _group_instance_blocks(statements: Iterable[Statement]) -> dict[tuple[str, ReadLine], list[Statement]]:
+def _group_instance_blocks(statements: Iterable[Statement]) -> dict[tuple[str, SourceLine], list[Statement]]:
     """Return the statements of each instance, by its title, such as "vrrp_instance VI_1", and its first line."""
-    blocks: dict[tuple[str, ReadLine], list[Statement]] = {}
+    blocks: dict[tuple[str, SourceLine], list[Statement]] = {}
     for statement in statements:
         if statement.outer_kind == "vrrp_instance":
             blocks.setdefault((statement.block[0], statement.heading), []).append(statement)
@@ -332,20 +332,22 @@ def _find_default_version(statements: Iterable[Statement], is_ipv6: bool) -> str
     return family_default
 
 
-def _find_strict_line(values: Mapping[str, VrrpSetting], statements: Iterable[Statement]) -> ReadLine | None:
+def _find_strict_line(values: Mapping[str, VrrpSetting], statements: Iterable[Statement]) -> SourceLine | None:
     """Return the line that puts the instance in strict mode, in at least some versions of keepalived."""
     if strict_mode := values.get("strict_mode"):  # overrides the global vrrp_strict
         return None if strict_mode.value.lower() in OFF else strict_mode.line
     return _find_line("vrrp_strict", statements)
 
 
-def is_off_in_newer_versions(line: ReadLine) -> bool:
+def is_off_in_newer_versions(line: SourceLine) -> bool:
     """Return whether the line is ``vrrp_strict false``. Before 2.3.0, keepalived ignores the value."""
     words = line.text.replace("{", " ").replace("}", " ").lower().split()
     return any(keyword == "vrrp_strict" and value in OFF for keyword, value in pairwise(words))
 
 
-def _find_no_accept(values: Mapping[str, VrrpSetting], strict_line: ReadLine | None, version: str) -> ReadLine | None:
+def _find_no_accept(
+    values: Mapping[str, VrrpSetting], strict_line: SourceLine | None, version: str
+) -> SourceLine | None:
     """Return the ``no_accept`` or strict mode line that makes a non-owner drop packets (vrrp_complete_instance)."""
     if _is_address_owner(values):
         return None
@@ -418,7 +420,7 @@ def _tracks_check(statement: Statement) -> bool:
     return bool(statement.inner_blocks) and statement.inner_blocks[0] in TRACKING_BLOCKS
 
 
-def find_unused_check_lines(statements: Sequence[Statement]) -> frozenset[ReadLine]:
+def find_unused_check_lines(statements: Sequence[Statement]) -> frozenset[SourceLine]:
     """Return the lines of checks that are not tracked, and so never run."""
     tracked_names = set()
     for statement in statements:
@@ -428,7 +430,7 @@ def find_unused_check_lines(statements: Sequence[Statement]) -> frozenset[ReadLi
     return frozenset(setting.line for setting in check_settings if setting.outer_name not in tracked_names)
 
 
-def _find_undefined_checks(body: Iterable[Statement], statements: Iterable[Statement]) -> dict[str, ReadLine]:
+def _find_undefined_checks(body: Iterable[Statement], statements: Iterable[Statement]) -> dict[str, SourceLine]:
     """Return the checks that ``body`` tracks before their definition (alloc_track_script in vrrp_track.c)."""
     body_ids = {id(statement) for statement in body}  # a file that is included twice yields equal statements
     defined = set()  # track_script finds only scripts, and track_process only processes

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from pytest_rmqha.formats.config_file import Export
+from pytest_rmqha.formats.config_file import ConfigFile, Export
 from pytest_rmqha.formats.editing.changes import NotEditable, Splice
-from pytest_rmqha.formats.editing.derived import DerivedFile, SourceLine
+from pytest_rmqha.formats.editing.derived import DerivedFile
 from pytest_rmqha.formats.editing.lines import append_lines
 from pytest_rmqha.formats.limits import refuse_excessive_definitions
 from pytest_rmqha.importers.kubernetes.misspellings import reject_misspelt_topology
@@ -223,7 +223,7 @@ def _list_mentioned_vhosts(entries: Sequence[_Declaration], references: Referenc
     return vhosts
 
 
-def _format_definitions(entries: Sequence[_Declaration]) -> Iterator[tuple[str, SourceLine]]:
+def _format_definitions(entries: Sequence[_Declaration]) -> Iterator[tuple[str, tuple[ConfigFile, int]]]:
     """Yield the lines of JSON, with one key on each, and the line of the resource that it comes from."""
     nowhere = (entries[0].resource.body.file, 0)
     yield "{", nowhere
@@ -238,7 +238,7 @@ def _format_definitions(entries: Sequence[_Declaration]) -> Iterator[tuple[str, 
 
 def _format_object(
     entry: _Declaration, path: KeyPath, members: Mapping[str, Any], prefix: str, suffix: str
-) -> Iterator[tuple[str, SourceLine]]:
+) -> Iterator[tuple[str, tuple[ConfigFile, int]]]:
     file = entry.resource.body.file
     place = (file, entry.find_value(path).line)
     yield prefix + "{", place

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.config_file import SourceLine
@@ -71,14 +71,9 @@ def find_conflicting_addresses(files: Configuration, _: Context) -> Iterator[Pla
         for conflict in conflicts:
             odd = conflict.odd
             others = format_list([belief.host for belief in conflict.usual])
-            yield Place(
-                file=odd.line.file,
-                number=odd.line.number,
-                text=odd.line.text,
-                detail=f"{odd.name} is {odd.address} on {host}, but {conflict.usual[0].address} on {others}",
-                subject=f"{odd.name} on {host}",
-                depends_on="whether the hosts have a second network" if may_have_second_network else "",
-            )
+            detail = f"{odd.name} is {odd.address} on {host}, but {conflict.usual[0].address} on {others}"
+            depends_on = "whether the hosts have a second network" if may_have_second_network else ""
+            yield replace(Place.at_line(odd.line, detail), subject=f"{odd.name} on {host}", depends_on=depends_on)
 
 
 def _list_conflicts(files: Configuration) -> Iterator[_Conflict]:

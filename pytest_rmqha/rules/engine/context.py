@@ -14,6 +14,7 @@ from pytest_rmqha.deployment.origin import Files, find_imported_definitions
 from pytest_rmqha.formats.config_file import (
     ConfigFile,
     MemberFiles,
+    SourceLine,
     find_haproxy_config,
     get_member,
 )
@@ -35,7 +36,7 @@ from pytest_rmqha.formats.haproxy.parser import (
     read_sections,
     split_words,
 )
-from pytest_rmqha.formats.keepalived.parser import LoadedFiles, ReadLine, Statement, parse_statements, read
+from pytest_rmqha.formats.keepalived.parser import LoadedFiles, Statement, parse_statements, read
 from pytest_rmqha.formats.keepalived.vrrp import Vrrp, VrrpInstance, normalise_address
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSettings, read_settings
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
@@ -243,7 +244,7 @@ class Context:
         return read(self.files, self.member.host)
 
     @cached_property
-    def keepalived_lines(self) -> list[ReadLine]:
+    def keepalived_lines(self) -> list[SourceLine]:
         """The lines that keepalived reads, except those of untracked checks."""
         unused = self.vrrp.unused if self.vrrp else frozenset()
         return [line for line in self.keepalived.lines if line not in unused]
@@ -330,7 +331,7 @@ def _normalise(directives: Iterable[Directive]) -> Lines:
     return [(number, join_words(words)) for number, words in directives if words]
 
 
-def _list_check_settings(lines: list[ReadLine]) -> list[Collection[Statement]]:
+def _list_check_settings(lines: list[SourceLine]) -> list[Collection[Statement]]:
     """Return the settings of each ``vrrp_script`` block. Of a repeated keyword, the last one counts."""
     settings_by_check: dict[str, dict[str, Statement]] = {}
     for statement in parse_statements(lines):

@@ -22,10 +22,9 @@ from enum import IntEnum, auto
 from typing import NamedTuple, ParamSpec
 
 from pytest_rmqha.deployment.configuration import Configuration
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 from pytest_rmqha.formats.definitions.definitions import Entry
 from pytest_rmqha.formats.editing.changes import Change
-from pytest_rmqha.formats.keepalived.parser import ReadLine
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting
 from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.findings.known_failures import Extent, Race
@@ -123,9 +122,9 @@ class Place:
 
     @classmethod
     def at_line(
-        cls, line: ReadLine, detail: str = "", *, at_most: Certainty = Certainty.FATAL, is_duplicate: bool = False
+        cls, line: SourceLine, detail: str = "", *, at_most: Certainty = Certainty.FATAL, is_duplicate: bool = False
     ) -> Place:
-        """Return the place of one of keepalived's lines."""
+        """Return the place of a line."""
         return cls(
             file=line.file,
             number=line.number,
@@ -384,7 +383,7 @@ class Match(Place):
         variants = self.rule.fix_variants.items()
         return next((fix for circumstance, fix in variants if circumstance.holds(self)), self.rule.fix)
 
-    def is_at(self, line: ReadLine) -> bool:
+    def is_at(self, line: SourceLine) -> bool:
         return line.number == self.number and line.file == self.file
 
     def supports(self, certainty: Certainty) -> bool:

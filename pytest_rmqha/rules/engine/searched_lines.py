@@ -13,11 +13,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from pytest_rmqha.deployment.origin import Files, find_imported_definitions
 from pytest_rmqha.formats.config_file import (
     ConfigFile,
+    SourceLine,
     join_haproxy_configs,
 )
 from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
 from pytest_rmqha.formats.haproxy.parser import Lines
-from pytest_rmqha.formats.keepalived.parser import ReadLine
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, START_SCRIPTS, EntryFilter
@@ -111,7 +111,7 @@ def _list_keepalived_lines(file: ConfigFile, context: Context) -> Lines:
     return lines
 
 
-def find_address_block(instance: VrrpInstance, keyword: str, context: Context) -> ReadLine:
+def find_address_block(instance: VrrpInstance, keyword: str, context: Context) -> SourceLine:
     """Return the heading of an instance's address block with the addresses appended, or else the instance's heading."""
     lines = context.keepalived.lines
     for index in range(context.keepalived.line_positions[instance.line] + 1, len(lines)):
@@ -121,11 +121,11 @@ def find_address_block(instance: VrrpInstance, keyword: str, context: Context) -
         block = _ADDRESS_BLOCK.match(line.text)
         if block and block[0] == keyword:
             from_here = (lines[later] for later in range(index, len(lines)))
-            return ReadLine(line.file, line.number, _join_up_to_closing_brace(from_here))
+            return SourceLine(line.file, line.number, _join_up_to_closing_brace(from_here))
     return instance.line
 
 
-def _join_up_to_closing_brace(lines: Iterable[ReadLine]) -> str:
+def _join_up_to_closing_brace(lines: Iterable[SourceLine]) -> str:
     texts = []
     for line in lines:
         texts.append(line.text)

@@ -10,12 +10,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.formats.config_file import SourceLine
 from pytest_rmqha.formats.editing.changes import Change, NeedsChoice, NotEditable
 from pytest_rmqha.formats.editing.lines import insert_after
 from pytest_rmqha.formats.haproxy.binds import FAMILY, list_bind_addresses
 from pytest_rmqha.formats.haproxy.checks.monitor_pages import find_compared_balancers
 from pytest_rmqha.formats.haproxy.parser import BackendServer, Section
-from pytest_rmqha.formats.keepalived.parser import ReadLine
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, is_ipv4
 from pytest_rmqha.formats.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.model.findings.known_failures import Extent
@@ -236,7 +236,7 @@ def _depends_only_on_haproxy(instance: VrrpInstance, context: Context) -> bool:
     return all(check.is_understood and not check.page_conditions for check in inventory.checks)
 
 
-def _find_check_line(instance: VrrpInstance, context: Context) -> ReadLine:
+def _find_check_line(instance: VrrpInstance, context: Context) -> SourceLine:
     """Return the command of the instance's first check, or else its heading."""
     commands = [check.command for check in list_checks(context) if check.name in instance.tracked.names]
     return commands[0] if commands else instance.line

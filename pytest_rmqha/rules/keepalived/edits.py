@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.deployment.configuration import Configuration
+from pytest_rmqha.formats.config_file import SourceLine
 from pytest_rmqha.formats.editing.blocks import add_to_block
 from pytest_rmqha.formats.editing.changes import Change, MakeExecutable, NeedsChoice, NotEditable
 from pytest_rmqha.formats.editing.lines import (
@@ -19,7 +20,7 @@ from pytest_rmqha.formats.editing.lines import (
 )
 from pytest_rmqha.formats.haproxy.binds import read_binds
 from pytest_rmqha.formats.keepalived.announcements import RECOMMENDED_GARP_REFRESH
-from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
+from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.vrrp import (
     DEFAULT_MISSED_ADVERTISEMENTS,
     GARP_REFRESH,
@@ -83,11 +84,11 @@ def _find_statement(match: Match) -> Statement:
     raise NotEditable("the setting is missing on one balancer")
 
 
-def _set_value(line: ReadLine, keyword: str, value: object) -> Change:
+def _set_value(line: SourceLine, keyword: str, value: object) -> Change:
     return replace_words(line.file, line.number, rf"\b{keyword}\s+(?P<old>[^\s${{}}]+)", str(value))
 
 
-def _remove_statement(line: ReadLine) -> Change:
+def _remove_statement(line: SourceLine) -> Change:
     """Remove a keyword with at most one value. A further word, such as ``reverse``, has a meaning of its own."""
     has_further_words = len(line.text.split()) > 2 or "{" in line.text or "}" in line.text
     if has_further_words or "$" in read_code(line.file, line.number):
@@ -141,7 +142,7 @@ def remove_weights(match: Match, _: Configuration) -> Iterator[Change]:
         yield from changes
 
 
-def _find_weights(instances: Sequence[VrrpInstance]) -> dict[tuple[str, str], ReadLine]:
+def _find_weights(instances: Sequence[VrrpInstance]) -> dict[tuple[str, str], SourceLine]:
     """Return the line that sets each weight, by the names of the instance and the check."""
     lines = {}
     for instance in instances:
@@ -185,7 +186,7 @@ def _remove_weights(instances: Sequence[VrrpInstance], context: Context) -> Iter
         yield from add_check(NEW_CHECK, url, instances, context)
 
 
-def _remove_weight(name: str, line: ReadLine, instance_name: str, context: Context) -> Change:
+def _remove_weight(name: str, line: SourceLine, instance_name: str, context: Context) -> Change:
     trackers = next((check.tracked_by for check in list_checks(context) if check.name == name), {})
     if not line.text.startswith("weight"):  # it is set where the check is tracked, and overrides any other
         return _set_value(line, "weight", 0)

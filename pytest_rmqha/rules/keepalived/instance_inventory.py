@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from pytest_rmqha.base.derived import derived_once
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 from pytest_rmqha.formats.haproxy.binds import list_bind_addresses, list_destinations
 from pytest_rmqha.formats.haproxy.checks.monitor_pages import may_fail_on_all_balancers
 from pytest_rmqha.formats.keepalived.fragile_commands import list_checks_that_need_bash, list_pidof_checks
-from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
+from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.processes import read_tracked_processes
 from pytest_rmqha.formats.keepalived.vrrp import (
     CHECK_BLOCKS,
@@ -100,7 +100,7 @@ def take_inventory(instance: VrrpInstance, context: Context) -> InstanceInventor
 
 
 @derived_once
-def _take_inventories(context: Context) -> dict[ReadLine, InstanceInventory]:
+def _take_inventories(context: Context) -> dict[SourceLine, InstanceInventory]:
     return {instance.line: _describe_instance(instance, context) for instance in context.instances}
 
 

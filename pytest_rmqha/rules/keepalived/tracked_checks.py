@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.base.derived import derived_once
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 from pytest_rmqha.formats.haproxy.binds import list_bind_addresses
 from pytest_rmqha.formats.haproxy.parser import Section, get_word
-from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
+from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance, list_sync_partners
 from pytest_rmqha.model.balancer_system import BalancerSystem
 from pytest_rmqha.rules.engine.context import Context
@@ -24,11 +24,11 @@ class ScriptCheck:
     """A ``vrrp_script`` block."""
 
     name: str
-    command: ReadLine
+    command: SourceLine
     """Its ``script`` line."""
     scripts: tuple[ConfigFile, ...]
     """The scripts that the command names."""
-    tracked_by: dict[str, ReadLine]
+    tracked_by: dict[str, SourceLine]
     """By the name of an instance or a sync group, the line that tracks the check."""
 
     @property
@@ -53,7 +53,7 @@ def find_block(file: ConfigFile | None, number: int, context: Context) -> Statem
 @derived_once
 def list_checks(context: Context) -> list[ScriptCheck]:
     statements = context.keepalived.statements
-    trackers_by_check: dict[str, dict[str, ReadLine]] = {}
+    trackers_by_check: dict[str, dict[str, SourceLine]] = {}
     for statement in statements:
         if statement.inner_blocks == ("track_script",):
             trackers_by_check.setdefault(statement.keyword, {})[statement.outer_name] = statement.line
@@ -93,7 +93,7 @@ def list_foreign_instances(context: Context) -> set[str]:
     return {instance.name for instance in context.instances} - serving if serving else set()
 
 
-def find_password_include(instance: VrrpInstance, context: Context) -> ReadLine | None:
+def find_password_include(instance: VrrpInstance, context: Context) -> SourceLine | None:
     """Return the include of a missing file that directly follows ``auth_type``, where the password belongs."""
     if "auth_type" not in instance.values:
         return None

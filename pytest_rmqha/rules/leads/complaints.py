@@ -15,7 +15,6 @@ from typing import NamedTuple
 from pytest_rmqha.base.masking.known import clean_log
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.formats.config_file import ConfigFile, find_file, find_haproxy_config, get_member
-from pytest_rmqha.formats.findings import locate
 from pytest_rmqha.formats.haproxy.parser import read_sections
 from pytest_rmqha.formats.keepalived import parser as keepalived
 from pytest_rmqha.formats.keepalived.vrrp import read_vrrp
@@ -80,8 +79,8 @@ def locate_failed_checks(broken: BrokenLink, stack: StackFiles) -> list[Location
         return []
     locations = []
     for host in broken.hosts:
-        if stop := next(follow_checks(stack.members[host], broken.failed_checks), None):
-            location = locate(stop.file, stop.line, stop.quote, FAILED_EVERYWHERE, FIX_SHARED_FAILURE)
+        if lead := next(follow_checks(stack.members[host], broken.failed_checks), None):
+            location = Location(lead.file, lead.line, lead.text, why=FAILED_EVERYWHERE, fix=FIX_SHARED_FAILURE)
             locations.append(replace(location, is_reported=True))
     return list(dict.fromkeys(locations))
 

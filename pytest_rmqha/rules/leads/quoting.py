@@ -9,7 +9,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
+from pytest_rmqha.base.masking.known import clean
+from pytest_rmqha.base.waiting import truncate
+from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.model.findings.leads import Lead, LeadBasis
+
 OMITTED = "..."
+MAX_QUOTE = 120
 
 _NAME = re.compile(r"[\w.-]+(?: [\w.-]+)*")
 """Matches "http-request set-var" at the start of "http-request set-var(txn.key)"."""
@@ -72,3 +78,9 @@ def _list_harmless_start(name: str, arguments: Iterable[str]) -> Iterator[str]:
             return
         yield word
         previous = word
+
+
+def make_lead(file: ConfigFile, number: int, quote: str, basis: LeadBasis) -> Lead:
+    """Return the lead for a line, or for the whole file with 0. ``quote`` must have only what is harmless."""
+    source, line = file.place(number)
+    return Lead(file=source.shown_path, line=line or None, text=truncate(clean(quote), MAX_QUOTE), basis=basis)

@@ -7,8 +7,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.base.waiting import truncate
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.effective.comparison import compare_settings
 from pytest_rmqha.deployment.effective.setting import WHOLE_PROGRAM, Setting
@@ -16,12 +14,12 @@ from pytest_rmqha.formats.config_file import ConfigFile, get_member
 from pytest_rmqha.model.findings.leads import MAX_LEADS, Lead, LeadBasis
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode, Link
 from pytest_rmqha.rules.leads.governing import COMPONENTS, GOVERNORS, Governor
+from pytest_rmqha.rules.leads.quoting import make_lead
 from pytest_rmqha.rules.leads.settings import Candidate, Use, list_candidates
-from pytest_rmqha.rules.leads.trails import Stop, follow_address, follow_checks
+from pytest_rmqha.rules.leads.trails import follow_address, follow_checks
 from pytest_rmqha.rules.leads.vocabulary import IRRELEVANT, Component
 from pytest_rmqha.rules.text.differences import compare
 
-MAX_QUOTE = 120
 MIN_NAMED_KEY = 10
 """A shorter key, such as "timeout", is in many messages by chance."""
 
@@ -127,7 +125,7 @@ class _Search:
             if basis == "changed":
                 yield _to_lead(setting, basis)
             else:
-                yield _report_absence(self._find_main_file(setting.program) or setting.file, setting.quote, basis)
+                yield make_lead(self._find_main_file(setting.program) or setting.file, 0, setting.quote, basis)
 
     def list_named(self) -> Iterator[Lead]:
         for setting in self._settings:
@@ -142,9 +140,9 @@ class _Search:
             return
         for host in [host for host in broken.hosts if host in members] or members:
             if broken.mode is FailureMode.PROXY_OTHER_ADDRESS:
-                yield from map(_to_lead_of_stop, follow_address(members[host], broken.subject))
+                yield from follow_address(members[host], broken.subject)
             elif broken.link is Link.VIP and (broken.failed_checks or self._may_have_failed_check()):
-                yield from map(_to_lead_of_stop, follow_checks(members[host], broken.failed_checks))
+                yield from follow_checks(members[host], broken.failed_checks)
 
     def _may_have_failed_check(self) -> bool:
         """Return whether a check can be the reason, although no log shows one. keepalived may log elsewhere."""
@@ -168,7 +166,7 @@ class _Search:
 
     def _report_unset(self, governor: Governor) -> Iterator[Lead]:
         if governor.if_unset and (file := self._find_main_file(governor.program)):
-            yield _report_absence(file, governor.if_unset, "unset")
+            yield make_lead(file, 0, governor.if_unset, "unset")
 
     def _find_main_file(self, program: Component) -> ConfigFile | None:
         """Return the file with most of the program's settings."""
@@ -209,13 +207,4 @@ def _omit_scope(setting: Setting) -> Setting:
 
 
 def _to_lead(setting: Candidate, basis: LeadBasis) -> Lead:
-    return _to_lead_of_stop(Stop(setting.file, setting.line, setting.quote, basis))
-
-
-def _to_lead_of_stop(stop: Stop) -> Lead:
-    file, line = stop.file.place(stop.line)
-    return Lead(file=file.shown_path, line=line or None, text=truncate(clean(stop.quote), MAX_QUOTE), basis=stop.basis)
-
-
-def _report_absence(file: ConfigFile, quote: str, basis: LeadBasis) -> Lead:
-    return _to_lead_of_stop(Stop(file, 0, quote, basis))
+    return make_lead(setting.file, setting.line, setting.quote, basis)

@@ -15,7 +15,6 @@ from pytest_rmqha.deployment.effective.setting import Scope, Setting
 from pytest_rmqha.formats.config_file import ConfigFile, MemberFiles, SourceLine, get_member
 from pytest_rmqha.formats.haproxy import parser as haproxy
 from pytest_rmqha.formats.haproxy.options import split_options
-from pytest_rmqha.formats.keepalived.parser import ReadLine
 from pytest_rmqha.formats.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.model.setting_changes import DECLARED, Program
 from pytest_rmqha.rules.leads.quoting import OMITTED, is_quantity, quote_setting, quote_value
@@ -192,7 +191,7 @@ def _split_haproxy_setting(setting: Setting) -> Iterator[tuple[str, str]]:
 
 def _describe_keepalived(setting: Setting) -> Candidate:
     """Quote only a statement that begins its line. A later one may be a script's argument that follows a brace."""
-    assert isinstance(setting.line, ReadLine)
+    assert isinstance(setting.line, SourceLine)
     first_word = setting.line.text.split()[0]
     words = [setting.key, *setting.value.split()]
     if block := next((name for name in (setting.key, setting.scope.kind) if name.startswith(_LIST_BLOCKS)), ""):

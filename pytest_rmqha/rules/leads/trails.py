@@ -5,32 +5,22 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import PurePosixPath
-from typing import NamedTuple
 
 from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config, get_member
 from pytest_rmqha.formats.haproxy.binds import find_listener
 from pytest_rmqha.formats.haproxy.parser import Section, get_word, read_sections
-from pytest_rmqha.model.findings.leads import LeadBasis
+from pytest_rmqha.model.findings.leads import Lead
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.stack_context import StackContext
 from pytest_rmqha.rules.keepalived.scripts.script_commands import ScriptRequest, list_requests
 from pytest_rmqha.rules.keepalived.tracked_checks import list_checks
-from pytest_rmqha.rules.leads.quoting import OMITTED
+from pytest_rmqha.rules.leads.quoting import OMITTED, make_lead
 
 _REFUSES_REQUESTS = (("monitor", "fail"), ("http-request", "deny"), ("http-request", "return"), ("tcp-request",))
 _SEPARATORS = re.compile(r"[\s:]+")
 
 
-class Stop(NamedTuple):
-    """A line on a trail. ``quote`` has none of the user's values."""
-
-    file: ConfigFile
-    line: int
-    quote: str
-    basis: LeadBasis
-
-
-def follow_checks(files: Sequence[ConfigFile], names: Collection[str]) -> Iterator[Stop]:
+def follow_checks(files: Sequence[ConfigFile], names: Collection[str]) -> Iterator[Lead]:
     """Yield the lines on which these checks of keepalived depend. Without names, take each one that is tracked.
 
     The conditions of a page come first, because they can fail a check although HAProxy works.
@@ -48,12 +38,12 @@ def follow_checks(files: Sequence[ConfigFile], names: Collection[str]) -> Iterat
         for script in check.scripts:
             numbers = [number for number, text in script.bare_lines if any(list_requests([text]))]
             for number in numbers:
-                yield Stop(script, number, "the script's request", "check")
+                yield make_lead(script, number, "the script's request", "check")
             if not numbers:
-                yield Stop(script, 0, "the script", "check")
+                yield make_lead(script, 0, "the script", "check")
         for request in requests:
             yield from _find_page_lines(files, sections, request, [("monitor-uri",), ("stats", "uri"), ("bind",)])
-        yield Stop(check.command.file, check.command.number, f"script {OMITTED}", "check")
+        yield make_lead(check.command.file, check.command.number, f"script {OMITTED}", "check")
 
 
 def _read_sections(files: Sequence[ConfigFile]) -> Sequence[Section]:
@@ -63,7 +53,7 @@ def _read_sections(files: Sequence[ConfigFile]) -> Sequence[Section]:
 
 def _find_page_lines(
     files: Sequence[ConfigFile], sections: Sequence[Section], request: ScriptRequest, keys: Sequence[tuple[str, ...]]
-) -> Iterator[Stop]:
+) -> Iterator[Lead]:
     """Yield the lines with these keywords in the section that answers the request, and the ACLs that they name."""
     config = find_haproxy_config(files)
     listener = find_listener(request.host, request.port, sections)
@@ -71,14 +61,14 @@ def _find_page_lines(
         return
     for key in keys:
         for directive in listener.section.find_all(*key):
-            yield Stop(config, directive.number, f"{' '.join(key)} {OMITTED}", "page")
+            yield make_lead(config, directive.number, f"{' '.join(key)} {OMITTED}", "page")
             conditions = {word.removeprefix("!") for word in directive.words[len(key) :]}
             for acl in listener.section.find_all("acl"):
                 if get_word(acl.words, 1) in conditions:
-                    yield Stop(config, acl.number, f"acl {OMITTED}", "page")
+                    yield make_lead(config, acl.number, f"acl {OMITTED}", "page")
 
 
-def follow_address(files: Sequence[ConfigFile], address: str) -> Iterator[Stop]:
+def follow_address(files: Sequence[ConfigFile], address: str) -> Iterator[Lead]:
     """Yield the lines that give a server this address: in a file of saved states, which wins, or in haproxy.cfg."""
     config = find_haproxy_config(files)
     if config is None:
@@ -88,12 +78,12 @@ def follow_address(files: Sequence[ConfigFile], address: str) -> Iterator[Stop]:
     for file in _list_state_files(files, sections):
         for number, text in enumerate(file.lines, 1):
             if wanted.issubset(_SEPARATORS.split(text)):
-                yield Stop(file, number, f"the saved state of {address}", "address")
+                yield make_lead(file, number, f"the saved state of {address}", "address")
                 break
     for section in sections:
         for server in section.servers:
             if server.address == address:
-                yield Stop(config, server.line, f"server {OMITTED} {address}", "address")
+                yield make_lead(config, server.line, f"server {OMITTED} {address}", "address")
 
 
 def _list_state_files(files: Sequence[ConfigFile], sections: Sequence[Section]) -> list[ConfigFile]:

@@ -20,7 +20,6 @@ from pytest_rmqha.deployment.effective.setting import Line, Setting, mask_value
 from pytest_rmqha.deployment.files.passwords import extract_secrets
 from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_file_at, get_member
 from pytest_rmqha.formats.findings import locate
-from pytest_rmqha.formats.keepalived.parser import ReadLine
 from pytest_rmqha.model.setting_changes import DECLARED, Program
 
 Members = Mapping[str, Sequence[ConfigFile]]
@@ -178,7 +177,11 @@ def _read_text(setting: Setting) -> str:
     line = _get_line(setting)
     if not line.number:  # a plugin
         return setting.key
-    text = line.text if isinstance(line, ReadLine) else line.file.bare_lines[line.number - 1][1]
+    if setting.program is Program.KEEPALIVED:  # its parameters are expanded
+        assert isinstance(line, SourceLine)
+        text = line.text
+    else:
+        _, text = line.file.bare_lines[line.number - 1]
     return " ".join(text.split())
 
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pytest_rmqha.formats.config_file import find_file
+from pytest_rmqha.formats.config_file import SourceLine, find_file
 from pytest_rmqha.formats.haproxy.parser import has_unexpanded_variable
-from pytest_rmqha.formats.keepalived.parser import ReadLine
 from pytest_rmqha.model.findings.severity import Severity
 from pytest_rmqha.rules.engine.context import Context
 from pytest_rmqha.rules.engine.examples import (
@@ -86,7 +85,7 @@ def find_unexpanded_variables(context: Context) -> Iterator[Place]:
                 yield Place(file=context.haproxy, number=line.number, text=line.text, detail=detail)
 
 
-def _list_skipped_lines(context: Context) -> Sequence[tuple[ReadLine, str]]:
+def _list_skipped_lines(context: Context) -> Sequence[tuple[SourceLine, str]]:
     """Return the includes and the blocks that a balancer's keepalived skips, each with the reason."""
     if context.member.is_broker or context.vrrp is None:
         return ()

@@ -21,7 +21,7 @@ from pytest_rmqha.deployment.copy.variable_gaps import list_variable_gaps, omit_
 from pytest_rmqha.deployment.deployment import StandIn
 from pytest_rmqha.deployment.files.accounts import list_named_accounts
 from pytest_rmqha.deployment.files.certificates import find_certificates_without_key, find_missing_certificates
-from pytest_rmqha.formats.config_file import ConfigFile, find_haproxy_config, get_member, is_drop_in
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_haproxy_config, get_member, is_drop_in
 from pytest_rmqha.formats.haproxy.checks.logins import WRITING_LOGIN_VARIABLE
 from pytest_rmqha.formats.haproxy.parser import list_variable_uses
 from pytest_rmqha.formats.haproxy.variables import SET_BY_RUN
@@ -43,7 +43,6 @@ from pytest_rmqha.rules.keepalived.scripts.balancer_scripts import (
 )
 from pytest_rmqha.rules.keepalived.scripts.reporting_programs import list_reporting_programs
 from pytest_rmqha.rules.keepalived.scripts.script_programs import (
-    ProgramUse,
     list_absent_libraries,
     list_called_scripts,
     list_programs,
@@ -301,7 +300,7 @@ def _list_neighbours(scripts: BalancerScripts) -> Iterator[Difference]:
     own_addresses = {*topology.entry_addresses, *(host.address for host in topology.hosts)}
     files = _get_files(scripts)
     for call in scripts.checks.values():
-        if not any(use.program.endswith("ping") for use in list_programs(call, files)):
+        if not any(use.text.endswith("ping") for use in list_programs(call, files)):
             continue
         called_scripts = list_called_scripts(call, files)
         code = "\n".join([call.line.text, *(script.bare_text for script in called_scripts)])
@@ -357,7 +356,7 @@ def list_sudo_rules(scripts: BalancerScripts) -> Iterator[Difference]:
         return
     for call in scripts.calls:
         user = scripts.find_user(call)
-        uses = [use for use in list_programs(call, _get_files(scripts)) if PurePosixPath(use.program).name == "sudo"]
+        uses = [use for use in list_programs(call, _get_files(scripts)) if PurePosixPath(use.text).name == "sudo"]
         if user and uses:
             for file, number, written in _search_code(_SUDO_COMMAND, call, _get_files(scripts)):
                 command = quote_command(written)
@@ -409,17 +408,17 @@ def _list_helper_gaps(scripts: BalancerScripts) -> Iterator[Difference]:
     for call in scripts.calls:
         is_essential = call.check is not None
         for use in list_absent_libraries(call, _get_files(scripts)):
-            gap = _describe_absent_file(use.program, "a script sources", is_essential=is_essential)
-            yield locate_assumption(gap, use.file, use.line)
+            gap = _describe_absent_file(use.text, "a script sources", is_essential=is_essential)
+            yield locate_assumption(gap, use.file, use.number)
         for use in list_unexecutable_helpers(call, _get_files(scripts)):
             gap = Difference(
                 kind=DifferenceKind.FILE,
-                subject=f"{use.program} as a program",
-                text=f"a script runs {use.program}, which is not executable",
+                subject=f"{use.text} as a program",
+                text=f"a script runs {use.text}, which is not executable",
                 effect=choose_effect(is_essential=is_essential),
                 remedy=_MAKE_EXECUTABLE,
             )
-            yield locate_assumption(gap, use.file, use.line)
+            yield locate_assumption(gap, use.file, use.number)
 
 
 def list_reporters(scripts: BalancerScripts) -> Iterator[Difference]:
@@ -427,11 +426,11 @@ def list_reporters(scripts: BalancerScripts) -> Iterator[Difference]:
     if not _has_our_programs(scripts):
         return
     for use in list_reporting_programs(scripts):
-        text = f"{use.program} is not run. By its name it only reports an event, so no scenario depends on it"
+        text = f"{use.text} is not run. By its name it only reports an event, so no scenario depends on it"
         yield locate_assumption(
-            Difference(kind=DifferenceKind.REPORTER, subject=use.program, text=text, effect=Effect.NAMED_IF_NEW),
+            Difference(kind=DifferenceKind.REPORTER, subject=use.text, text=text, effect=Effect.NAMED_IF_NEW),
             use.file,
-            use.line,
+            use.number,
         )
 
 
@@ -446,7 +445,7 @@ def _list_script_needs(scripts: BalancerScripts) -> Iterator[Difference]:
     stand_ins = scripts.configuration.deployment.services[scripts.balancer.service].stand_ins
     if not _has_our_programs(scripts):
         return
-    reporters = {use.program for use in list_reporting_programs(scripts)}
+    reporters = {use.text for use in list_reporting_programs(scripts)}
 
     for call in scripts.calls:
         if call.program in reporters:
@@ -454,9 +453,9 @@ def _list_script_needs(scripts: BalancerScripts) -> Iterator[Difference]:
         if is_server and (gap := _find_script_gap(scripts, call)):
             yield gap
         for use in list_programs(call, _get_files(scripts)):
-            is_absent_script = is_server and use.program == call.program and scripts.lacks_script(call)
-            is_in_own_image = not is_server and use.program.endswith("curl") and StandIn.CURL not in stand_ins
-            if not is_absent_script and not is_in_own_image and use.program not in reporters:
+            is_absent_script = is_server and use.text == call.program and scripts.lacks_script(call)
+            is_in_own_image = not is_server and use.text.endswith("curl") and StandIn.CURL not in stand_ins
+            if not is_absent_script and not is_in_own_image and use.text not in reporters:
                 yield _describe_program(use, is_essential=call.check is not None)
 
 
@@ -492,16 +491,16 @@ def _find_script_gap(scripts: BalancerScripts, call: ScriptCall) -> Difference |
     )
 
 
-def _describe_program(use: ProgramUse, *, is_essential: bool) -> Difference:
+def _describe_program(use: SourceLine, *, is_essential: bool) -> Difference:
     caller = "a check" if is_essential else "a notify command"
     assumption = Difference(
         kind=DifferenceKind.PROGRAM,
-        subject=use.program,
-        text=f"{caller} runs {use.program}, and the files do not show that the host has it",
+        subject=use.text,
+        text=f"{caller} runs {use.text}, and the files do not show that the host has it",
         effect=choose_effect(is_essential=is_essential),
-        command=shlex.join(["command", "-v", use.program]),
+        command=shlex.join(["command", "-v", use.text]),
     )
-    return locate_assumption(assumption, use.file, use.line)
+    return locate_assumption(assumption, use.file, use.number)
 
 
 def _list_translations(scripts: BalancerScripts, image: str) -> Iterator[Difference]:

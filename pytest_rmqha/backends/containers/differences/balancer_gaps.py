@@ -101,7 +101,7 @@ class GapFinder:
         """Return a program that does nothing for each one that only reports, so that its script goes on as usual."""
         stand_ins = []
         for use in list_reporting_programs(self.scripts):
-            path = use.program if use.program.startswith("/") else f"/usr/bin/{use.program}"
+            path = use.text if use.text.startswith("/") else f"/usr/bin/{use.text}"
             stand_ins.append(FileToPut(path, _SILENT_PYTHON if path.endswith(".py") else _SILENT_SHELL, mode=0o755))
         return stand_ins
 

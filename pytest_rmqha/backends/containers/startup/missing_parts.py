@@ -15,15 +15,10 @@ from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.base.text.location import Location
 from pytest_rmqha.deployment.copy.site_settings import locate_line
 from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.formats.config_file import ConfigFile, find_file
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_file
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSettings, read_settings
 from pytest_rmqha.formats.rabbitmq.plugins import read_enabled_plugins
-from pytest_rmqha.formats.references import (
-    PathReference,
-    find_absolute_includes,
-    find_erlang_strings,
-    find_paths_in_value,
-)
+from pytest_rmqha.formats.references import find_absolute_includes, find_erlang_strings, find_paths_in_value
 from pytest_rmqha.model.findings.difference import Difference, DifferenceKind, make_missing_part
 from pytest_rmqha.stack.node import Node
 
@@ -79,7 +74,7 @@ def record_missing_parts(stack: Parts) -> None:
 def find_missing_parts(node: Node, files: Sequence[ConfigFile]) -> Iterator[Difference]:
     """Yield the enabled plugins that do not run on a broker, and the absent files that its settings name."""
     references = _list_named_files(files)
-    answers = _inspect(node, [reference.path for reference in references])
+    answers = _inspect(node, [reference.text for reference in references])
     version = answers["version"][0]
 
     stated_plugins, _ = read_enabled_plugins(files) or (set(), "")
@@ -93,13 +88,13 @@ def find_missing_parts(node: Node, files: Sequence[ConfigFile]) -> Iterator[Diff
         yield make_missing_part(DifferenceKind.FILE, path, location, broker_version=version)
 
 
-def _list_named_files(files: Sequence[ConfigFile]) -> list[PathReference]:
+def _list_named_files(files: Sequence[ConfigFile]) -> list[SourceLine]:
     """Return the paths that the broker's settings tell it to read. The key decides, and the folder does not."""
     settings = read_settings(files)
     references = []
     for file, line, key, value in _iter_values(settings):
         if _may_name_input(key):
-            references += [PathReference(file, line, path) for path in find_paths_in_value(value)]
+            references += [SourceLine(file, line, path) for path in find_paths_in_value(value)]
     for file in settings.files:
         references += find_absolute_includes(file)
     return references

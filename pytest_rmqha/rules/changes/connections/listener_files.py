@@ -14,18 +14,17 @@ from pathlib import PurePosixPath
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.files.certificates import list_broker_tls_files, list_crt_list_entries
 from pytest_rmqha.deployment.files.haproxy_paths import find_haproxy_paths
-from pytest_rmqha.formats.config_file import ConfigFile, get_member
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, get_member
 from pytest_rmqha.formats.haproxy.binds import read_binds
 from pytest_rmqha.formats.haproxy.dependencies import list_needed_sections
 from pytest_rmqha.formats.rabbitmq.messaging_listeners import read_messaging_listeners
-from pytest_rmqha.formats.references import PathReference
 from pytest_rmqha.model.findings.loss import Loss
 from pytest_rmqha.rules.changes.connections.hosts import compare_brokers, compare_proxies
 from pytest_rmqha.rules.changes.connections.proxy import Proxy
 from pytest_rmqha.rules.changes.revision import Revision, quote_line
 from pytest_rmqha.rules.changes.subjects import name_all
 
-_Needs = Mapping[str, Sequence[PathReference]]
+_Needs = Mapping[str, Sequence[SourceLine]]
 """The files that a member's listeners need, by a name for their use that stays the same in a change."""
 _CLIENT_SETTINGS = re.compile(r"auth_|cluster_formation|peer_discovery|definitions|shovel|amqp_client")
 """Matches a part of the TLS settings with which a broker connects to others, such as ``auth_ldap.ssl_options.``."""
@@ -72,7 +71,7 @@ def _map_proxy_needs(files: Configuration, service: str) -> _Needs:
             else:
                 is_needed = proxy.sections_by_line.get(line.number) in sections
             if is_needed and not argument.name.startswith("@"):  # which names no file
-                needs[str(bind.port)].append(PathReference(bind.file, line.number, argument.path))
+                needs[str(bind.port)].append(SourceLine(bind.file, line.number, argument.path))
                 needs[str(bind.port)] += [entry for entry in listed if entry.file.target == argument.path]
     return needs
 
@@ -89,16 +88,16 @@ def _map_broker_needs(files: Sequence[ConfigFile]) -> _Needs:
 
 def _compare_needs(before: _Needs, after: _Needs, supplied: Sequence[ConfigFile], harm: str) -> Iterator[Loss]:
     known_paths = {file.target for file in supplied if not file.is_generated}
-    known_paths.update(reference.path for references in before.values() for reference in references)
+    known_paths.update(reference.text for references in before.values() for reference in references)
     for use, references in after.items():
-        kept_paths = {reference.path for reference in references}
-        replaced = [reference for reference in before.get(use, ()) if reference.path not in kept_paths]
-        unknown = [reference for reference in references if not _is_known(reference.path, known_paths)]
+        kept_paths = {reference.text for reference in references}
+        replaced = [reference for reference in before.get(use, ()) if reference.text not in kept_paths]
+        unknown = [reference for reference in references if not _is_known(reference.text, known_paths)]
         if not replaced or not unknown:
             continue
-        old_names = name_all(reference.path for reference in replaced)
-        new_names = name_all(reference.path for reference in unknown)
-        command = shlex.join(["ls", *sorted({reference.path for reference in unknown})])
+        old_names = name_all(reference.text for reference in replaced)
+        new_names = name_all(reference.text for reference in unknown)
+        command = shlex.join(["ls", *sorted({reference.text for reference in unknown})])
         yield Loss(
             subject=f"file of a listener: {old_names} -> {new_names}",
             text=f"a listener needs {new_names} in place of {old_names}, and nothing shows that the host has that",

@@ -12,14 +12,14 @@ from typing import NamedTuple
 from pytest_rmqha.base.derived import derived_once
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.files.accounts import list_named_accounts
-from pytest_rmqha.formats.config_file import ConfigFile, find_file_at
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_file_at
 from pytest_rmqha.formats.haproxy.removed_keywords import find_removed_keywords
 from pytest_rmqha.formats.keepalived.fragile_commands import (
     list_checks_that_need_bash,
     list_disabled_checks,
     list_pidof_checks,
 )
-from pytest_rmqha.formats.keepalived.parser import ReadLine, Statement
+from pytest_rmqha.formats.keepalived.parser import Statement
 from pytest_rmqha.formats.keepalived.processes import read_tracked_processes
 from pytest_rmqha.formats.keepalived.vrrp import CHECK_BLOCKS, SCRIPT_ACCOUNT
 from pytest_rmqha.formats.shell.script_syntax import find_syntax_problem
@@ -59,7 +59,7 @@ _RESTARTS_AFTER_CRASH = ("on-failure", "on-abnormal", "on-abort")
 class ScriptCall(NamedTuple):
     """A line of keepalived.conf that runs a program."""
 
-    line: ReadLine
+    line: SourceLine
     program: str
     """The first word of its command, or the script that it passes to a shell. Empty if it tracks a process."""
     is_executed: bool
@@ -204,7 +204,7 @@ class BalancerScripts:
         return self._lacks_account or find_fatal_request(call.code, self._context) is not None
 
     @cached_property
-    def _lines_broken_by_keepalived(self) -> set[ReadLine]:
+    def _lines_broken_by_keepalived(self) -> set[SourceLine]:
         failing = list_pidof_checks(self.statements) if self.balancer.system.breaks_pidof else []
         if self.balancer.system.has_bash_as_sh is False:
             failing += list_checks_that_need_bash(self.statements)

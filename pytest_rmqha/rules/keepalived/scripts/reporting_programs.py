@@ -10,10 +10,10 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
 
-from pytest_rmqha.formats.config_file import ConfigFile
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
 from pytest_rmqha.formats.references import find_paths
 from pytest_rmqha.rules.keepalived.scripts.balancer_scripts import SCRIPT_SUFFIXES, BalancerScripts, ScriptCall
-from pytest_rmqha.rules.keepalived.scripts.script_programs import ProgramUse, list_called_scripts, list_programs
+from pytest_rmqha.rules.keepalived.scripts.script_programs import list_called_scripts, list_programs
 
 SENDERS = (
     "apprise",
@@ -57,14 +57,14 @@ _ASKS_OR_ACTS = re.compile(
 """Matches a word of ``zabbix_get`` and ``alert-and-restart.sh``."""
 
 
-def list_reporting_programs(scripts: BalancerScripts) -> list[ProgramUse]:
+def list_reporting_programs(scripts: BalancerScripts) -> list[SourceLine]:
     """Return each program that only reports and is not in the folder, unless its call is known to fail on the host."""
     files = scripts.configuration.members[scripts.balancer.service]
     asked_by_checks: set[str] = set()
     uses = []
     for call in scripts.checks.values():
         for use in list_programs(call, files):
-            name = PurePosixPath(use.program).name
+            name = PurePosixPath(use.text).name
             if name in SENDERS:
                 uses.append(use)
             else:  # its answer may decide who holds the VIP
@@ -73,22 +73,22 @@ def list_reporting_programs(scripts: BalancerScripts) -> list[ProgramUse]:
     for call in scripts.notify_commands:
         if not scripts.proves_failure(call):
             candidates = [*list_programs(call, files), *_list_named_scripts(call, files)]
-            uses += [use for use in candidates if _is_named_for_reporting(use.program)]
+            uses += [use for use in candidates if _is_named_for_reporting(use.text)]
 
     excluded = asked_by_checks | {PurePosixPath(file.target).name for file in files}
-    first_uses: dict[str, ProgramUse] = {}
+    first_uses: dict[str, SourceLine] = {}
     for use in uses:
-        if PurePosixPath(use.program).name not in excluded:
-            first_uses.setdefault(use.program, use)
+        if PurePosixPath(use.text).name not in excluded:
+            first_uses.setdefault(use.text, use)
     return list(first_uses.values())
 
 
-def _list_named_scripts(call: ScriptCall, files: Sequence[ConfigFile]) -> Iterator[ProgramUse]:
+def _list_named_scripts(call: ScriptCall, files: Sequence[ConfigFile]) -> Iterator[SourceLine]:
     """Yield the scripts that a notify script names, also as the argument of an interpreter or in a variable."""
     for script in list_called_scripts(call, files):
         for number, text in script.bare_lines:
             paths = [path for path in find_paths(text) if path.endswith(SCRIPT_SUFFIXES)]
-            yield from (ProgramUse(path, script, number) for path in paths)
+            yield from (SourceLine(script, number, path) for path in paths)
 
 
 def _is_named_for_reporting(program: str) -> bool:

@@ -1,4 +1,7 @@
-"""Lists the programs that a check or a notify command needs on its host, also through the scripts that it calls."""
+"""Lists the programs that a check or a notify command needs on its host, also through the scripts that it calls.
+
+Each use of a program is a ``SourceLine`` whose text is the program's name or path.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +9,9 @@ import re
 from collections.abc import Iterator, Sequence
 from itertools import chain
 from pathlib import PurePosixPath
-from typing import NamedTuple
 
 from pytest_rmqha.base.masking.known import clean
-from pytest_rmqha.formats.config_file import ConfigFile, find_file_at
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_file_at
 from pytest_rmqha.formats.keepalived.parser import parse_statements
 from pytest_rmqha.formats.references import find_paths
 from pytest_rmqha.formats.shell.shell_syntax import list_pipelines
@@ -48,14 +50,6 @@ _ON_EVERY_HOST = frozenset([*_SHELL_WORDS.split(), *_BASE_PROGRAMS, "haproxy", "
 _BASE_FOLDERS = ("/bin", "/usr/bin")
 
 
-class ProgramUse(NamedTuple):
-    """The name or the path of a program, and a line that runs it."""
-
-    program: str
-    file: ConfigFile
-    line: int
-
-
 def list_called_scripts(call: ScriptCall, files: Sequence[ConfigFile]) -> list[ConfigFile]:
     """Return the scripts in the folder that the command names, and those that these name in turn."""
     scripts: list[ConfigFile] = []
@@ -71,7 +65,7 @@ def list_called_scripts(call: ScriptCall, files: Sequence[ConfigFile]) -> list[C
     return scripts
 
 
-def list_programs(call: ScriptCall, files: Sequence[ConfigFile]) -> list[ProgramUse]:
+def list_programs(call: ScriptCall, files: Sequence[ConfigFile]) -> list[SourceLine]:
     """Return each program once, unless it is in the folder or every host has it."""
     if not call.program:
         return []
@@ -79,30 +73,30 @@ def list_programs(call: ScriptCall, files: Sequence[ConfigFile]) -> list[Program
     for statement in parse_statements([call.line]):
         if statement.keyword in ("script", *NOTIFY_KEYWORDS):
             programs = [*_find_programs(statement.command), *_find_mentioned_programs(statement.command)]
-            uses += [ProgramUse(program, call.line.file, call.line.number) for program in programs]
+            uses += [SourceLine(call.line.file, call.line.number, program) for program in programs]
     scripts = list_called_scripts(call, files)
     for script in scripts:
         uses += _list_uses(script)
 
     functions = {"".join(names) for script in scripts for names in _FUNCTION.findall(script.bare_text)}
-    first_uses: dict[str, ProgramUse] = {}
+    first_uses: dict[str, SourceLine] = {}
     for use in uses:
-        is_provided = use.program in functions or find_file_at(files, use.program) is not None
-        if not is_provided and not _is_on_every_host(use.program) and not _is_part_of_secret(use):
-            first_uses.setdefault(use.program, use)
+        is_provided = use.text in functions or find_file_at(files, use.text) is not None
+        if not is_provided and not _is_on_every_host(use.text) and not _is_part_of_secret(use):
+            first_uses.setdefault(use.text, use)
     return list(first_uses.values())
 
 
-def list_unexecutable_helpers(call: ScriptCall, files: Sequence[ConfigFile]) -> Iterator[ProgramUse]:
+def list_unexecutable_helpers(call: ScriptCall, files: Sequence[ConfigFile]) -> Iterator[SourceLine]:
     """Yield the files in the folder that a script executes, although they lack that permission."""
     for script in list_called_scripts(call, files):
         for program in _find_programs(script.text):
             helper = find_file_at(files, program) if program.startswith("/") else None
             if helper is not None and not helper.is_executable:
-                yield ProgramUse(program, script, _find_line(script, program))
+                yield SourceLine(script, _find_line(script, program), program)
 
 
-def list_absent_libraries(call: ScriptCall, files: Sequence[ConfigFile]) -> Iterator[ProgramUse]:
+def list_absent_libraries(call: ScriptCall, files: Sequence[ConfigFile]) -> Iterator[SourceLine]:
     """Yield the files that a script sources, and that the folder lacks."""
     for script in list_called_scripts(call, files):
         paths = list(find_paths(script.bare_text))
@@ -111,7 +105,7 @@ def list_absent_libraries(call: ScriptCall, files: Sequence[ConfigFile]) -> Iter
                 # A script that names the path a second time is taken to test whether the file exists.
                 case ["." | "source", path, *_] if paths.count(path) == 1:
                     if path != "/etc/os-release" and find_file_at(files, path) is None:
-                        yield ProgramUse(path, script, _find_line(script, path))
+                        yield SourceLine(script, _find_line(script, path), path)
 
 
 def quote_command(command: str) -> str:
@@ -124,10 +118,10 @@ def quote_command(command: str) -> str:
     return clean(f"{program} {arguments}".rstrip()) or "a command"
 
 
-def _is_part_of_secret(use: ProgramUse) -> bool:
+def _is_part_of_secret(use: SourceLine) -> bool:
     """Return whether it is the rest of an unquoted password with an ampersand, which the shell takes for a command."""
-    line = use.file.bare_lines[use.line - 1][1] if use.line else ""
-    return f"&{use.program}" in line and f"&{use.program}" not in clean(line)
+    line = use.file.bare_lines[use.number - 1][1] if use.number else ""
+    return f"&{use.text}" in line and f"&{use.text}" not in clean(line)
 
 
 def _is_on_every_host(program: str) -> bool:
@@ -137,17 +131,17 @@ def _is_on_every_host(program: str) -> bool:
     return program in _ON_EVERY_HOST
 
 
-def _list_uses(script: ConfigFile) -> Iterator[ProgramUse]:
+def _list_uses(script: ConfigFile) -> Iterator[SourceLine]:
     is_shell = True
     if script.content.startswith(b"#!"):
         interpreters = list(_find_programs(script.lines[0].removeprefix("#!")))
-        yield from (ProgramUse(interpreter, script, 1) for interpreter in interpreters)
+        yield from (SourceLine(script, 1, interpreter) for interpreter in interpreters)
         is_shell = any(map(_SHELL.fullmatch, interpreters))
 
     programs = _find_programs(script.text) if is_shell else ()
     for program in [*programs, *_find_mentioned_programs(script.bare_text)]:
         if number := _find_line(script, program):
-            yield ProgramUse(program, script, number)
+            yield SourceLine(script, number, program)
 
 
 def _find_line(script: ConfigFile, word: str) -> int:

@@ -12,7 +12,7 @@ from dataclasses import asdict
 import pytest
 
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
-from pytest_rmqha.rules.leads import ranking
+from pytest_rmqha.rules.leads import quoting, ranking
 from tests.support.member_files import make_config_file
 
 SEEDS = range(3)
@@ -81,7 +81,7 @@ CASES = [(name, line) for name, lines in LINES.items() for line in lines]
 
 @pytest.fixture(autouse=True)
 def no_masking(monkeypatch):
-    monkeypatch.setattr(ranking, "clean", lambda text: text)
+    monkeypatch.setattr(quoting, "clean", lambda text: text)
 
 
 def draw(chance, alphabet, length):

@@ -8,7 +8,7 @@ from tests.support.inputs.balancer_pair import EAST, with_script
 
 
 def list_names(folder, *changes):
-    return [program.program for program in list_reporting_programs(get_scripts(load_servers(folder, *changes)))]
+    return [program.text for program in list_reporting_programs(get_scripts(load_servers(folder, *changes)))]
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def test_reporter_is_located_in_a_script_that_another_calls(tmp_path):
 
     [program] = list_reporting_programs(get_scripts(configuration))
 
-    assert (program.program, program.file.name, program.line) == ("send_nsca", "tell.sh", 3)
+    assert (program.text, program.file.name, program.number) == ("send_nsca", "tell.sh", 3)
 
 
 def test_check_may_send_but_what_it_asks_is_no_reporter(tmp_path):

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.formats.config_file import ConfigFile
-from pytest_rmqha.formats.keepalived.parser import ReadLine, parse_statements
+from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
+from pytest_rmqha.formats.keepalived.parser import parse_statements
 from pytest_rmqha.rules.keepalived.scripts.script_commands import only_observe
 
 
@@ -49,6 +49,6 @@ def test_inline_check_keeps_its_arguments_in_any_quotes(template, command, is_ha
     text = template.format(command)
     file = ConfigFile("keepalived.conf", Path("keepalived.conf"), "", text.encode(), 0o644)
 
-    [statement] = parse_statements([ReadLine(file, 1, text)])
+    [statement] = parse_statements([SourceLine(file, 1, text)])
 
     assert only_observe([statement.command]) is is_harmless

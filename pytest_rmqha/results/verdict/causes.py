@@ -552,7 +552,7 @@ def _rank(cause: Cause) -> tuple[object, ...]:
     severity = min((problem.severity for problem in cause.problems), key=lambda severity: severity.rank)
     risks_loss = any(problem.risks_loss for problem in cause.problems)
     if cause.rule:
-        risks_loss = RULES_BY_ID[cause.rule].severity is Severity.LOSS
+        risks_loss = RULES_BY_ID[cause.rule].harm is Severity.LOSS
     is_urgent = severity in (Severity.LOSS, Severity.NO_START) or risks_loss
     never_recovers = any(problem.needed_repair for problem in cause.problems)
     first_scenario = [place(name) for name in cause.ids[:1]]

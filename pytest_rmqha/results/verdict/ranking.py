@@ -45,7 +45,7 @@ class RatedProblem:
         if self.severity is Severity.LOSS or (isinstance(self.problem, Check) and self.problem.risks_loss):
             return True
         rules = [RULES_BY_ID.get(location.rule) for location in self.problem.locations]
-        return any(rule and rule.severity is Severity.LOSS for rule in rules)
+        return any(rule and rule.harm is Severity.LOSS for rule in rules)
 
 
 def _rate_error(error: Error) -> Severity:

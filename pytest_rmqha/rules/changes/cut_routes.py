@@ -39,7 +39,7 @@ def find_cut_routes(deployed: EffectiveQueues, tested: EffectiveQueues) -> Itera
                 rule=rule.id,
                 fix=rule.fix,
                 kind=FindingKind.DEFECT,
-                harm=rule.severity,
+                harm=rule.harm,
                 subject=str(queue),
             )
 

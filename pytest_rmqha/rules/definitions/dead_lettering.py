@@ -35,7 +35,7 @@ _AT_LEAST_ONCE = {"x-queue-type": "quorum", f"x-{EXCHANGE}": "failed", f"x-{DEAD
 @finder_rule(
     id=DOWNGRADED,
     title="At-least-once dead-lettering is not in effect",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     source="rabbitmq.com/docs/quorum-queues",
     message=FALLS_BACK,
@@ -88,7 +88,7 @@ def _build_two_policies(cap: dict[str, object]) -> FileTexts:
 @finder_rule(
     id="definitions.hidden-dead-lettering",
     title="A policy outranks the one that gives a queue its dead-lettering",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     source="rabbitmq.com/docs/parameters",
     message="only the policy with the highest priority applies to a queue, so the other one's keys have no effect",
@@ -139,7 +139,7 @@ def _build_quorum_policy(definition: dict[str, object]) -> FileTexts:
 @finder_rule(
     id=VOIDED_POLICY,
     title="A queue ignores a whole policy because of one key",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     source="rabbit_queue_type.erl",
     message="the broker does not apply a policy to a queue whose type lacks one of its keys",

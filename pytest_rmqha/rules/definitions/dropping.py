@@ -73,7 +73,7 @@ def _expires_in_loaded_queue(match: Match) -> bool:
 @finder_rule(
     id=DROPS_MESSAGES,
     title="A queue drops messages while its consumers are away",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"(x-)?(message-ttl|expires|max-length(-bytes)?)"',
     symptoms=[Symptom.DROPPED],
     claims={Certainty.DEFECT: always},
@@ -161,7 +161,7 @@ def _build_retry_queues(work_arguments: Mapping[str, object], retry_arguments: M
 @finder_rule(
     id=DEAD_LETTER_CYCLE,
     title="A dead-letter cycle drops messages",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     source="rabbitmq.com/docs/dlx",
     message=CYCLE_IS_DROPPED,
@@ -177,7 +177,7 @@ def find_dead_letter_cycles(context: Context) -> Iterator[Place]:
 @finder_rule(
     id=HELD_CYCLE,
     title="A dead-letter cycle never delivers its messages",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: always},
     source="rabbit_fifo_dlx_worker.erl",
     message=CYCLE_IS_HELD,
@@ -268,7 +268,7 @@ def _build_wildcard_binding(exchange_type: str) -> FileTexts:
 @finder_rule(
     id="definitions.wildcard-on-direct",
     title="A binding of a direct exchange has a wildcard",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.RISK: always},
     depends_on="the keys that publishers use",
     source="rabbitmq.com/docs/exchanges",

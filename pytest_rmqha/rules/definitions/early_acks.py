@@ -31,7 +31,7 @@ def _build_shovel(ack_mode: str) -> FileTexts:
     id=EARLY_ACKS,
     title="A shovel or a federation link acknowledges messages too early",
     source="rabbitmq.com/docs/shovel-dynamic",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"ack-mode"',
     claims={Certainty.DEFECT: always},
     message=f"unless it waits for the confirm, it {_HARM}",

@@ -51,7 +51,7 @@ def _declare_rule(defect: ImportDefect, *, title: str, source: str, message: str
     rule(
         id=defect.value,
         title=title,
-        severity=Severity.NO_START,
+        harm=Severity.NO_START,
         claims={Certainty.FATAL: always, Certainty.WARNING: always},
         rank=FIRST,
         source=source,
@@ -136,7 +136,7 @@ _declare_rule(
 @finder_rule(
     id="definitions.undefined-reference",
     title="A permission refers to an undefined user or vhost",
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     claims={Certainty.FATAL: always, Certainty.WARNING: always},
     rank=FIRST,
     source=IMPORTER,

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from pytest_rmqha.deployment.copy.site_settings import RECONCILIATION_KEY
-from pytest_rmqha.deployment.origin import find_boot_definitions
+from pytest_rmqha.deployment.origin import find_boot_definitions, find_imported_definitions
 from pytest_rmqha.formats.config_file import get_member
 from pytest_rmqha.formats.definitions.declared_queues import UNNAMED
 from pytest_rmqha.formats.definitions.definitions import (
@@ -59,12 +59,12 @@ from pytest_rmqha.rules.engine.examples import (
 from pytest_rmqha.rules.engine.rule import (
     WHOLE_FILE,
     Certainty,
-    EntryFilter,
     Match,
     Place,
     Prediction,
     always,
     finder_rule,
+    lacks_line,
     rule,
     suspect_unless,
 )
@@ -128,7 +128,7 @@ def _place_policy_key(policy: DefinedEntry, key: str, effect: str, context: Cont
 @finder_rule(
     id="definitions.promotes-unsynchronised",
     title="A mirror that lacks messages can become the leader",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"ha-promote-on-(failure|shutdown)":\s*"always"',
     needs="has_mirrors",
     symptoms=[Symptom.LOSS, Symptom.FAILOVER_LOSS],
@@ -153,11 +153,11 @@ rule(
     id="definitions.no-promotable-mirror",
     part_of="definitions.no-automatic-sync",
     pattern=r'.*"ha-promote-on-(failure|shutdown)":\s*"when-synced"',
-    unless=_AUTOMATIC_SYNC,
+    only_if=lacks_line(_AUTOMATIC_SYNC),
     needs="has_mirrors",
     rank=3,
     symptoms=[Symptom.STALL, Symptom.NO_LEADER],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="without a synchronised mirror, the queue has no leader",
     edit=edits.synchronise_automatically,
     example=Example(
@@ -170,7 +170,7 @@ rule(
 @finder_rule(
     id="definitions.manual-sync",
     part_of="definitions.no-automatic-sync",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"ha-sync-mode":\s*"manual"',
     needs="has_mirrors",
     symptoms=[Symptom.SYNCHRONISED],
@@ -189,7 +189,7 @@ def find_manual_synchronisation(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="definitions.no-automatic-sync",
     title="A mirror that returns does not catch up",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"ha-(sync-)?mode"',
     needs="has_mirrors",
     symptoms=[Symptom.SYNCHRONISED],
@@ -214,7 +214,7 @@ def find_policies_without_sync_mode(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="definitions.small-quorum",
     title="A quorum queue has too few members",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"x-quorum-initial-group-size"',
     symptoms=[Symptom.REPLICAS],
     predicts=Prediction("G3", confirmed_on=("3.10",)),
@@ -270,7 +270,7 @@ def _advise_waiting(context: Context) -> str:
 @finder_rule(
     id="definitions.declared-before-clustering",
     title="Queues are declared before the cluster has formed",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"x-queue-type"',
     symptoms=[Symptom.REPLICAS],
     claims={Certainty.WARNING: always},
@@ -323,7 +323,7 @@ def find_queues_declared_alone(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="definitions.mirrored-during-boot",
     part_of="definitions.declared-before-clustering",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"ha-mode"',
     symptoms=[Symptom.REPLICAS],
     needs="has_mirrors",
@@ -367,7 +367,7 @@ def _refuses_mirroring_keys(match: Match) -> bool:
     id="definitions.mirroring-removed",
     title="A policy relies on mirroring, which RabbitMQ 4 lacks",
     source="RabbitMQ 4.0 release notes",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: _refuses_mirroring_keys, Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="whether applications still use classic queues",
     message="mirroring was removed in 4.0",
@@ -402,7 +402,7 @@ def find_mirroring_keys(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="definitions.single-copy",
     title="A mirroring policy keeps only one copy",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"ha-(mode|params)"',
     needs="has_mirrors",
     rank=1,
@@ -438,7 +438,7 @@ def find_policies_with_one_copy(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="definitions.unmirrored-queue",
     title="A queue without a mirror goes down with its broker",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     needs="has_mirrors",
     predicts=_ONE_COPY_FAILS,
     message="a classic queue that no policy mirrors has one copy",
@@ -481,7 +481,7 @@ def _describe_one_copy(queue: DefinedEntry, cause: str, *, is_certain: bool = Tr
 @finder_rule(
     id="definitions.no-mirroring-policy",
     part_of="definitions.unmirrored-queue",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"ha-mode"',
     needs="has_mirrors",
     symptoms=[Symptom.POLICY],
@@ -499,7 +499,7 @@ def find_missing_policy(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="definitions.classic-queue",
     title="A classic queue has only one copy",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"x-queue-type"',
     rank=1,
     symptoms=[Symptom.POLICY],
@@ -535,7 +535,7 @@ def _build_typed_queue(arguments: dict[str, object]) -> FileTexts:
     id=IGNORED_TYPE,
     title="An import ignores the type of a queue",
     source="rabbit_definitions.erl",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"type"',
     rank=1,
     symptoms=[Symptom.POLICY],
@@ -571,7 +571,7 @@ def _describe_unsupported(queue: Queue) -> str:
     return f"; unsupported in a quorum queue: {', '.join(settings)}" if settings else ""
 
 
-def is_in_another_vhost(policy: Entry, context: Context) -> bool:
+def _is_in_another_vhost(policy: Entry, context: Context) -> bool:
     """Return whether a mirroring policy seems misplaced: it would match a queue in a vhost that has no such policy."""
     definitions = context.stack.definitions
     if not context.stack.unmirrored or not is_mirroring_policy(policy):
@@ -585,24 +585,31 @@ def is_in_another_vhost(policy: Entry, context: Context) -> bool:
     return False
 
 
-rule(
+@finder_rule(
     id="definitions.policy-in-another-vhost",
     part_of="definitions.unmirrored-queue",
-    severity=Severity.LOSS,
-    pattern=r'.*"vhost"',
-    entries=EntryFilter("policies", is_in_another_vhost),
+    harm=Severity.LOSS,
     needs="has_mirrors",
     symptoms=[Symptom.POLICY],
     message="a policy applies only to its own vhost, and the queue is in another",
     edit=edits.mirror_queues,
     example=Example(before=policy_json({"ha-mode": "all"}, vhost="other"), after=policy_json({"ha-mode": "all"})),
 )
+def find_policies_in_another_vhost(context: Context) -> Iterator[Place]:
+    """Yield each such line once, with all of its policies: an export may have only one line."""
+    imported = find_imported_definitions(context.files)
+    subjects_by_place: dict[Place, list[str]] = {}
+    for policy in list_defined(context, "policies"):
+        if policy.file in imported and "vhost" in policy.entry and _is_in_another_vhost(policy.entry, context):
+            subjects_by_place.setdefault(replace(policy.place("vhost"), subject=""), []).append(policy.subject)
+    for place, subjects in subjects_by_place.items():
+        yield replace(place, subject=format_list(subjects))
 
 
 @rule(
     id="definitions.policy-misses-queue",
     part_of="definitions.unmirrored-queue",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"(pattern|apply-to)"',
     needs="has_mirrors",
     rank=1,
@@ -644,7 +651,7 @@ def _leave_unmirrored(policies: list[Entry], queue: Entry, effective_policy: Ent
 @finder_rule(
     id="definitions.not-durable",
     title="A transient queue or exchange is lost in a restart",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"durable"\s*:\s*false',
     symptoms=[Symptom.LOST_DECLARATIONS],
     claims={Certainty.WARNING: always},

@@ -72,7 +72,7 @@ def _build_binding(queue: str, key: str) -> FileTexts:
 @finder_rule(
     id=UNBOUND_ROUTE,
     title="Dead letters reach no queue",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     source="rabbitmq.com/docs/dlx",
     message="the broker drops a dead letter that no binding routes to a queue",
@@ -106,7 +106,7 @@ def _name_setting(route: DeadLetterRoute, section: str) -> str:
 @finder_rule(
     id=RESERVED_EXCHANGE,
     title="A dead-letter exchange cannot exist",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     source="rabbitmq-server issue 2606",
     message='no client can declare an exchange whose name begins with amq., and the default exchange is named ""',
@@ -140,7 +140,7 @@ def find_reserved_exchanges(context: Context) -> Iterator[Place]:
 @finder_rule(
     id=LOST_ROUTE,
     title="A queue has lost its dead-letter route",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     source="rabbitmq.com/docs/dlx",
     message="a queue whose dead-letter exchange a change has removed drops the messages that are rejected or expire",
@@ -171,7 +171,7 @@ def find_queues_without_route(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="definitions.binding-without-queue",
     title="A binding leads to a queue that is not defined",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     source="rabbit_definitions.erl",
     message="RabbitMQ 4 refuses to import a binding whose queue is missing, and earlier releases drop it silently",

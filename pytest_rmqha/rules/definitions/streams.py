@@ -30,7 +30,7 @@ def _is_loaded_in_power_cut(match: Match) -> bool:
 @finder_rule(
     id=UNSYNCED_STREAM,
     title="A stream loses its latest messages when all hosts lose power",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"x-queue-type"\s*:\s*"stream"',
     claims={Certainty.RISK: always},
     depends_on="whether its publishers can send them again",

@@ -49,7 +49,7 @@ def _servers_with_first_address(*addresses: str) -> FileTexts:
 @finder_rule(
     id="deployment.conflicting-addresses",
     title="Hosts disagree about an address",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: always},
     message="a host that has a wrong address for a name does not reach the host of that name",
     fix="Run 'ip -brief address' on the host of that name, and give the name that address on every host.",

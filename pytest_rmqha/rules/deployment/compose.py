@@ -70,7 +70,7 @@ def _name_unread(container: Container, variable: str) -> str:
 @finder_rule(
     id="deployment.data-not-kept",
     title="The brokers' data is lost with their containers",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     message="a broker whose data is in no named volume or host folder starts empty after 'docker compose down'",
     fix=advise_new_cluster("give each broker a named volume or a host folder for its data"),
@@ -93,7 +93,7 @@ def find_data_not_kept(files: Configuration, _: Context) -> Iterator[Place]:
 @finder_rule(
     id="deployment.changing-node-name",
     title="A recreated broker does not find its data",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     message="a broker keeps its data under its node name, which by default has the container's id",
     fix=advise_new_cluster("give each broker's service a hostname"),
@@ -131,7 +131,7 @@ _FIXED_FOLDER = "environment: {RABBITMQ_MNESIA_DIR: /var/lib/rabbitmq/node}"
 @finder_rule(
     id="deployment.shared-data-folder",
     title="Brokers overwrite each other's data",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     message="brokers that use one data folder overwrite each other's files",
     fix=advise_new_cluster("give each broker a volume of its own"),
@@ -182,7 +182,7 @@ def find_missing_restart_policies(files: Configuration, _: Context) -> Iterator[
 @finder_rule(
     id="deployment.different-cookies",
     title="The brokers have different Erlang cookies",
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     claims={Certainty.DEFECT: always},
     message="brokers whose Erlang cookies differ cannot form a cluster",
     fix=f"{remedies.ONCE_DATA_LASTS}, give them all the same Erlang cookie.",
@@ -218,7 +218,7 @@ def _may_replace_entrypoint(service: Service) -> bool:
 @finder_rule(
     id="deployment.removed-variable",
     title="The brokers' image refuses a variable",
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     claims={Certainty.DEFECT: always},
     message="the official image, since 3.9, exits if a variable that it no longer supports is set",
     fix="Move the setting to rabbitmq.conf, and remove the variable.",
@@ -250,7 +250,7 @@ def find_removed_variables(files: Configuration, context: Context) -> Iterator[P
 @finder_rule(
     id="deployment.brokers-not-joined",
     title="Nothing joins the brokers into one cluster",
-    severity=Severity.INCONSISTENCY,
+    harm=Severity.INCONSISTENCY,
     claims={Certainty.RISK: always},
     message="brokers that nothing joins are separate clusters, each with queues of its own",
     fix=(
@@ -280,7 +280,7 @@ def find_brokers_not_joined(files: Configuration, context: Context) -> Iterator[
 @finder_rule(
     id="deployment.data-erased-at-start",
     title="A container erases its broker's data at each start",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     message="a broker that is reset at each start loses its messages and its replicas of quorum queues",
     fix="Remove that command, and form the cluster with peer discovery.",
@@ -302,7 +302,7 @@ def find_data_erased_at_start(files: Configuration, _: Context) -> Iterator[Plac
 @finder_rule(
     id="deployment.command-forces-boot",
     part_of=FORCE_BOOT,
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r".*\bforce_(boot|load)\b",
     rank=1,
     symptoms=FORCED_BOOT_SYMPTOMS,

@@ -40,7 +40,7 @@ def _balancers_with(value: int) -> FileTexts:
     all_sections=True,
     rank=FIRST,
     symptoms=[Symptom.HAPROXY],
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     claims={Certainty.DEFECT: always},
     source="ip-sysctl in the documentation of Linux",
     message="HAProxy does not start if it binds an address that its host does not have",

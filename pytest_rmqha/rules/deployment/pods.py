@@ -67,7 +67,7 @@ def _iter_risks(files: Configuration, *texts: str) -> Iterator[Place]:
 @finder_rule(
     id="deployment.pod-loses-data",
     title="The brokers' data is lost with their pods",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     message="pods that are replaced together lose every message",
     fix=advise_new_cluster("give each pod a volume claim and a lasting node name"),
@@ -81,7 +81,7 @@ def find_pods_without_data(files: Configuration, _: Context) -> Iterator[Place]:
 @finder_rule(
     id="deployment.pod-start-order",
     title="The pods cannot start after a full stop",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: always},
     message="after a full stop, the first pod waits for peers that start only when it is ready",
     fix="Set podManagementPolicy: Parallel, delete the StatefulSet with --cascade=orphan, and apply it again.",
@@ -95,7 +95,7 @@ def find_ordered_start(files: Configuration, _: Context) -> Iterator[Place]:
 @finder_rule(
     id="deployment.pods-not-spread",
     title="The brokers' pods can share one node",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: always},
     message="the loss of one node stops a majority of the brokers if their pods share it",
     fix=(
@@ -112,7 +112,7 @@ def find_pods_not_spread(files: Configuration, _: Context) -> Iterator[Place]:
 @finder_rule(
     id="deployment.pod-forces-boot",
     title="A pod's forced boot can discard newer data",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.RISK: always},
     message="a broker that is forced to boot can discard its peers' newer data",
     fix="Start the pods with podManagementPolicy: Parallel, and then remove the forced boot.",
@@ -129,7 +129,7 @@ def find_forced_boot(files: Configuration, _: Context) -> Iterator[Place]:
 @finder_rule(
     id="deployment.pod-without-own-claim",
     title="A pod has no volume claim of its own",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.RISK: always},
     message="a hostPath does not follow its pod, and a shared claim holds every replica",
     fix=advise_new_cluster("replace the volume with volumeClaimTemplates"),
@@ -162,7 +162,7 @@ def _with_watermark(size: str) -> FileTexts:
 @finder_rule(
     id="deployment.high-memory-watermark",
     title="The memory watermark does not protect the brokers' pods",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: always},
     source="rabbitmq.com/docs/memory",
     message="the watermark only blocks publishers, and a broker that exceeds its container's limit is killed",
@@ -194,7 +194,7 @@ def _with_named_nodes(publishes_all_pods: bool) -> FileTexts:
 @finder_rule(
     id="deployment.service-hides-peers",
     title="The pods cannot find each other after a full stop",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: always},
     message="a pod gets its name in DNS only when it is ready, for which its broker must first reach its peers",
     fix=PUBLISH_ALL_PODS,
@@ -217,7 +217,7 @@ def _with_disk_limit(size: str) -> FileTexts:
 @finder_rule(
     id="deployment.disk-limit-fills-volume",
     title="The disk alarm blocks all publishers from the start",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: always},
     depends_on="whether the volume is larger than its claim requests",
     source="rabbitmq.com/docs/disk-alarms",
@@ -258,7 +258,7 @@ def _read_disk_limit(settings: BrokerSettings) -> tuple[BrokerSetting | None, fl
 @finder_rule(
     id="deployment.misnamed-service",
     title="The pods get no names in DNS",
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     claims={Certainty.RISK: always},
     message="pods get their names in DNS only from the Service that serviceName names",
     fix=ADD_SERVICE,

@@ -30,7 +30,7 @@ _OTHER_NETWORK = frozenset({"interface", "namespace", "v6only"})
     title="HAProxy and a broker on one host use the same port",
     rank=FIRST,
     symptoms=[Symptom.CLUSTER_FORMATION, Symptom.HAPROXY],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: always},
     message="the broker on this host listens there too, so the program that starts second fails",
     fix=(
@@ -87,7 +87,7 @@ def _overlaps(bind: Bind, host: str, port: int) -> bool:
     title="HAProxy knows only one of the brokers",
     rank=FIRST,
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.UNUSED_BROKER, Symptom.SESSIONS, Symptom.STALL, Symptom.NOT_RETRIED],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: always},
     message="this is the only broker to which this HAProxy can send clients",
     fix="Add a server line for each other broker, with the same options, on every balancer, and reload HAProxy.",

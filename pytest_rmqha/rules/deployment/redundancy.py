@@ -31,7 +31,7 @@ from pytest_rmqha.rules.engine.whole_deployment import (
 @finder_rule(
     id="deployment.single-proxy",
     title="The only proxy is a single point of failure",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: always},
     predicts=Prediction("G13", confirmed_on=(), metric="failover", lacks_redundancy=True),
     message="the only proxy is a single point of failure",
@@ -80,7 +80,7 @@ def _fails_under_any_agreement(match: Match) -> bool:
     id="deployment.too-few-brokers",
     title="The cluster cannot survive the loss of one host",
     prefers_fix_of_check=True,
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: always},
     predicts=Prediction("G14", confirmed_on=(), when=_fails_under_any_agreement, lacks_redundancy=True),
     message="the brokers that remain after the loss of one host cannot serve clients",

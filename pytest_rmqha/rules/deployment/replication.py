@@ -75,7 +75,7 @@ def _has_replicating_default(files: Configuration, context: Context) -> bool:
 @finder_rule(
     id="deployment.no-replication",
     title="Queues are not replicated by default",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.RISK: always},
     message="a queue that an application declares without a type has one copy, however many brokers there are",
     fix=(
@@ -108,7 +108,7 @@ def find_no_replication(files: Configuration, context: Context) -> Iterator[Plac
 @finder_rule(
     id="deployment.script-mirrors-in-vain",
     title="A script relies on mirroring, which RabbitMQ 4 lacks",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.RISK: always},
     message="RabbitMQ 4 has no mirrored queues, so a classic queue that relies on this policy has one copy",
     fix=f"Use quorum queues, and remove the ha-* keys from the command. {remedies.REDECLARE}",
@@ -131,7 +131,7 @@ def find_removed_mirroring(files: Configuration, context: Context) -> Iterator[P
 @finder_rule(
     id="deployment.script-manual-sync",
     title="A script sets a policy whose mirrors do not catch up",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.RISK: always},
     message="by default, a mirror that returns does not get the messages that are already in its queue",
     fix=f'Add "ha-sync-mode": "automatic" to the policy. {remedies.SET_MIRRORING_POLICY}',
@@ -169,7 +169,7 @@ def _list_mirroring_policies(files: Configuration) -> list[SourceLine]:
 @finder_rule(
     id="deployment.narrow-mirroring",
     title="The mirroring policy may miss queues",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.RISK: always},
     message="a classic queue whose name matches no mirroring policy has one copy",
     fix=(

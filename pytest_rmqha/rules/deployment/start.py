@@ -46,7 +46,7 @@ def _with_script(*lines: str, entrypoint: str = "[sh, /start.sh]") -> FileTexts:
 @finder_rule(
     id="deployment.script-not-executable",
     title="A start script is not executable",
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     claims={Certainty.RISK: always},
     message="a container does not start if its start script is not executable",
     fix="Run 'chmod +x' on the script and commit that, or pass the script to its shell.",
@@ -67,7 +67,7 @@ def find_scripts_not_executable(files: Configuration, _: Context) -> Iterator[Pl
 @finder_rule(
     id="deployment.daemon-never-started",
     title="A start script never starts its program",
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     claims={Certainty.RISK: always},
     message="a start script that waits forever does not reach its next command",
     fix="Remove the command that waits, and run the last program in the foreground.",
@@ -94,7 +94,7 @@ _REMOVE_JOIN = (
 @finder_rule(
     id="deployment.join-before-boot",
     title="A script joins a broker before it has booted",
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     claims={Certainty.RISK: always},
     message="rabbitmqctl fails on a broker that is not up yet, which then does not join its cluster",
     fix=f"{_REMOVE_JOIN} {remedies.LIST_NODES} {remedies.JOINING_ERASES}",
@@ -116,7 +116,7 @@ def find_joins_before_boot(files: Configuration, _: Context) -> Iterator[Place]:
 @finder_rule(
     id="deployment.overlapping-update",
     title="An update runs two brokers on the same data",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.RISK: always},
     message="with start-first, Swarm starts a broker while its predecessor still uses the same data",
     fix="Set deploy.update_config.order to stop-first.",
@@ -143,7 +143,7 @@ def _enables_delay_plugin(files: Configuration, broker: str) -> bool:
 @finder_rule(
     id="deployment.delayed-messages",
     title="Delayed messages have only one copy",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.RISK: always},
     message="the delayed-message plugin keeps each waiting message on one broker, whatever the type of its queue",
     fix="Delay messages in a quorum queue with a TTL and at-least-once dead-lettering, "
@@ -175,7 +175,7 @@ def _servers_with_cookies(*cookies: str) -> FileTexts:
 @finder_rule(
     id="deployment.different-cookie-files",
     title="The servers have different Erlang cookies",
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     claims={Certainty.DEFECT: always},
     message="brokers whose Erlang cookies differ cannot form a cluster",
     fix=(

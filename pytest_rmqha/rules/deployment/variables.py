@@ -20,7 +20,7 @@ from pytest_rmqha.rules.engine.whole_deployment import locate_brokers, make_plac
 @finder_rule(
     id="deployment.unread-variable",
     title="RabbitMQ does not read a variable",
-    severity=Severity.OTHER,
+    harm=Severity.OTHER,
     claims={Certainty.RISK: always},
     depends_on="whether you rely on it",
     source="rabbit_env.erl, and docker-entrypoint.sh of the official image",

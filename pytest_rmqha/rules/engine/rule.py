@@ -23,8 +23,8 @@ from typing import NamedTuple, ParamSpec
 
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.formats.config_file import ConfigFile, SourceLine
-from pytest_rmqha.formats.definitions.definitions import Entry
 from pytest_rmqha.formats.editing.changes import Change
+from pytest_rmqha.formats.haproxy.parser import Lines
 from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting
 from pytest_rmqha.model.findings.finding import FindingKind
 from pytest_rmqha.model.findings.known_failures import Extent, Race
@@ -39,7 +39,7 @@ WHOLE_FILE = 0
 PORTS = "AMQP_PORTS"
 """A placeholder in a rule's ``pattern``, ``required`` and ``setting`` for the brokers' AMQP ports."""
 
-# These values of a rule's ``file`` select scripts by their role, whatever their names.
+# These values of a rule's ``files`` select scripts by their role, whatever their names.
 CHECK_SCRIPTS = "*.sh"  # keepalived runs them as health checks
 NOTIFY_SCRIPTS = "notify*.sh"  # keepalived runs them when its state changes
 START_SCRIPTS = "start*.sh"  # they start a deployment's broker
@@ -55,10 +55,12 @@ MAIN_FILES = {
     "definitions": "definitions.json",
     "deployment": "compose.yaml",  # not a program: these rules concern the hosts, containers or pods
 }
-"""The default ``file`` of each program's rules. It stands for all that the program loads, including drop-ins."""
+"""The file that each program's rules search by default. It stands for all that the program loads, with drop-ins."""
 
 Predicate = Callable[[str, Context], bool]
 """Tests a matching line, or a JSON key with its value. A value that cannot be parsed normally counts as suspect."""
+Precondition = Callable[[Lines, Context], bool]
+"""Tests all the lines that a rule is about to search in one member."""
 _JSON_VALUE = r'(?:\s*:\s*(?:"[^"]*"|[\w.-]+))?'
 """Matches the scalar value, if any, after a JSON key: ``: "all"`` or ``: 2``."""
 _Fields = ParamSpec("_Fields")
@@ -96,13 +98,6 @@ class Circumstance(NamedTuple):
 
     description: str  # it continues "if" in the manual
     holds: Condition
-
-
-class EntryFilter(NamedTuple):
-    """Selects entries in one section of the definitions, such as "policies"."""
-
-    section: str
-    is_selected: Callable[[Entry, Context], bool]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -219,6 +214,18 @@ def always(_: Match) -> bool:
     return True
 
 
+def has_line(pattern: str) -> Precondition:
+    return lambda lines, _: any_line_matches(pattern, lines)
+
+
+def lacks_line(pattern: str) -> Precondition:
+    return lambda lines, _: not any_line_matches(pattern, lines)
+
+
+def any_line_matches(pattern: str, lines: Lines) -> bool:
+    return any(re.match(pattern, text) for _, text in lines)
+
+
 @dataclass(frozen=True)
 class Prediction:
     """The promise that a defect is expected to break, so that the plan can name it before any run.
@@ -256,7 +263,7 @@ class Rule:
     prefers_fix_of_check: bool = False  # a check can compute a more exact remedy, such as the value to set
     edit: Edit | None = None  # how ``rmqha fix`` carries that out
     example: Example
-    severity: Severity = Severity.OTHER  # the harm, which orders the plan; with LOSS, a run lists its fix first too
+    harm: Severity = Severity.OTHER  # it orders the plan; with LOSS, a run lists its fix first too
     rank: int = 0  # suspects are listed by rank, then by ``MAIN_FILES``, then by module, as ``catalogue`` says
     module: str = ""  # the module that declares it, which is filled in
 
@@ -270,10 +277,8 @@ class Rule:
     source: str = ""  # the manual or source file that the warning cites
 
     # Where to search.
-    file: str = ""  # default: the main file of the program
-    also_in: str = ""  # a second file to search
+    files: Sequence[str] = ()  # default: the main file of the program
     all_sections: bool = False  # HAProxy: search the whole file, instead of each AMQP listener by itself
-    entries: EntryFilter | None = None  # definitions: search only these entries
 
     # To report a line that is present.
     pattern: str = ""  # a regular expression for the start of the line
@@ -283,14 +288,12 @@ class Rule:
     required: str = ""  # a regular expression that some line must match
     setting: str = ""  # its name in the message "... is not set"
     absence: str = ""  # replaces that message, if what is missing is not one setting
-    default: str = ""  # the program's default, such as "heartbeat = 60", which the predicate tests instead
 
     # To report what the parsed files show.
     finder: Finder | None = None
 
     # When the rule applies.
-    only_if: str = ""  # some line must match this regular expression
-    unless: str = ""  # no line may match this one
+    only_if: Precondition | None = None  # such as ``has_line`` or ``lacks_line``
     needs: str = ""  # the release series must have this fact, such as "has_mirrors"
 
     @property
@@ -322,8 +325,9 @@ class Rule:
         return self.can_claim(Certainty.DEFECT) or self.can_claim(Certainty.RISK)
 
     @property
-    def searched_files(self) -> tuple[str, ...]:
-        return (self.file, self.also_in) if self.also_in else (self.file,)
+    def file(self) -> str:
+        """The first of its ``files``. The rule of a match has only the one that was searched."""
+        return self.files[0]
 
     def with_ports(self, ports: Iterable[int]) -> Rule:
         """Return the rule with these ports in place of ``PORTS``."""
@@ -420,8 +424,8 @@ DECLARED: list[Rule] = []
 
 def _register(declared: Rule) -> int:
     """Add a rule to ``DECLARED``, and return its index."""
-    if not declared.file:
-        declared = replace(declared, file=MAIN_FILES[declared.program])
+    if not declared.files:
+        declared = replace(declared, files=[MAIN_FILES[declared.program]])
     declaring_frame = sys._getframe(2)  # above the decorator
     DECLARED.append(replace(declared, module=declaring_frame.f_globals["__name__"]))
     return len(DECLARED) - 1

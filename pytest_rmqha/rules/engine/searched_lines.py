@@ -6,7 +6,6 @@ or a role of scripts such as ``CHECK_SCRIPTS``.
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -16,11 +15,10 @@ from pytest_rmqha.formats.config_file import (
     SourceLine,
     join_haproxy_configs,
 )
-from pytest_rmqha.formats.definitions.definitions import find_entry_line, read_definitions
 from pytest_rmqha.formats.haproxy.parser import Lines
 from pytest_rmqha.formats.keepalived.vrrp import VrrpInstance
 from pytest_rmqha.rules.engine.context import Context
-from pytest_rmqha.rules.engine.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, START_SCRIPTS, EntryFilter
+from pytest_rmqha.rules.engine.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, START_SCRIPTS
 from pytest_rmqha.rules.engine.stack_context import StackContext
 
 _ADDRESS_BLOCK = re.compile(r"(?:unicast_peer|virtual_ipaddress)\b")
@@ -28,7 +26,7 @@ _ADDRESS_BLOCK = re.compile(r"(?:unicast_peer|virtual_ipaddress)\b")
 
 
 def find_searched_files(kind: str, members: Sequence[Files]) -> list[ConfigFile]:
-    """Return the files that a rule with this ``file`` searches."""
+    """Return the files that a rule for this kind searches."""
     stack = StackContext(members)
     searched: list[ConfigFile] = []
     for files in members:
@@ -36,16 +34,12 @@ def find_searched_files(kind: str, members: Sequence[Files]) -> list[ConfigFile]
     return searched
 
 
-def select_lines(
-    kind: str, context: Context, *, entries: EntryFilter | None = None, all_sections: bool = False
-) -> Mapping[ConfigFile, Lines]:
-    """Return the numbered lines of the member's files of this kind, without comments. ``Rule`` explains the options."""
+def select_lines(kind: str, context: Context, *, all_sections: bool = False) -> Mapping[ConfigFile, Lines]:
+    """Return the numbered lines of the member's files of this kind, without comments. ``Rule`` explains the option."""
     if kind == "keepalived.conf":
         return {file: _list_keepalived_lines(file, context) for file in context.keepalived.files}
     if kind == "definitions.json":
-        return {
-            file: _list_definition_lines(file, entries, context) for file in find_imported_definitions(context.files)
-        }
+        return {file: _list_code_lines(file) for file in find_imported_definitions(context.files)}
     if kind == "rabbitmq.conf":
         return {file: _list_setting_lines(file, context) for file in context.settings.files}
     if kind == "haproxy.cfg" and not context.member.is_broker:
@@ -77,19 +71,6 @@ def _list_setting_lines(file: ConfigFile, context: Context) -> Lines:
     """Return the file's effective settings in the notation of rabbitmq.conf."""
     settings = context.settings.values.values()
     return [(setting.line, f"{setting.key} = {setting.value}") for setting in settings if setting.file == file]
-
-
-def _list_definition_lines(file: ConfigFile, entries: EntryFilter | None, context: Context) -> Lines:
-    """Return every line, or else each key and value of the entries that the filter selects."""
-    if entries is None:
-        return _list_code_lines(file)
-    lines = []
-    for entry in read_definitions(file).get(entries.section, []):
-        if entries.is_selected(entry, context):
-            for key, value in entry.items():
-                number = find_entry_line(file, entries.section, entry, key)
-                lines.append((number, json.dumps({key: value}, ensure_ascii=False)))
-    return lines
 
 
 def _list_keepalived_lines(file: ConfigFile, context: Context) -> Lines:

@@ -135,7 +135,7 @@ def make_warning(match: Match) -> Finding:
 
 def _attribute(finding: Finding, rule: Rule, subject: str) -> Finding:
     """Add the rule, its fix, its harm and the subject. A file that a program refuses is always a defect."""
-    finding = replace(finding, rule=rule.id, fix=rule.fix, harm=rule.severity, subject=subject)
+    finding = replace(finding, rule=rule.id, fix=rule.fix, harm=rule.harm, subject=subject)
     if finding.severity == ERROR:
         return replace(finding, kind=FindingKind.DEFECT, harm=Severity.NO_START)
     return finding

@@ -74,7 +74,7 @@ def list_stated_matches(
     for match in match_configuration(rules, files, series):
         if match.rule.id == LOST_ROUTE and match.subject not in formerly_bound:
             continue
-        if _is_intended(match.rule.severity, match.subject, excused):
+        if _is_intended(match.rule.harm, match.subject, excused):
             yield match, None  # it stays suspect, because its line has not been repaired
             continue
         if match.rule.id == LOST_ROUTE:

@@ -32,12 +32,10 @@ def name_entries(match: Match) -> str:
     if match.subject or match.number == WHOLE_FILE:
         return match.subject
 
-    selection = match.rule.entries
     names = []
     for section, kind in NAMED_SECTIONS.items():
         for entry in find_entries_with(match.file, section, match.number, match.text):
-            if selection is None or (section == selection.section and selection.is_selected(entry, match.context)):
-                names.append(name_entry(kind, entry))
+            names.append(name_entry(kind, entry))
     return format_list(names)
 
 

@@ -22,12 +22,12 @@ from pytest_rmqha.formats.config_file import (
     ConfigFile,
 )
 from pytest_rmqha.formats.findings import locate
-from pytest_rmqha.formats.haproxy.parser import DEFAULT_AMQP_PORTS, Lines, join_words, split_words
+from pytest_rmqha.formats.haproxy.parser import DEFAULT_AMQP_PORTS, join_words, split_words
 from pytest_rmqha.formats.rabbitmq.broker_settings import has_computed_structure
 from pytest_rmqha.model.releases.series import Series
 from pytest_rmqha.rules.catalogue import RULES
 from pytest_rmqha.rules.engine.context import Context
-from pytest_rmqha.rules.engine.rule import WHOLE_FILE, Certainty, Match, Place, Rule, describe_unread
+from pytest_rmqha.rules.engine.rule import WHOLE_FILE, Certainty, Match, Place, Rule, any_line_matches, describe_unread
 from pytest_rmqha.rules.engine.searched_lines import select_lines
 from pytest_rmqha.rules.engine.stack_context import StackContext, TopologyFacts
 from pytest_rmqha.rules.engine.subjects import anchor, name_entries
@@ -134,8 +134,8 @@ class RulePass:
     def _apply(self, rule: Rule) -> Iterator[Match]:
         if not rule.applies_to(self._stack.series):
             return
-        for kind in rule.searched_files:
-            prepared = rule if kind == rule.file else replace(rule, file=kind)
+        for kind in rule.files:
+            prepared = replace(rule, files=[kind]) if len(rule.files) > 1 else rule
             prepared = prepared.with_ports(self._stack.amqp_ports)
             for context in self._contexts:
                 if kind == "haproxy.cfg" and len(context.listeners) > 1:
@@ -163,16 +163,6 @@ def _misses_scripted_setting(match: Match) -> bool:
     containers = files.deployment.containers.values()
     scripts = "\n".join(f"{container.start_script}\n{container.build_steps}" for container in containers)
     return match.rule.setting in scripts or "/etc/rabbitmq" in _APPENDED_TEXT.sub("", scripts)
-
-
-def _any_matches(pattern: str, lines: Lines) -> bool:
-    return any(re.match(pattern, text) for _, text in lines)
-
-
-def _find_ignored_nopreempt(context: Context) -> Lines:
-    """Return each ``nopreempt`` line that keepalived ignores."""
-    lines = [instance.values["nopreempt"].line for instance in context.instances if instance.ignores_nopreempt]
-    return [(line.number, line.text) for line in lines]
 
 
 def locate_match(match: Match) -> Location:
@@ -217,43 +207,21 @@ def _match_place(rule: Rule, context: Context, place: Place) -> Match:
 
 def _search_lines(rule: Rule, context: Context) -> Iterator[Match]:
     """Yield the matches of the rule's ``required`` and ``pattern``."""
-    lines_by_file = select_lines(rule.file, context, entries=rule.entries, all_sections=rule.all_sections)
+    lines_by_file = select_lines(rule.file, context, all_sections=rule.all_sections)
     may_run_on_defaults = rule.file == "rabbitmq.conf" and context.member.is_broker
     if not lines_by_file and not may_run_on_defaults:
         return
     all_lines = list(itertools.chain.from_iterable(lines_by_file.values()))
-    if not _meets_conditions(rule, all_lines, context):
+    if rule.only_if and not rule.only_if(all_lines, context):
         return
 
-    if _lacks_required_setting(rule, all_lines, context):
+    if rule.required and not any_line_matches(rule.required, all_lines):
         yield _match_missing_setting(rule, context, list(lines_by_file))
     if rule.pattern:
         for file, lines in lines_by_file.items():
             for number, text in lines:
                 for quote in _quote_matches(rule, file, number, text, context):
                     yield Match(rule=rule, context=context, file=file, number=number, text=quote)
-
-
-def _meets_conditions(rule: Rule, lines: Lines, context: Context) -> bool:
-    """Return whether the lines satisfy the rule's ``only_if`` and ``unless``."""
-    if not rule.only_if and not rule.unless:
-        return True
-    ignored = _find_ignored_nopreempt(context)
-    in_force = [(number, text) for number, text in lines if (number, text) not in ignored]
-    if rule.unless and _any_matches(rule.unless, in_force):
-        return False
-    if rule.only_if:
-        return _any_matches(rule.only_if, in_force)
-    return True
-
-
-def _lacks_required_setting(rule: Rule, lines: Lines, context: Context) -> bool:
-    """Return whether the setting is missing, and has no default that the rule accepts."""
-    if not rule.required or _any_matches(rule.required, lines):
-        return False
-    if rule.default:  # judged as if the user had written it
-        return _is_suspect(rule, rule.default, context)
-    return True
 
 
 def _match_missing_setting(rule: Rule, context: Context, files: Sequence[ConfigFile]) -> Match:
@@ -320,7 +288,7 @@ def find_symptoms(name: str, written: str) -> frozenset[str]:
 
 
 def _searches_file(rule: Rule, name: str) -> bool:
-    return any(_is_of_kind(name, kind) for kind in rule.searched_files)
+    return any(_is_of_kind(name, kind) for kind in rule.files)
 
 
 def _is_of_kind(name: str, kind: str) -> bool:
@@ -333,7 +301,5 @@ def _is_of_kind(name: str, kind: str) -> bool:
 
 
 def _line_matches(rule: Rule, text: str) -> bool:
-    if rule.entries is not None:
-        return False
     rule = rule.with_ports(DEFAULT_AMQP_PORTS)
     return any(re.match(pattern, text) for pattern in (rule.pattern, rule.required) if pattern)

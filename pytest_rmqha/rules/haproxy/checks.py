@@ -15,6 +15,7 @@ from pytest_rmqha.formats.haproxy.parser import (
     DEFAULT_INTER,
     DEFAULT_RISE,
     BackendServer,
+    Lines,
     Section,
     index_sections,
     join_words,
@@ -39,7 +40,9 @@ from pytest_rmqha.rules.engine.rule import (
     Certainty,
     Place,
     Prediction,
+    any_line_matches,
     finder_rule,
+    has_line,
     rule,
 )
 from pytest_rmqha.rules.engine.values import measure_haproxy_checks
@@ -83,7 +86,7 @@ _CHECK_AMQP_WITH_HEADER = (
     pattern=SERVER,
     all_sections=True,
     symptoms=[Symptom.NOT_MARKED_UP],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: evidence.forwards_to_closed_port, Certainty.RISK: evidence.may_use_closed_port},
     depends_on="whether another program answers there",
     message="no broker listens on this port",
@@ -106,7 +109,7 @@ def uses_a_closed_port(line: str, context: Context) -> bool:
     title="HAProxy checks a closed port",
     pattern=r"\s*tcp-check\s+connect\s+(.*\s)?port\s",
     symptoms=[Symptom.NOT_MARKED_UP],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: evidence.may_use_closed_port},
     depends_on="whether another program answers there",
     message="no broker listens on this port",
@@ -126,7 +129,7 @@ def checks_a_closed_port(line: str, context: Context) -> bool:
     part_of="haproxy.unchecked-server",
     pattern=r"\s*(default-)?server(-template)?\s",
     symptoms=[Symptom.MARKED_DOWN, Symptom.DEAD_BROKER, Symptom.FROZEN_BROKER],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="this server has no health check",
     edit=edits.check_server,
     example=Example(before=haproxy_cfg("server rmq2 rmq2:5672"), after=haproxy_cfg("server rmq2 rmq2:5672 check")),
@@ -143,7 +146,7 @@ def is_unchecked_amqp_server(line: str, context: Context) -> bool:
     all_sections=True,
     symptoms=[Symptom.CHECKED],
     predicts=Prediction(START, confirmed_on=("3.10",), when=certainty.concerns_client_backend),
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: evidence.leaves_amqp_server_unchecked},
     message="this server has no health check",
     fix="Add check to the server.",
@@ -154,39 +157,9 @@ def is_unchecked(line: str, context: Context) -> bool:
     return any(not server.is_checked for server in _find_broker_servers(context, line))
 
 
-@rule(
-    id="haproxy.connect-only-check",
-    title="HAProxy does not notice a broker that hangs",
-    required=r"\s*(tcp-check\s+expect|http-check|option\s+httpchk)",
-    setting="tcp-check expect, http-check or option httpchk",
-    default="option tcp-check",
-    unless=_DEEP_CHECK,
-    symptoms=[Symptom.MARKED_DOWN, Symptom.FROZEN_BROKER],
-    predicts=Prediction("V12", confirmed_on=("3.10", "4.3"), when=certainty.leaves_failed_broker_to_check),
-    severity=Severity.OUTAGE,
-    claims={Certainty.DEFECT: evidence.is_only_sign_of_health},
-    message="a check that only connects passes on a frozen broker",
-    fix=(
-        "Make the check speak AMQP: add 'option tcp-check', 'tcp-check send-binary 414d515000000901' and 'tcp-check "
-        "expect binary 01' to the backend."
-    ),
-    fix_variants={
-        remedies.OWN_CONNECTION: (
-            "Make the check speak AMQP: add 'option tcp-check', 'tcp-check connect port PORT' with the AMQP port, "
-            "'tcp-check send-binary 414d515000000901' and 'tcp-check expect binary 01' to the backend. Add send-proxy "
-            "to the connect line if the brokers expect the PROXY protocol. If the port has TLS, add ssl to it, and "
-            "ca-file or 'verify none' to the servers."
-        ),
-    },
-    edit=edits.check_amqp_reply,
-    example=Example(
-        before=haproxy_cfg(),
-        after=haproxy_cfg("option tcp-check", "tcp-check send-binary 414d515000000901", "tcp-check expect binary 01"),
-    ),
-)
-def only_connects(_: str, context: Context) -> bool:
-    """Return whether the servers depend on their own shallow check, instead of tracking a thorough one."""
-    return not _tracks_thorough_checks(context)
+def _has_no_thorough_check(lines: Lines, context: Context) -> bool:
+    """Return whether the servers have no other check that a frozen broker fails, and do not track one."""
+    return not any_line_matches(_DEEP_CHECK, lines) and not _tracks_thorough_checks(context)
 
 
 def _tracks_thorough_checks(context: Context) -> bool:
@@ -207,12 +180,43 @@ def _expects_a_reply(section: Section) -> bool:
     return any(section.find_last(*key) for key in keys)
 
 
+rule(
+    id="haproxy.connect-only-check",
+    title="HAProxy does not notice a broker that hangs",
+    required=r"\s*(tcp-check\s+expect|http-check|option\s+httpchk)",
+    setting="tcp-check expect, http-check or option httpchk",
+    only_if=_has_no_thorough_check,
+    symptoms=[Symptom.MARKED_DOWN, Symptom.FROZEN_BROKER],
+    predicts=Prediction("V12", confirmed_on=("3.10", "4.3"), when=certainty.leaves_failed_broker_to_check),
+    harm=Severity.OUTAGE,
+    claims={Certainty.DEFECT: evidence.is_only_sign_of_health},
+    message="a check that only connects passes on a frozen broker",
+    fix=(
+        "Make the check speak AMQP: add 'option tcp-check', 'tcp-check send-binary 414d515000000901' and 'tcp-check "
+        "expect binary 01' to the backend."
+    ),
+    fix_variants={
+        remedies.OWN_CONNECTION: (
+            "Make the check speak AMQP: add 'option tcp-check', 'tcp-check connect port PORT' with the AMQP port, "
+            "'tcp-check send-binary 414d515000000901' and 'tcp-check expect binary 01' to the backend. Add send-proxy "
+            "to the connect line if the brokers expect the PROXY protocol. If the port has TLS, add ssl to it, and "
+            "ca-file or 'verify none' to the servers."
+        ),
+    },
+    edit=edits.check_amqp_reply,
+    example=Example(
+        before=haproxy_cfg(),
+        after=haproxy_cfg("option tcp-check", "tcp-check send-binary 414d515000000901", "tcp-check expect binary 01"),
+    ),
+)
+
+
 @rule(
     id="haproxy.checks-another-port",
     title="HAProxy does not check the AMQP port",
     pattern=_CHECK_ON_OTHER_PORT,
     symptoms=[Symptom.MARKED_DOWN, Symptom.DEAD_BROKER, Symptom.FROZEN_BROKER],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="checks a port other than the AMQP port",
     fix="Check the brokers' AMQP port.",
     fix_variants={remedies.PROXY_PROTOCOL: _CHECK_AMQP_WITH_HEADER},
@@ -238,7 +242,7 @@ rule(
     absence="with Khepri an isolated broker keeps running, and no health check tries a write (PUT or POST) on it",
     symptoms=[Symptom.ISOLATED_BROKER],
     predicts=Prediction("P16", confirmed_on=("4.3",), when=certainty.misses_isolated_broker, limit=ISOLATED_BROKER),
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers",
     fix=(
         "Use a check that writes through the management API. First create its user, set BROKER_CHECK and shorten the "
@@ -260,7 +264,7 @@ rule(
     needs="metadata_needs_majority",
     rank=4,
     symptoms=[Symptom.ISOLATED_BROKER, Symptom.MARKED_DOWN, Symptom.WRONGLY_DOWN],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: certainty.concerns_client_backend},
     depends_on="how long an election takes",
     message="this check fails on every broker during an election in the metadata store, which can outlast fall checks",
@@ -293,7 +297,7 @@ def is_outlasted_by_an_election(_: str, context: Context) -> bool:
     predicts=Prediction(
         "V12", confirmed_on=("4.3",), when=certainty.notices_frozen_broker_late, limit=BROKER_FREEZE, metric="noticed"
     ),
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: evidence.notices_some_broker_late},
     message="a broker is marked DOWN only after fall checks, each of which can take inter plus timeout check",
     fix=f"Use {_INTERVAL} fall {edits.CHECK_COUNTS['fall']}, with {_TIMEOUT}.",
@@ -308,9 +312,9 @@ def is_outlasted_by_an_election(_: str, context: Context) -> bool:
     id="haproxy.slow-writing-check",
     part_of="haproxy.slow-check",
     pattern=_CHECK_TIMING,
-    only_if=edits.WRITING_CHECK,
+    only_if=has_line(edits.WRITING_CHECK),
     symptoms=[Symptom.ISOLATED_BROKER],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="a broker is marked DOWN only after fall checks, each of which can take inter plus timeout check",
     edit=edits.check_more_often,
     example=Example(
@@ -336,7 +340,7 @@ def falls_slowly(line: str, _: Context) -> bool:
     pattern=_CHECK_TIMING,
     all_sections=True,
     symptoms=[Symptom.DEAD_PLUGIN_PORT],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="MQTT, STOMP or stream clients are sent to a dead broker until fall checks have failed",
     edit=edits.check_more_often,
     example=Example(
@@ -373,7 +377,7 @@ def _serves_messaging_plugin(section: Section, context: Context) -> bool:
         limit=BROKER_FREEZE,
         metric="noticed",
     ),
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: evidence.notices_some_broker_late},
     message="each check waits this long for a frozen broker",
     fix="Lower timeout check to 2s.",
@@ -393,7 +397,7 @@ def waits_long_for_a_check(line: str, _: Context) -> bool:
     all_sections=True,
     rank=1,
     symptoms=[Symptom.NOT_MARKED_UP],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: certainty.concerns_client_backend},
     depends_on="whether another broker fails or restarts in that time",
     message="a recovered broker is marked UP only after rise times inter",

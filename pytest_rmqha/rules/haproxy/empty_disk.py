@@ -27,7 +27,7 @@ def _cannot_rejoin(match: Match) -> bool:
     title="HAProxy accepts a broker that has returned with an empty disk",
     pattern=r"\s*(tcp-check|http-check|option\s+httpchk)\s",
     symptoms=[Symptom.SECOND_CLUSTER],
-    severity=Severity.RISK,
+    harm=Severity.RISK,
     claims={Certainty.RISK: _cannot_rejoin},
     depends_on="whether a broker ever returns with an empty disk",
     message="its health check passes on a broker that has started as a cluster of one",

@@ -18,7 +18,7 @@ ASSUMED_PREFIX_LENGTH = 22
 @finder_rule(
     id="keepalived.vip-off-subnet",
     title="The VIP may be mistyped",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: always},
     message="the VIP is far from its host's address, so it may be mistyped",
     fix="Correct the VIP, unless the network routes it to the balancers.",

@@ -164,7 +164,7 @@ def _with_page(*lines: str) -> FileTexts:
     title="The VIP stays on a balancer that can reach no broker",
     pattern=r"\s*script\s",
     symptoms=[Symptom.CUT_OFF_PROXY],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: always},
     message="no check fails if a firewall rule or a lost route cuts this balancer off from the brokers",
     fix=(

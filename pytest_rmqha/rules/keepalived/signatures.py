@@ -21,7 +21,7 @@ def _build_block(key_number: int) -> str:
     id="keepalived.hmac-mismatch",
     part_of="keepalived.auth-mismatch",
     source=KEEPALIVED_MANUAL,
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     pattern=rf"\s*({BLOCK}|active_key|key)\b",
     claims={Certainty.DEFECT: always, Certainty.WARNING: always},
     message="a balancer drops the advertisements that it cannot verify, and takes the VIP as well",

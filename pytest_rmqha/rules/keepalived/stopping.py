@@ -45,7 +45,7 @@ def _list_script_lines(context: Context) -> Iterator[Place]:
     title="A script stops keepalived, and nothing starts it again",
     pattern=rf".*(?:{_STOPS_KEEPALIVED.pattern})",
     symptoms=[Symptom.STOPPED_BY_SCRIPT],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: evidence.has_tested_vip},
     depends_on="whether it can run on all balancers before someone has started keepalived again",
     message="stops keepalived, so this balancer cannot take the VIP until someone starts it",
@@ -70,7 +70,7 @@ def find_stops_of_keepalived(context: Context) -> Iterator[Place]:
     title="A check stops HAProxy, and nothing starts it again",
     pattern=rf".*(?:{_STOPS_HAPROXY.pattern})",
     symptoms=[Symptom.HAPROXY, Symptom.NO_HOLDER],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="stops HAProxy, so this balancer cannot serve clients until someone starts it",
     fix="Remove the command that stops HAProxy, and let a check without a weight exit with 1 to release the VIP.",
     example=Example(

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 
+from pytest_rmqha.formats.haproxy.parser import Lines
 from pytest_rmqha.formats.keepalived.announcements import RECOMMENDED_GARP_REFRESH, read_garp_refresh
 from pytest_rmqha.formats.keepalived.vrrp import PASSWORD_LENGTH, VrrpInstance, VrrpSetting, is_ipv4
 from pytest_rmqha.model.findings.finding import START
@@ -33,6 +34,7 @@ from pytest_rmqha.rules.engine.rule import (
     Place,
     Prediction,
     always,
+    any_line_matches,
     finder_rule,
     rule,
     suspect_unless,
@@ -75,7 +77,7 @@ _ARP_RACES = (Race("V6", ("clients_know_the_holder", "clients_are_served_again",
     claims={Certainty.WARNING: always},
     source=KEEPALIVED_MANUAL,
     predicts=Prediction(START, confirmed_on=("3.10",)),
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message=_INCONSISTENT,
     fix="Use the same router id and VRRP version on every balancer.",
     edit=edits.align_router_id,
@@ -97,7 +99,7 @@ def find_differing_routers(context: Context) -> Iterator[Place]:
     claims={Certainty.WARNING: always},
     source=KEEPALIVED_MANUAL,
     predicts=Prediction(START, confirmed_on=("3.10",)),
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message=_INCONSISTENT,
     fix="Use the same authentication on every balancer.",
     edit=edits.align_password,
@@ -118,7 +120,7 @@ def find_differing_authentication(context: Context) -> Iterator[Place]:
     pattern=r"\s*unicast_src_ip\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
     source=KEEPALIVED_MANUAL,
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: always, Certainty.WARNING: always},
     message=_INCONSISTENT,
     fix="Set unicast_src_ip to this balancer's own address.",
@@ -144,7 +146,7 @@ def find_wrong_sources(context: Context) -> Iterator[Place]:
     pattern=r"\s*unicast_peer\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
     source=KEEPALIVED_MANUAL,
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: evidence.misses_known_peer, Certainty.WARNING: always},
     message=_INCONSISTENT,
     fix="List the address of every other balancer in unicast_peer.",
@@ -177,7 +179,7 @@ def find_missing_peers(context: Context) -> Iterator[Place]:
     pattern=r"\s*virtual_ipaddress\b",
     symptoms=_DISAGREEMENT_SYMPTOMS,
     source=KEEPALIVED_MANUAL,
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="your version of keepalived",
     message=_INCONSISTENT,
@@ -207,7 +209,7 @@ def find_differing_addresses(context: Context) -> Iterator[Place]:
     claims={Certainty.WARNING: always},
     source=KEEPALIVED_MANUAL,
     predicts=Prediction(START, confirmed_on=("3.10",)),
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="VRRP version 2 ignores a peer with a different interval",
     fix="Set advert_int 1 on every balancer.",
     edit=edits.advertise_every_second,
@@ -308,7 +310,7 @@ rule(
         "V6", confirmed_on=("4.3",), when=evidence.leaves_arp_caches_stale, limit=BALANCER_FAILOVER, is_race=True
     ),
     races=_ARP_RACES,
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="after a split brain, clients may keep the wrong balancer in their ARP cache",
     fix="Set garp_master_refresh 5 in the instance.",
     edit=edits.refresh_announcements,
@@ -319,7 +321,7 @@ rule(
     part_of="keepalived.no-garp-refresh",
     pattern=r".*garp_master_refresh\s+0+(?!\d)",
     symptoms=[Symptom.ONE_HOLDER],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: evidence.leaves_arp_caches_stale},
     message="0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache",
     edit=edits.refresh_announcements,
@@ -332,7 +334,7 @@ rule(
     part_of="keepalived.no-garp-refresh",
     pattern=r"\s*(vrrp_)?garp_master_refresh\s",
     symptoms=[Symptom.ONE_HOLDER],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: evidence.repairs_arp_caches_late, Certainty.RISK: evidence.may_repair_arp_caches_late},
     depends_on="how quickly the clients reconnect",
     races=_ARP_RACES,
@@ -358,7 +360,7 @@ rule(
     title="Both balancers keep the VIP long after a split brain",
     pattern=SLOW_ADVERTS,
     symptoms=[Symptom.ONE_HOLDER],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="after a split brain, both balancers can keep the VIP for this long",
     fix=f"Set advert_int 1 on every balancer. {remedies.CHANGE_BALANCERS_AT_ONCE}",
     edit=edits.advertise_every_second,
@@ -372,7 +374,7 @@ rule(
     pattern=r"\s*state\s+MASTER",
     symptoms=[Symptom.RETURN, Symptom.PREEMPTION],
     predicts=Prediction("G8", confirmed_on=("3.10",), when=certainty.takes_vip_back),
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="cancels nopreempt",
     fix=f"Use {_USE_BACKUP}",
     fix_variants={
@@ -388,14 +390,20 @@ def cancels_nopreempt(_: str, context: Context) -> bool:
     return any(instance.ignores_nopreempt for instance in context.instances)
 
 
+def _lacks_effective_nopreempt(lines: Lines, context: Context) -> bool:
+    ignored = [instance.values["nopreempt"].line for instance in context.instances if instance.ignores_nopreempt]
+    in_force = set(lines) - {(line.number, line.text) for line in ignored}
+    return not any_line_matches(r"\s*nopreempt\b", list(in_force))
+
+
 rule(
     id="keepalived.delayed-preemption",
     title="A returning balancer disconnects all clients after a delay",
     pattern=r"\s*preempt_delay\b",
-    unless=r"\s*nopreempt\b",
+    only_if=_lacks_effective_nopreempt,
     symptoms=[Symptom.RETURN, Symptom.PREEMPTION],
     predicts=Prediction("G8", confirmed_on=("3.10",), when=certainty.takes_vip_back),
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="taking the VIP back later still disconnects clients",
     fix=f"Replace it with nopreempt and use {_USE_BACKUP}",
     fix_variants={
@@ -411,7 +419,7 @@ rule(
     setting="nopreempt or preempt_delay",
     symptoms=[Symptom.RETURN, Symptom.PREEMPTION],
     predicts=Prediction("G8", confirmed_on=("3.10", "4.3"), when=certainty.takes_vip_back),
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     message="a returning balancer takes the VIP back, which disconnects clients",
     fix=f"Add nopreempt and use {_USE_BACKUP}",
     fix_variants={
@@ -434,7 +442,7 @@ def _build_balancers(*priorities: int) -> FileTexts:
     title="Two standbys take the VIP at once",
     pattern=r"\s*priority\b",
     symptoms=[Symptom.RIVAL_STANDBYS],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: evidence.has_tested_vip},
     depends_on="whether both are standbys when the holder fails",
     message="standbys of equal priority take over at the same moment, and clients may follow the one that then yields",

@@ -49,7 +49,7 @@ def _waits_briefly(match: Match) -> bool:
     title="A booting broker gives up on its peers too soon",
     pattern=r"\s*mnesia_table_loading_retry_(limit|timeout)\b",
     symptoms=[Symptom.CLUSTER_FORMATION],
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.DEFECT: _waits_briefly, Certainty.RISK: is_mnesia_cluster},
     depends_on="how far apart the brokers start",
     message="shortens the time that a booting broker waits for its peers",
@@ -91,9 +91,8 @@ _REMOVE_RESET = "Remove the reset, with its stop_app, join_cluster and start_app
 rule(
     id=FORCE_BOOT,
     title="A forced boot can discard newer data",
-    severity=Severity.LOSS,
-    file="rabbitmq-env.conf",
-    also_in=START_SCRIPTS,
+    harm=Severity.LOSS,
+    files=["rabbitmq-env.conf", START_SCRIPTS],
     pattern=r".*\bforce_(boot|load)\b",
     rank=1,
     symptoms=FORCED_BOOT_SYMPTOMS,
@@ -110,8 +109,8 @@ rule(
 rule(
     id="rabbitmq.reset-at-start",
     title="A script resets a broker at each start",
-    severity=Severity.LOSS,
-    file=START_SCRIPTS,
+    harm=Severity.LOSS,
+    files=[START_SCRIPTS],
     pattern=r"(?=.*\brabbitmqctl\b).*\b(force_)?reset\b",  # rabbitmqctl -n rabbit@mq2 reset
     symptoms=[
         Symptom.CLUSTER_FORMATION,

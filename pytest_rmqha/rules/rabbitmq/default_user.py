@@ -22,7 +22,7 @@ def _build_example(defined_user: str) -> FileTexts:
 @finder_rule(
     id="rabbitmq.default-user-not-created",
     title="The default user is never created",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: always},
     depends_on="whether something else creates that user",
     source="rabbit.erl",

@@ -61,7 +61,7 @@ def _fills_gap_in_folder(file: ConfigFile, context: Context) -> bool:
 @finder_rule(
     id=MIRRORED_QUEUES,
     title="Mirrored queues can lose confirmed messages",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=r'.*"ha-mode"',
     claims={Certainty.DEFECT: always},
     message=RACES,
@@ -93,7 +93,7 @@ def find_mirroring_policies(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="deployment.mirrors-queues",
     part_of=MIRRORED_QUEUES,
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     message=RACES,
     example=Example(before=compose_project() | text_file("setup.sh", MIRROR_ALL), after=compose_project()),
@@ -126,7 +126,7 @@ def _find_doubt(command: SourceLine, context: Context) -> str:
 @finder_rule(
     id=FAULTY_RELEASE,
     title="This release of RabbitMQ can lose messages of quorum queues",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     claims={Certainty.DEFECT: always},
     message="a quorum queue can lose confirmed messages when its isolated leader returns",
     fix=(

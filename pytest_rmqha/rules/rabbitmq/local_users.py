@@ -27,7 +27,7 @@ def _build_example(local_user: str) -> FileTexts:
 @finder_rule(
     id=LOCAL_USER,
     title="No user can log in from another host",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: always},
     depends_on="whether clients reach a broker from another host, and have no other user",
     source="rabbitmq.com/docs/access-control",

@@ -47,7 +47,7 @@ _MAY_NOT_JOIN = "a new broker may not find or join its peers with this setting"
     pattern=r"\s*cluster_formation\.",
     rank=1,
     symptoms=[Symptom.CLUSTER_FORMATION],
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     message=_MAY_NOT_JOIN,
     fix=(
         "Use classic_config discovery with disc nodes, and list the brokers' exact node names. "
@@ -78,7 +78,7 @@ def may_prevent_joining(line: str, _: Context) -> bool:
     claims={Certainty.WARNING: always},
     source=FORMATION_MANUAL,
     predicts=Prediction(START, confirmed_on=("3.10",)),
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     message=_MAY_NOT_JOIN,
     fix="List the brokers' exact node names.",
     edit=edits.correct_peer_name,
@@ -109,7 +109,7 @@ def find_unknown_peers(context: Context) -> Iterator[Place]:
     rank=1,
     symptoms=[Symptom.CLUSTER_FORMATION],
     source=FORMATION_MANUAL,
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     claims={Certainty.RISK: always, Certainty.WARNING: always},
     message="a new broker boots alone unless it lists a member of the cluster",
     fix=f"{remedies.LIST_NODES} {remedies.JOINING_ERASES}",

@@ -26,7 +26,7 @@ def _applies_to_declared_queue(match: Match) -> bool:
 @finder_rule(
     id="rabbitmq.small-quorum",
     title="Quorum queues get too few members by default",
-    severity=Severity.LOSS,
+    harm=Severity.LOSS,
     pattern=rf"\s*{re.escape(QUORUM_SIZE_KEY)}\s*=",
     symptoms=[Symptom.REPLICAS],
     claims={Certainty.DEFECT: _applies_to_declared_queue, Certainty.RISK: always},

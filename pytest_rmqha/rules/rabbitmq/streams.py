@@ -17,7 +17,7 @@ from pytest_rmqha.rules.engine.rule import Certainty, Place, always, finder_rule
     title="Stream clients are sent to their own machine",
     pattern=r"\s*stream\.advertised_(?:tls_)?host\s*=",
     source="rabbitmq.com/docs/stream#advertised-host-port",
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="whether stream clients on other hosts follow that advice",
     message="stream clients are told to connect to their own machine",

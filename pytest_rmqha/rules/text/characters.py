@@ -93,7 +93,7 @@ def _stops_haproxy(match: Match) -> bool:
     title="A file begins with a byte order mark",
     rank=FIRST,
     source=INSPECTION,
-    severity=Severity.NO_START,
+    harm=Severity.NO_START,
     claims={Certainty.DEFECT: _stops_haproxy, Certainty.WARNING: always},
     message="the program reads a byte order mark (BOM) as part of the first word",
     fix="Save the file as UTF-8 without BOM.",
@@ -158,7 +158,7 @@ def find_quotes(context: Context) -> Iterator[Place]:
 @finder_rule(
     id="rabbitmq.carriage-return",
     title="Windows line endings become part of a setting",
-    file="rabbitmq-env.conf",
+    files=["rabbitmq-env.conf"],
     claims={Certainty.WARNING: always},
     rank=FIRST,
     source=INSPECTION,

@@ -119,7 +119,7 @@ def _build_two_instances(second_name: str) -> FileTexts:
     title="Two VRRP instances have the same name",
     rank=FIRST,
     source=KEEPALIVED_MANUAL,
-    severity=Severity.OUTAGE,
+    harm=Severity.OUTAGE,
     claims={Certainty.RISK: always, Certainty.WARNING: always},
     depends_on="whether clients use an address that only the ignored instance has",
     message="keepalived ignores an instance that has the name of an earlier one",

@@ -159,7 +159,7 @@ def test_a_rule_is_well_formed(rule: Rule) -> None:
     assert bool(rule.setting) == bool(rule.required)
     assert rule.source or not rule.can_claim(Certainty.WARNING)
     if rule.finder:
-        assert not any((rule.required, rule.also_in, rule.only_if, rule.unless, rule.entries)), "these have no effect"
+        assert not any((rule.required, rule.only_if)), "these have no effect"
 
 
 def test_a_shared_file_is_matched_for_each_member_but_gets_one_warning(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from pytest_rmqha.formats.config_file import ConfigFile, SourceLine, find_file_a
 from pytest_rmqha.formats.findings import make_finding
 from pytest_rmqha.formats.haproxy.parser import expand_variables
 from pytest_rmqha.formats.rabbitmq.broker_environment import find_effective_assignment
-from pytest_rmqha.formats.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.formats.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.formats.references import find_erlang_strings
 from pytest_rmqha.formats.shell.shell_syntax import restore_literals
 from pytest_rmqha.model.findings.finding import Finding
@@ -38,13 +38,6 @@ class _Role(StrEnum):
     AUTHORITIES = "cacertfile"
     CERTIFICATE = "certfile"
     KEY = "keyfile"
-
-
-class _BrokerValue(NamedTuple):
-    file: ConfigFile
-    line: int
-    key: str
-    value: str
 
 
 class BrokerTlsFile(NamedTuple):
@@ -227,17 +220,17 @@ def list_crt_list_entries(files: Sequence[ConfigFile], haproxy: HaproxyPaths) ->
 
 def list_broker_tls_files(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> list[BrokerTlsFile]:
     tls_files = []
-    for file, line, key, value in _list_broker_values(files, environment):
-        if match := _TLS_KEY.fullmatch(key):
-            tls_files.append(BrokerTlsFile(SourceLine(file, line, value), match["owner"], _Role(match["role"])))
+    for setting in _list_broker_values(files, environment):
+        if match := _TLS_KEY.fullmatch(setting.key):
+            reference = SourceLine(setting.file, setting.line, setting.value)
+            tls_files.append(BrokerTlsFile(reference, match["owner"], _Role(match["role"])))
     return tls_files
 
 
-def _list_broker_values(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[_BrokerValue]:
+def _list_broker_values(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[BrokerSetting]:
     """Yield a broker's settings, the strings in its Erlang terms, and its options for TLS distribution."""
     settings = read_settings(files)
-    for setting in settings.values.values():
-        yield _BrokerValue(file=setting.file, line=setting.line, key=setting.key, value=setting.value)
+    yield from settings.values.values()
 
     term_files = [file for file in settings.files if file.target.endswith(".config")]
     for variable in _ARGUMENT_VARIABLES:
@@ -246,10 +239,10 @@ def _list_broker_values(files: Sequence[ConfigFile], environment: Mapping[str, s
             continue
         arguments = restore_literals(assignment.value)
         for key, value in _DISTRIBUTION_OPTION.findall(arguments):
-            yield _BrokerValue(file=assignment.file, line=assignment.line, key=f"{variable}.{key}", value=value)
+            yield BrokerSetting(file=assignment.file, line=assignment.line, key=f"{variable}.{key}", value=value)
         option_paths = _OPTION_FILE.findall(arguments)
         term_files += [file for file in files if file.target in option_paths]
 
     for file in dict.fromkeys(term_files):
         for line, key, text in find_erlang_strings(file):
-            yield _BrokerValue(file=file, line=line, key=f"{file.target}.{key}", value=text)
+            yield BrokerSetting(file=file, line=line, key=f"{file.target}.{key}", value=text)

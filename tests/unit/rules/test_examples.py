@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from dataclasses import replace
 from pathlib import Path
@@ -169,6 +170,19 @@ def test_a_shared_file_is_matched_for_each_member_but_gets_one_warning(tmp_path:
 
     assert tuple(match.context.member.host for match in matches) == BROKERS
     assert len(check_example(rule, rule.example.before, tmp_path)) == 1
+
+
+def test_misplaced_policies_on_one_line_are_named_together(tmp_path: Path) -> None:
+    rule = BY_ID["definitions.policy-in-another-vhost"]
+    definitions = json.loads(rule.example.before["definitions.json"])
+    [policy] = definitions["policies"]
+    definitions["policies"] = [policy | {"name": "first"}, policy | {"name": "second"}]
+
+    matches = match_example(rule, rule.example.before | {"definitions.json": json.dumps(definitions)}, tmp_path)
+
+    [location] = {locate_match(match) for match in matches}
+    assert "policy first" in location.subject
+    assert "policy second" in location.subject
 
 
 def test_a_difference_is_matched_on_both_balancers_but_gets_one_warning(tmp_path: Path) -> None:

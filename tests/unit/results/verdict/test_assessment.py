@@ -138,13 +138,10 @@ def test_catalogue_lists_the_promises_of_the_suites() -> None:
     for file in sorted({*SUITES.glob("*/test_*.py")} - {in_no_profile}):
         text = file.read_text(encoding="utf-8")
         file_profile = re.search(r'^pytestmark = (?:.+\n)*?.*rmq_profile\("(\w+)"\)', text, re.MULTILINE)
-        default = ast.Constant(file_profile[1] if file_profile else "gate")
-        for node in ast.parse(text).body:
-            marks = _marks(node) if isinstance(node, ast.FunctionDef) else {}
-            profile = marks["rmq_profile"].args[0] if "rmq_profile" in marks else default
-            for call in (inner for mark in marks.values() for inner in ast.walk(mark)):  # also in pytest.param
-                if isinstance(call, ast.Call) and getattr(call.func, "attr", "") == "rmq_scenario":
-                    ids_by_profile[ast.literal_eval(profile)] |= _promised(call)
+        default = file_profile[1] if file_profile else "gate"
+        for call in ast.walk(ast.parse(text)):
+            if isinstance(call, ast.Call) and ast.unparse(call.func) in ("scenario", "pytest.mark.rmq_scenario"):
+                ids_by_profile[_read_keyword(call, "profile") or default] |= _promised(call)
 
     message = "a profile in catalogue.SHIPPED differs from the markers in suites/: run make scenarios"
     assert set(catalogue.list_promises("gate")) == ids_by_profile["gate"], message
@@ -152,16 +149,11 @@ def test_catalogue_lists_the_promises_of_the_suites() -> None:
     assert set(catalogue.list_promises("weekly")) == set().union(*ids_by_profile.values()), message
 
 
-def _marks(function: ast.FunctionDef) -> dict[str, ast.Call]:
-    calls = [
-        decorator
-        for decorator in function.decorator_list
-        if isinstance(decorator, ast.Call) and isinstance(decorator.func, ast.Attribute)
-    ]
-    return {call.func.attr: call for call in calls if isinstance(call.func, ast.Attribute)}
+def _read_keyword(call: ast.Call, name: str) -> str | None:
+    return next((ast.literal_eval(keyword.value) for keyword in call.keywords if keyword.arg == name), None)
 
 
 def _promised(call: ast.Call) -> set[str]:
-    stated = next((ast.literal_eval(keyword.value) for keyword in call.keywords if keyword.arg == "kind"), None)
+    stated = _read_keyword(call, "kind")
     ids = [ast.literal_eval(argument) for argument in call.args]
     return {name for name in ids if (stated or catalogue.CATALOGUE[name].kind) == catalogue.PROMISE}

@@ -15,7 +15,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.base.timeline import Event, EventKind
-from pytest_rmqha.fix.command import request as fix_request
 from pytest_rmqha.model.findings.leads import Lead
 from pytest_rmqha.model.findings.links import BrokenLink, FailureMode
 from pytest_rmqha.results.links.finding import add_broken_links
@@ -29,6 +28,7 @@ from tests.mutation.links import EXPECTED_MODES, UNKNOWN_TO_RULES
 from tests.mutation.mutant import Mutant
 from tests.mutation.mutants import BY_ID
 from tests.mutation.run_mutants import report, run
+from tests.support.inputs.read_folders import read_stack
 
 FIRST_LEADS = 3
 _SETTING = re.compile(r"[\w.-]+(?: expect| check| redispatch)?")  # "ha-mode" in '"ha-mode": "all" in the policy ha'
@@ -79,7 +79,7 @@ def observe(folder: Path) -> tuple[BrokenLink, str] | None:
 def list_leads(mutant: Mutant, broken: BrokenLink, text: str) -> list[Lead]:
     with tempfile.TemporaryDirectory() as scratch:
         words = [f"--config={mutant.write(Path(scratch) / 'config')}", f"--version={mutant.series}"]
-        files = fix_request.read_request(fix_request.build_parser().parse_args(words)).files
+        files = read_stack(*words).files
         return find_leads(broken, text, StackFiles.of(files))
 
 

@@ -16,7 +16,7 @@ from pytest_rmqha.fix.command.runs import NoResult, Runner
 from pytest_rmqha.fix.decisions import WITH_DECISIONS
 from pytest_rmqha.fix.proof import Proof
 from pytest_rmqha.fix.search import Search
-from tests.mutation.judging import PASSED_GATE, Result
+from tests.mutation.judging import NEEDLESS_PATCH, PASSED_GATE, WORSE_AFTER_FIX, Result
 from tests.mutation.mutant import write_reference
 
 # The outcomes, as stored in results.json.
@@ -24,10 +24,8 @@ PASSES = "passes"
 RESTORES_REFERENCE = "restores the reference"
 PASSES_AFTER_DECISION = "passes after a decision"
 STILL_FAILS = "still fails"
-WORSE = "worse"
 UNDECIDED = "undecided"
 EMPTY_PATCH = "empty patch"
-NEEDLESS_PATCH = "needless patch"
 
 
 class ReferenceRestored(Exception):
@@ -105,7 +103,7 @@ def _list_rules(repairs):
 
 def _judge(result):
     if result.comparison.worse or any(judged.proof is Proof.MADE_WORSE for judged in result.dropped):
-        return WORSE
+        return WORSE_AFTER_FIX
     if _has_passed(result.gate):
         return PASSES
     if not result.gate.failures:

@@ -27,6 +27,9 @@ PASSED_GATE = "green"
 FALSE_ALARM = "FALSE ALARM"
 EXPECTED_OUTCOMES = (CAUGHT, REFUSED, PASSED_GATE)
 """After these, the case also goes to ``rmqha fix``."""
+# The outcomes of that command which fail the benchmark. ``fixing`` has the others.
+WORSE_AFTER_FIX = "worse"
+NEEDLESS_PATCH = "needless patch"
 
 MAX_MESSAGE_LENGTH = 900
 _REFUSAL = re.compile(r"(\S+?):(\d+): error: ")  # "haproxy.cfg:21: error: "

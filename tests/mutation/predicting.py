@@ -10,13 +10,13 @@ from typing import NamedTuple
 from pytest_rmqha.agreement.predicting_rules import select_predicting_rules
 from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.base.text.location import Location
-from pytest_rmqha.fix.command import request as fix_request
 from pytest_rmqha.model.findings.finding import START
 from pytest_rmqha.rules.engine.rule import Match
 from pytest_rmqha.rules.engine.suspects import locate_match
 from tests.mutation.blame import THE_LINE, classify_first_suspect
 from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant
+from tests.support.inputs.read_folders import read_stack
 from tests.support.static_checks import predict
 
 DOES_NOT_COME_UP = "this configuration does not come up"
@@ -34,9 +34,9 @@ class PredictedFailure(NamedTuple):
 def predict_case(change: Mutant | Harmless) -> tuple[PredictedFailure, ...]:
     with tempfile.TemporaryDirectory() as scratch:
         words = [f"--config={change.write(Path(scratch) / 'config')}", f"--version={change.series}"]
-        request = fix_request.read_request(fix_request.build_parser().parse_args(words))
+        stack = read_stack(*words)
         rules = select_predicting_rules(AgreementTerms(), budget_scale=1)
-        matches = predict(rules, request.files, request.settings.series)
+        matches = predict(rules, stack.files, stack.settings.series)
         return tuple(_describe(match) for match in matches)
 
 

@@ -25,7 +25,7 @@ from functools import partial
 from pathlib import Path
 
 from pytest_rmqha.deployment.shipped import reference_agreement
-from tests.mutation import fixing, judging, table
+from tests.mutation import judging, table
 from tests.mutation.counted_gates import Kind, StartedGate
 from tests.mutation.harmless import CONTROLS, HARMLESS
 from tests.mutation.judging import Result
@@ -68,6 +68,8 @@ def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None
             reports = Path(scratch) / "reports-of-all"
             result = _gate(change, folder, reports, *options)
         if fixes and result.outcome in judging.EXPECTED_OUTCOMES:
+            from tests.mutation import fixing  # the rest of the benchmark needs no feature
+
             result = fixing.try_fix(change, result, folder, reports, budget_scale)
         if evidence is not None:
             shutil.copytree(scratch, evidence / change.id, dirs_exist_ok=True)
@@ -242,7 +244,10 @@ def _is_expected(change: Change | Shape, result: Result) -> bool:
     """Return whether the outcome is acceptable. A mutant may be missed only if its ``miss_reason`` explains why."""
     if result.outcome == judging.MISSED:
         return isinstance(change, Mutant) and bool(change.miss_reason)
-    return result.outcome in judging.EXPECTED_OUTCOMES and result.fix not in (fixing.WORSE, fixing.NEEDLESS_PATCH)
+    return result.outcome in judging.EXPECTED_OUTCOMES and result.fix not in (
+        judging.WORSE_AFTER_FIX,
+        judging.NEEDLESS_PATCH,
+    )
 
 
 def report(text: str) -> None:

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.fix.command.runs import read_trial
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import UNSAFE
@@ -40,4 +39,4 @@ def test_run_ends_with_the_first_test_that_needs_the_stack(tmp_path):
     assert len(manifest.scenarios) == 1, output
     assert "1. The stack does not start" in output
     assert assess(manifest).exit_code == UNSAFE
-    assert read_trial(manifest, run).is_finished
+    assert manifest.not_reached

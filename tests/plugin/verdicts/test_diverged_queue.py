@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.execution.experiments.divergence import FIX
-from pytest_rmqha.fix.command.runs import read_trial
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.runs.manifest import read_manifest
 from pytest_rmqha.results.verdict.assessment import assess
@@ -97,6 +96,13 @@ def test_setting_that_fails_another_check_is_not_blamed_for_that_loss(run):
     loss, no_pause = assess(manifest).causes
     assert (loss.fix, no_pause.rule) == (FIX, STRATEGY)
     assert "rabbitmq.conf" not in format_final_lines(assess(manifest))[-1]
+
+
+def test_fix_tries_no_edit_for_that_loss(run):
+    from pytest_rmqha.fix.command.runs import read_trial  # the rest of this file needs no feature
+
+    manifest = run("4.0", "quorum.load", has_paused=False)
+
     rules = {failure.check: failure.rules for failure in read_trial(manifest, Path("run")).failures}
     assert rules == {"an_isolated_broker_pauses": (STRATEGY,), "nothing_confirmed_is_lost": ()}
 

@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.fix.command.runs import read_trial
 from pytest_rmqha.fix.trials import PatchEffect, compare
-from pytest_rmqha.results.model import Check, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import Check, Error, Manifest, ScenarioRecord
 
 PUBLISHING = "publishing_stalls_for_at_most(25 s)"
 DELIVERY = "delivery_stalls_for_at_most(30 s)"
@@ -48,3 +48,19 @@ def test_patch_is_blamed_for_a_further_failure_that_chance_does_not_explain(orig
     after = run_isolation(**patched)
 
     assert compare(after.failures, after, [before]) == PatchEffect(worse=("P16",))
+
+
+def test_run_that_ends_with_a_failed_start_is_finished():
+    error = Error(type="StackNotUp", message="no disk", stack_not_up=True)
+    record = ScenarioRecord(("N1",), "test_1", "promise", "failed", 1.0, exception=error)
+    manifest = Manifest(
+        run="run",
+        exit_status=1,
+        settings={},
+        promises=["N1", "N2"],
+        scenarios=[record],
+        left_out=[],
+        not_reached=["test_2"],
+    )
+
+    assert read_trial(manifest, Path("run")).is_finished

@@ -7,14 +7,12 @@ from pytest_rmqha.backends.containers.members.composition import Composition
 from pytest_rmqha.backends.containers.network.hosts import ROUTE_TO_LOOPBACK, _render_nft_commands
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.facts.local_proxies import ASSUMPTION
-from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.loader import load_deployment
 from pytest_rmqha.model.findings.problems import Symptom
 from pytest_rmqha.rules.capacity.judging import describe_limits
 from pytest_rmqha.rules.capacity.stack import read_client_limits
 from pytest_rmqha.rules.engine.stack_context import TopologyFacts
 from pytest_rmqha.rules.engine.suspects import find_suspects
-from pytest_rmqha.servers.backend import _refuse_unsupported
 from tests.mutation.shapes import AMQP_VIP, THREE_BROKERS, Haproxy, Keepalived, Shape, Vip
 from tests.support.compositions import ENGINE, IMAGES
 
@@ -107,10 +105,3 @@ def test_client_limit_is_read_and_cites_the_users_path(tmp_path):
     statement = describe_limits(read_client_limits(load(tmp_path)))
 
     assert statement.startswith("16,000 connections with one broker down, set by app1/etc/haproxy/haproxy.cfg:3")
-
-
-def test_servers_with_local_proxies_are_refused(tmp_path):
-    files = load(tmp_path)
-
-    with pytest.raises(UserInputError, match="only on loopback"):
-        _refuse_unsupported(files, files.topology)

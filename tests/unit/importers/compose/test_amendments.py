@@ -6,31 +6,22 @@ import yaml
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.importers.loader import load_deployment
-from pytest_rmqha.rollout.steps import plan_steps
 from pytest_rmqha.rules.deployment.compose import _group_by_volume
 from tests.support.advice import User, write_files
+from tests.support.inputs.replicated_services import (
+    BROKER,
+    BROKERS,
+    HOSTS,
+    IMAGE,
+    PEERS,
+    PROXY,
+    TWO,
+    load,
+    make_haproxy,
+)
 
-HOSTS = ["oak", "elm", "ash"]
-IMAGE = "rabbitmq:4.1-management"
-BROKER = {"image": IMAGE, "volumes": ["./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf", "data:/var/lib/rabbitmq"]}
-BROKERS = {host: {**BROKER, "hostname": host} for host in HOSTS}
-PROXY = {"image": "haproxy:3.0", "volumes": ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg"]}
-PEERS = "".join(f"cluster_formation.classic_config.nodes.{n} = rabbit@{host}\n" for n, host in enumerate(HOSTS, 1))
 CONSUL = "cluster_formation.peer_discovery_backend = consul\n"
-TWO = {"deploy": {"replicas": 2}}
 THREE_TASKS = {"hostname": "{{.Node.Hostname}}", "deploy": {"replicas": 3}}
-
-
-def make_haproxy(hosts=HOSTS):
-    return "listen amqp\n  bind :5672\n" + "".join(f"  server s{n} {host}:5672\n" for n, host in enumerate(hosts))
-
-
-def load(folder, services, files=None):
-    compose = yaml.safe_dump({"services": services}, sort_keys=False)
-    write_files(
-        folder, {"compose.yaml": compose, "rabbitmq.conf": PEERS, "haproxy.cfg": make_haproxy(), **(files or {})}
-    )
-    return load_deployment(folder)
 
 
 def list_hostnames(members):
@@ -75,17 +66,6 @@ def test_overlay_that_a_user_has_saved_still_applies(tmp_path):
 
     assert list_hostnames(deployment.topology.balancers) == ["edge", "edge-2"]
     assert not deployment.separated_members
-
-
-def test_no_deployment_command_names_a_replica(tmp_path):
-    services = {**BROKERS, "edge": {**PROXY, **TWO}}
-    old = load(tmp_path / "old", services)
-    new = load(tmp_path / "new", services, {"haproxy.cfg": make_haproxy() + "  option redispatch\n"})
-
-    steps = plan_steps(Configuration.of_deployment(old), Configuration.of_deployment(new))
-
-    assert [(step.member, step.recreates) for step in steps] == [("edge", True), ("edge-2", True)]
-    assert [command[:10] for step in steps for command in step.commands] == ["# Recreate"] * 2
 
 
 def test_replicas_of_a_broker_are_named_after_its_peers(tmp_path):

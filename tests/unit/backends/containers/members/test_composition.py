@@ -11,7 +11,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.application.containers import RunningContainers
 from pytest_rmqha.backends.common.accounts import Secrets
 from pytest_rmqha.backends.containers.members import project, restart_loop
 from pytest_rmqha.backends.containers.members.composition import Composition
@@ -22,7 +21,6 @@ from pytest_rmqha.base.dialling import PortState
 from pytest_rmqha.deployment.configuration import Configuration
 from pytest_rmqha.deployment.deployment import Deployment, Service
 from pytest_rmqha.errors import ToolFailed, UnsupportedSetting, UserInputError
-from pytest_rmqha.importers.application import read_application
 from pytest_rmqha.importers.compose.container_settings import PROJECT
 from pytest_rmqha.model.releases.series import Series
 from tests.support.compositions import ENGINE, IMAGES, LABELS, OFFICIAL, make_composition
@@ -339,18 +337,6 @@ def test_a_stated_limit_on_processes_is_kept_and_both_spellings_agree(stated: di
 
     assert body["pids_limit"] == limit
     assert "deploy" not in body or body["deploy"]["resources"]["limits"]["pids"] == limit
-
-
-def test_an_application_has_a_limit_on_processes(tmp_path: Path) -> None:
-    file = tmp_path / "app.yaml"
-    file.write_text(
-        "services:\n  worker: {image: 'worker:1', labels: {rmqha.role: app}, environment: {URL: '${AMQP_URL}'}}\n"
-    )
-    containers: Any = Mock(_path=file, _file=read_application(file), _engine=ENGINE)
-
-    (body,) = RunningContainers._render(containers)["services"].values()
-
-    assert body["pids_limit"] == 4096
 
 
 def test_the_preflight_has_a_limit_on_processes() -> None:

@@ -25,7 +25,7 @@ HELD = 100  # the unacknowledged deliveries of each consumer
 READY_WITHIN = seconds(20)
 
 
-@dataclass(frozen=True)
+@dataclass
 class LeaderBacklog:
     """The messages at risk in ``queues``, which the ``victim`` leads. The ``keeper`` is a broker that outlasts it."""
 
@@ -33,6 +33,7 @@ class LeaderBacklog:
     queues: Sequence[str]
     victim: Node
     keeper: Node
+    _is_released: bool = False
 
     @contextlib.contextmanager
     def at_risk(self) -> Iterator[None]:
@@ -47,10 +48,16 @@ class LeaderBacklog:
             yield
         except Exception:  # any error is raised again, once the queues have consumers
             with contextlib.suppress(Exception):  # what is missing can then still be told from what is queued
-                self._start_readers()
+                if not self._is_released:
+                    self._start_readers()
             raise
-        self._stop_clients()
-        self._start_readers()
+        self.release()
+
+    def release(self) -> None:
+        """Stop adding to the backlog, and start to read it. The end of ``at_risk`` does this at the latest."""
+        if not self._is_released:
+            self._stop_clients()
+            self._start_readers()
 
     def await_further_messages(self, count: int, within: Budget) -> bool:
         """Return whether each queue confirms this many messages that the keeper's publisher has yet to send."""
@@ -117,6 +124,7 @@ class LeaderBacklog:
                 self.workload.stop(role=_name_holder(queue, side))
 
     def _start_readers(self) -> None:
+        self._is_released = True
         for queue in self.queues:
             self.workload.consume(queue, role=f"reader.{queue}", timed=False)
 

@@ -26,9 +26,11 @@ def scenario(
 ) -> Callable[[_Test], _Test]:
     """Declare a test as a scenario, with the safety checks.
 
-    ``requires``, ``profile``, ``variant``, ``on_servers`` and ``several_members`` act as the markers of those names,
-    and ``observes`` as that decorator. The ``details`` are the arguments of the marker ``rmq_scenario``, such as
-    ``title``, and those of ``experiment``, such as ``seconds`` and ``faults``.
+    ``requires``, ``profile``, ``variant`` and ``on_servers`` act as the markers of those names, and ``observes`` as
+    that decorator. ``several_members`` is the argument of ``rmq_on_servers``, and implies that marker.
+
+    The ``details`` are the arguments of the marker ``rmq_scenario``, such as ``title``, and those of ``experiment``,
+    such as ``seconds`` and ``faults``.
     """
     of_experiment = {name: value for name, value in details.items() if name in _EXPERIMENT_ARGUMENTS}
     of_marker = {name: value for name, value in details.items() if name not in _EXPERIMENT_ARGUMENTS}
@@ -44,7 +46,7 @@ def scenario(
         decorators.append(pytest.mark.rmq_profile(profile))
     if variant is not None:
         decorators.append(pytest.mark.rmq_variant(variant))
-    if on_servers:
+    if on_servers or several_members:
         decorators.append(pytest.mark.rmq_on_servers(several_members=several_members))
     if of_experiment:
         decorators.append(experiment.experiment(**of_experiment))

@@ -30,6 +30,7 @@ class WrongOrderLoad(RestartLoad):
         self.stage.aim_ordinary_clients(self.stage.cluster.nodes[0])
         with self.user_backlog.at_risk(), super().running():
             yield
+            self.backlog.release()  # the healthy queues then drain during the wait for any other
 
     def confirm_late_messages(self) -> None:
         """Wait until the brokers that still run have confirmed new messages in each queue with a backlog."""

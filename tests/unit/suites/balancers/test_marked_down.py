@@ -17,6 +17,7 @@ from pytest_rmqha.base.timeline import EventKind
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.model.findings.verdict import Outcome
 from pytest_rmqha.scenarios.stage import Stage
+from pytest_rmqha.testing import balancer_host_killed, keepalived_stopped
 from tests.support.doubles.fake_statistics import PageWithAddresses
 from tests.support.doubles.fakes import FakeClock, World
 from tests.support.stages import make_stage
@@ -148,3 +149,17 @@ def test_late_takeover_keeps_haproxy_from_being_blamed_for_the_wait(experiment: 
     balancers.judge_clients(stage, None, is_late=is_late)
 
     assert ("connections served" in blamed) != is_late
+
+
+@pytest.mark.parametrize(
+    ("make_fault", "shares_host", "expected"),
+    [(balancer_host_killed, True, True), (balancer_host_killed, False, False), (keepalived_stopped, True, False)],
+)
+def test_only_the_kill_of_a_shared_host_strikes_a_broker_too(experiment, make_fault, shares_host, expected):
+    world = World()
+    holder = world.balancers[0]
+    stage = Mock(balancers=world.balancers)
+    stage.cluster.nodes = [Mock(address=holder.address)] if shares_host else world.nodes
+    stage.chaos.confirmed = [make_fault(holder, world.vip)]
+
+    assert experiment("suites.balancers.test_failover").has_killed_broker(stage) is expected

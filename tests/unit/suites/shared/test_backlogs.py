@@ -57,6 +57,20 @@ def test_both_sides_have_clients_and_none_opens_a_channel_on_the_victim_again():
     workload.require_messages_at_risk.assert_called_once()
 
 
+@pytest.mark.parametrize("error", [None, NoVerdict("a later wait has failed")])
+def test_backlog_that_is_released_early_gets_one_reader(error):
+    workload = make_workload(held=100)
+    backlog = backlog_module.LeaderBacklog(workload, ["q"], VICTIM, KEEPER)
+
+    with contextlib.suppress(NoVerdict), backlog.at_risk():
+        backlog.release()
+        assert workload.consume.call_args.kwargs["role"] == "reader.q"
+        if error:
+            raise error
+
+    assert [call.kwargs["role"] for call in workload.consume.call_args_list].count("reader.q") == 1
+
+
 def test_fault_is_withheld_unless_the_victims_consumer_holds_its_messages(monkeypatch):
     monkeypatch.setattr(backlog_module, "READY_WITHIN", seconds(0))
     backlog = backlog_module.LeaderBacklog(make_workload(held=0), ["q"], VICTIM, KEEPER)

@@ -5,7 +5,7 @@ import pytest
 from pytest_rmqha.model.queues.queue import LossyQueues
 from pytest_rmqha.rules.definitions.dead_lettering import DOWNGRADED
 from pytest_rmqha.rules.engine.stack_findings import list_findings
-from tests.unit.rules.engine.test_stack_findings import list_stated, policy, quorum, read_stack
+from tests.unit.rules.engine.test_stack_findings import list_stated, policy, quorum, read_pair
 
 DEAD_LETTERS = {"dead-letter-exchange": "", "dead-letter-routing-key": "failed"}
 AT_LEAST_ONCE = {**DEAD_LETTERS, "dead-letter-strategy": "at-least-once"}
@@ -52,7 +52,7 @@ def test_policy_that_outranks_dead_lettering_is_named(tmp_path, pattern, definit
 @pytest.mark.parametrize(("formerly_bound", "kind"), [([], "risk"), (["queue orders in vhost /"], "defect")])
 def test_key_that_voids_dead_lettering_is_the_only_cause(tmp_path, formerly_bound, kind):
     policies = [policy({**DEAD_LETTERS, "max-age": "7D"})]
-    stack = read_stack(tmp_path, queues=[quorum("orders"), quorum("failed")], policies=policies)
+    stack = read_pair(tmp_path, queues=[quorum("orders"), quorum("failed")], policies=policies)
 
     findings = list_findings(*stack, formerly_bound=formerly_bound)
 

@@ -11,10 +11,10 @@ from pytest_rmqha.results.verdict.assessment import assess
 from pytest_rmqha.results.verdict.exit_code import NO_VERDICT, SAFE
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.plugin.verdicts.test_power_cuts import WITH_STACK
-from tests.support.inputs.balancer_pair import HAPROXY, write_pair
+from tests.support.inputs.balancer_pair import COMPARISON, HAPROXY, write_pair
 
 WITH_LOGIN = (HAPROXY, "option tcp-check", 'option tcp-check\n    tcp-check send "Basic ${BROKER_CHECK}"')
-CHANGES = [WITH_LOGIN, ("rmqha.yaml", "3.13", "4.3")]
+CHANGES = [WITH_LOGIN, (HAPROXY, "", COMPARISON), ("rmqha.yaml", "3.13", "4.3")]
 WITHOUT_POWER_CUT, _, _ = WITH_STACK.format(obstacle="").partition('@pytest.mark.rmq_scenario("G20")')
 BODY = f"{REQUIRE_NO_PROMISES}\n{WITHOUT_POWER_CUT}"
 

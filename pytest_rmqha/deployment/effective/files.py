@@ -199,7 +199,7 @@ def _list_scalars(path: tuple[str, ...], node: yaml.Node) -> Iterator[tuple[tupl
     """Yield each scalar with its keys. An item of a list is known by its ``name``, if it has one."""
     if isinstance(node, yaml.ScalarNode):
         yield path, node
-    elif not node.value:  # in a NetworkPolicy, "ingress: []" admits nobody, and "ingress: [{}]" everybody
+    elif not node.value:  # in a NetworkPolicy, "ingress: []" allows no traffic, and "ingress: [{}]" all traffic
         text = "[]" if isinstance(node, yaml.SequenceNode) else "{}"
         yield path, yaml.ScalarNode(node.tag, text, node.start_mark)
     elif isinstance(node, yaml.SequenceNode):

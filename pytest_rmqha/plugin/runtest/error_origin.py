@@ -28,7 +28,7 @@ def name_origin(error: BaseException) -> str:
 
 
 def _fails_for_caller(frame: FrameType) -> bool:
-    """Return whether the function only reports its caller's condition, like a wait that is told ``what`` to await."""
+    """Return whether the function only reports its caller's condition, as a wait with the argument ``what`` does."""
     module = frame.f_globals.get("__name__", "")
     if module == waiting.__name__ or module.startswith("_pytest."):
         return True

@@ -56,7 +56,7 @@ _BLOCKS_EVERY_CLIENT = (
 _SERVES_NO_CLIENT = (*_BLOCKS_EVERY_CLIENT, FailureMode.PROXY_NOT_PASSING)
 _LEAVES_NO_SERVER = (FailureMode.BROKER_REFUSED, FailureMode.PROXY_NO_SERVER)
 _SEEN_THROUGH_THE_VIP = (FailureMode.PROXY_KEPT_SESSIONS, FailureMode.PROXY_NOT_PASSING, FailureMode.VIP_MOVED_AGAIN)
-"""The checks of these also fail while nobody holds the VIP. No client learns then that its session was closed."""
+"""Their checks also fail while the VIP has no holder, because no client then learns that its session was closed."""
 _BLOCKS_MESSAGES = (FailureMode.BROKER_BLOCKED, FailureMode.LEADER_MISSING)
 _KEEPS_CLIENTS = (FailureMode.PROXY_KEPT_BROKER, FailureMode.PROXY_KEPT_SESSIONS)
 _DELAYS_CLIENTS = (FailureMode.VIP_NOT_FOUND, FailureMode.VIP_NOT_MOVED, FailureMode.BROKER_NOT_PAUSED, *_KEEPS_CLIENTS)

@@ -70,9 +70,9 @@ class _Comparison:
                 self.swapped[other_name] = own_name
 
     def find_differences(self) -> Iterator[FileDifference]:
-        theirs, own = follow_renames(self._read(self.other), self._read(self.own), commands="")
+        other, own = follow_renames(self._read(self.other), self._read(self.own), commands="")
         missing: dict[tuple[ConfigFile, int], list[str]] = {}
-        for difference in compare_settings(self._omit_shared(theirs, own), self._omit_shared(own, theirs)):
+        for difference in compare_settings(self._omit_shared(other, own), self._omit_shared(own, other)):
             setting = difference.setting
             if setting.key in _EXPECTED_TO_DIFFER:
                 continue
@@ -91,8 +91,8 @@ class _Comparison:
 
     def _is_compared(self, file: ConfigFile) -> bool:
         if file.is_script and self.own.is_broker:  # the first broker and those that join it have different scripts
-            own, theirs = (find_file_at(files, file.target) for files in (self.own, self.other))
-            return own is not None and theirs is not None and own.origin.name == theirs.origin.name
+            own, other = (find_file_at(files, file.target) for files in (self.own, self.other))
+            return own is not None and other is not None and own.origin.name == other.origin.name
         return file.is_script or file.name.endswith(_COMPARED_SUFFIXES)
 
     def _omit_shared(self, settings: Sequence[Setting], others: Sequence[Setting]) -> list[Setting]:

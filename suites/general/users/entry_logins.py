@@ -79,7 +79,7 @@ def try_once(login):
         try:
             send_method(connection, spec.Connection.Close(200, "", 0, 0))
             read_method(connection, 51)
-        except Exception:
+        except Exception:  # the login has succeeded; the orderly close only keeps a warning out of the broker's log
             pass
     return "admitted"
 
@@ -90,7 +90,7 @@ def log_in(login):
         answer = try_once(login)
         if answer == "admitted":
             break
-        time.sleep(0.1)
+        time.sleep(0.1)  # the interval of this poll, whose condition is a successful login
     return answer
 
 with ThreadPoolExecutor(4) as pool:

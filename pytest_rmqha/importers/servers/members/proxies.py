@@ -60,7 +60,7 @@ def add_proxies(members: Members) -> None:
 
 
 def settle_proxies(members: Members) -> None:
-    """Leave out the proxies of other services, which can be told only once the brokers and their ports are known."""
+    """Leave out the proxies of other services, which can be identified only once the brokers' ports are known."""
     if members.brokers and members.is_copy:  # on the servers themselves, the user must state its role
         _drop_proxies_without_amqp(members)
     if len(members.proxies) == 1:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import importlib
 import math
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
@@ -163,3 +164,22 @@ def test_only_the_kill_of_a_shared_host_strikes_a_broker_too(experiment, make_fa
     stage.chaos.confirmed = [make_fault(holder, world.vip)]
 
     assert experiment("suites.balancers.test_failover").has_killed_broker(stage) is expected
+
+
+@pytest.mark.parametrize("has_settled", [True, False])
+def test_freeze_is_undecided_unless_the_other_brokers_were_checked(experiment, monkeypatch, has_settled):
+    module = experiment("suites.balancers.test_failover")
+    for step in (
+        *("choose_victim", "freeze_broker", "find_event", "note_pending_detection", "list_untried_standbys"),
+        *("list_other_servers", "find_slowest_detections", "check_frozen_broker_is_down", "judge"),
+    ):
+        monkeypatch.setattr(module, step, MagicMock())
+    monkeypatch.setattr(module, "await_down", lambda *_: {"lb1": 2.0})
+    monkeypatch.setattr(module, "await_reconnected", lambda *_: {"client"})
+    monkeypatch.setattr(module, "watch_survivors", lambda *_: Mock(down=set(), has_settled=has_settled))
+    stage = MagicMock(**{"place_publishers.return_value": ("client",)})
+
+    with contextlib.nullcontext() if has_settled else pytest.raises(NoVerdict):
+        module.test_a_frozen_broker_is_marked_down_and_its_clients_move(stage, Mock())
+
+    stage.verify_service.assert_called_once()
